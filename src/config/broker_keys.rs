@@ -848,6 +848,15 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         doc: "The directory of the quorum's log; the first data directory when not given.",
     },
     ConfigKey {
+        name: "metadata.log.max.snapshot.interval.ms",
+        kind: Kind::Long,
+        default: Some("3600000"),
+        valid: Valid::AtLeast(0),
+        update: Update::ReadOnly,
+        effect: Effect::Used,
+        doc: "The longest time that a change of the metadata stays out of a snapshot; 0: no limit. One is also taken every 10000 entries.",
+    },
+    ConfigKey {
         name: "min.insync.replicas",
         kind: Kind::Int,
         default: None,

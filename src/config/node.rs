@@ -37,6 +37,8 @@ pub struct NodeConfig {
     pub peers: Vec<Peer>,
     /// The directory of the quorum's log.
     pub metadata_dir: PathBuf,
+    /// How often changed metadata is written to a snapshot; zero: by the number of entries only.
+    pub snapshot_interval: Duration,
     /// Connections and requests.
     pub network: NetworkConfig,
     /// Directories, flushing, retention.
@@ -195,6 +197,7 @@ impl NodeConfig {
                 Some(dir) => PathBuf::from(dir),
                 None => storage.dirs.first().cloned().unwrap_or_default(),
             },
+            snapshot_interval: typed.millis("metadata.log.max.snapshot.interval.ms"),
             network: typed.network(),
             replica: typed.replica(),
             broker: typed.broker(),

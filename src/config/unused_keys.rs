@@ -148,7 +148,6 @@ static UNUSED_KEYS: &[ConfigKey] = &[
     unused("max.connection.creation.rate", Kind::Int, Some("2147483647")),
     unused("max.connections.per.ip.overrides", Kind::String, Some("")),
     unused("metadata.log.max.record.bytes.between.snapshots", Kind::Long, Some("20971520")),
-    unused("metadata.log.max.snapshot.interval.ms", Kind::Long, Some("3600000")),
     unused("metadata.log.segment.bytes", Kind::Int, Some("1073741824")),
     unused("metadata.log.segment.ms", Kind::Long, Some("604800000")),
     unused("metadata.max.idle.interval.ms", Kind::Int, Some("500")),

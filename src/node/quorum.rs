@@ -66,6 +66,7 @@ struct Setup {
     quorum: QuorumConfig,
     listener: Option<Listener>,
     settings: Settings,
+    snapshot_interval: Duration,
     publisher: Publisher,
     counters: Arc<Replication>,
     endings: Endings,
@@ -97,6 +98,7 @@ impl QuorumThread {
             quorum,
             listener,
             settings: Settings::new(config),
+            snapshot_interval: config.snapshot_interval,
             publisher: publisher.clone(),
             counters: counters.clone(),
             endings: endings.clone(),
@@ -287,6 +289,7 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
         quorum,
         listener,
         settings,
+        snapshot_interval,
         publisher,
         counters,
         endings,
@@ -298,6 +301,9 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
     let machine = MetadataMachine::new(publisher.clone(), on_fatal);
     let lowered = machine.lowered();
     let member = QuorumMember::start(quorum, listener, machine).await?;
+    if !snapshot_interval.is_zero() {
+        tokio::task::spawn_local(take_snapshots(member.raft.clone(), snapshot_interval));
+    }
     tokio::task::spawn_local(write_anew(member.raft.clone(), publisher.clone(), lowered));
     let (controller, requests) = queues();
     let quorum = RaftQuorum::new(member.raft.clone());
@@ -336,6 +342,17 @@ async fn tell_counters(counters: Arc<Replication>) {
             }
         }
         Err(error) => tracing::warn!(%error, "SIGUSR1 is not listened for"),
+    }
+}
+
+/// Takes a snapshot at each interval in which entries were applied.
+async fn take_snapshots(raft: Raft, interval: Duration) {
+    loop {
+        tokio::time::sleep(interval).await;
+        let metrics = raft.metrics();
+        if metrics.snapshot < metrics.applied && raft.trigger_snapshot().await.is_err() {
+            return;
+        }
     }
 }
 
