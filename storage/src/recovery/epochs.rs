@@ -14,6 +14,8 @@ use crate::segment::scan::HeaderScan;
 /// One line an election; a log of a century has fewer. A larger file says nothing, as any damaged one.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
+const DAMAGED: &str = "the checkpoint of leader epochs is damaged: they are read from the batches";
+
 /// The epochs of a log.
 #[derive(Debug)]
 pub(super) struct Epochs {
@@ -47,12 +49,12 @@ fn read(home: &Home) -> Result<EpochCache, OpenError> {
     let path = home.dir.join(LEADER_EPOCH_FILE);
     match crate::fs::read_all(&*home.fs, &path, FILE_BYTES_MAX) {
         Ok(bytes) => Ok(decode_epochs(&bytes).unwrap_or_else(|error| {
-            tracing::warn!(path = %path.display(), %error, "leader epochs");
+            tracing::warn!(path = %path.display(), %error, "{DAMAGED}");
             EpochCache::new()
         })),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(EpochCache::new()),
         Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
-            tracing::warn!(path = %path.display(), %error, "leader epochs");
+            tracing::warn!(path = %path.display(), %error, "{DAMAGED}");
             Ok(EpochCache::new())
         }
         Err(error) => Err(Fault::of_call(error).into()),
