@@ -2,9 +2,11 @@
 //!
 //! - A client makes one attempt per operation. What it can't prove to be without effect is `info`, never `fail`.
 //! - The nemesis follows steps that a seed repeats, by [scenarios](scenario) with names; every step stands in the history.
+//! - Invariants are checked while the cluster runs ([`audit`]).
 //! - A run that met too little proves nothing, and says so.
 //! - Processes, namespaces and links of a run never outlive it, however it ends (see [`guard`]).
 
+mod audit;
 pub(crate) mod client;
 mod cluster;
 pub mod guard;
@@ -12,6 +14,7 @@ mod keyed;
 mod leaders;
 mod nemesis;
 mod network;
+mod node_log;
 mod outcome;
 mod page;
 mod passing;

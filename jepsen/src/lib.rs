@@ -3,6 +3,8 @@
 //! The library part is light, so that the tests of `storage/` and `raft/` can use the disks; only the feature `node`
 //! brings in a whole node (for the `ottla-fault` binary).
 
+#[cfg(feature = "node")]
+mod decisions;
 pub mod disk;
 #[cfg(feature = "node")]
 pub mod fault;
@@ -13,6 +15,8 @@ pub mod load;
 pub mod lossy;
 pub mod port;
 pub mod proxy;
+#[cfg(feature = "node")]
+pub mod relay;
 pub mod rng;
 #[cfg(feature = "node")]
 pub mod sim;

@@ -12,7 +12,7 @@
 //! - [`LossyDisk::reopen`] is for a process that died alone: the system has written its page cache back.
 //!
 //! The durable directory holds `inodes/<id>` (the synced bytes of a file) and `names.log`: one JSON line for every
-//! directory sync, with the directory's id and its entries. A file `FAULTS` beside them makes syncs fail or hang: see
+//! directory sync, with the directory's id and its entries. A file `FAULTS` beside them makes the disk fail, hang or fill: see
 //! `faults`.
 
 use std::collections::BTreeMap;
@@ -31,6 +31,7 @@ mod tree;
 mod write_back;
 
 use faults::Faults;
+pub use faults::{HANGS_AT, NO_SPACE};
 use ranges::Ranges;
 use tree::{InodeId, Tree};
 use write_back::WriteBack;
@@ -253,6 +254,7 @@ impl LossyDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.faults.before_change(from);
         let (from_names, to_names) = (self.names_to(from)?, self.names_to(to)?);
         let mut state = self.state();
         fs::rename(from, to)?;
@@ -260,6 +262,7 @@ impl LossyDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
+        self.faults.before_change(path);
         let names = self.names_to(path)?;
         let mut state = self.state();
         if fs::symlink_metadata(path)?.is_dir() {
@@ -340,6 +343,11 @@ impl LossyFile {
     }
 
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
+        if let Some(durable) = &self.durable {
+            let end = position + bufs.iter().map(|buf| buf.len() as u64).sum::<u64>();
+            let grows = || self.live.metadata().is_ok_and(|file| file.len() < end);
+            durable.faults.before_write(&durable.path, grows)?;
+        }
         let mut dirty = self.dirty();
         let early = match &self.durable {
             Some(durable) if durable.write_back.is_on() => {
@@ -360,6 +368,9 @@ impl LossyFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
+        if let Some(durable) = &self.durable {
+            durable.faults.before_change(&durable.path);
+        }
         let mut dirty = self.dirty();
         self.live.set_len(len)?;
         if let Some(durable) = &self.durable

@@ -111,12 +111,6 @@ impl Proxies {
         });
     }
 
-    /// Ends the cuts of what is sent to a node.
-    pub fn heal_to(&self, node: i32) {
-        self.cut
-            .send_modify(|cut| cut.retain(|(_, to, _)| *to != node));
-    }
-
     /// Ends all cuts.
     pub fn heal(&self) {
         self.cut.send_modify(BTreeSet::clear);

@@ -45,6 +45,9 @@ enum Command {
         /// Some of what is written is durable before its sync, in no order
         #[arg(long)]
         write_back: bool,
+        /// Listen here for other nodes and pass their calls on to the same port of 127.0.0.2, as the orders on stdin say
+        #[arg(long, value_name = "HOST:PORT")]
+        relay: Option<SocketAddr>,
         /// What `ottla` is told, for example `node start --data LIVE/data`.
         #[arg(last = true, required = true)]
         arguments: Vec<OsString>,
@@ -94,7 +97,7 @@ struct RunArguments {
     /// Operations a second, all clients together
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
-    /// What may happen in random: kill, pause, cut, loss, delay, power, disk, clock, maintenance, move [default: all]
+    /// What may happen in random: kill, pause, cut, loss, delay, calls, power, disk, clock, maintenance, move [default: all]
     #[arg(long, value_delimiter = ',')]
     faults: Option<Vec<Fault>>,
     /// Repeats the choices of a run, not what comes of them [default: a new one, which is printed]
@@ -343,10 +346,14 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
             disk,
             keep_cache,
             write_back,
+            relay,
             arguments,
         } => {
             let disk = disk.open(keep_cache)?;
             let disk = Arc::new(if write_back { disk.write_back() } else { disk });
+            if let Some(front) = relay {
+                ottla_jepsen::relay::start(front).with_context(|| format!("listen at {front}"))?;
+            }
             let disks = Disks {
                 storage: disk.clone(),
                 raft: disk,

@@ -9,41 +9,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
+use ottla::metadata::BrokerEpoch;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::guard::{Guard, Made};
 use super::network::{Network, NetworkKind};
-use super::scenario::{TRUNCATES, met};
-use crate::lossy;
+use super::node_log::NodeLog;
+use super::plan::Disk;
+use crate::{lossy, relay};
 
-/// What a line of a node's log says, and what that tells of the run.
-const EVENTS: [(&str, &str); 3] = [
-    (TRUNCATES, met::TRUNCATION),
-    ("isr_shrunk=", met::ISR_SHRINK),
-    ("isr_grown=", met::ISR_GROWTH),
-];
-/// What no line of a healthy node holds.
-const BUGS: [&str; 6] = [
-    "panicked at",
-    // Disks lose what was not synced, and nothing else.
-    "was on stable storage",
-    "UNKNOWN_SERVER_ERROR",
-    "metadata differ from the controller's",
-    "a decision does not apply",
-    "an entry of the metadata log was rejected",
-];
 /// What the nodes log: leaders' requests to the controller are aimed at.
 const LOG_FILTER: &str = "info,openraft=off,ottla::broker::alter_partition=debug";
-/// What a lossy disk is told to do with syncs.
-pub(super) const HANG_SYNCS: &str = "hang-sync";
-pub(super) const FAIL_SYNCS: &str = "fail-sync";
 /// The data directories on a node's disk: the first has the metadata log, too.
 const DATA: [&str; 2] = ["data", "more-data"];
 /// Below the directory of a run, the bytes that a lossy disk has synced.
@@ -58,6 +41,8 @@ pub(super) struct ClusterOptions {
     pub(super) network: NetworkKind,
     /// `ottla-fault` of the same build as `program`: nodes run on disks that lose what was not synced.
     pub(super) lossy: Option<PathBuf>,
+    /// Whether a [`relay`] stands before each quorum listener. It needs `lossy`.
+    pub(super) has_relays: bool,
     /// The library that has wall clocks jump.
     pub(super) faketime: Option<PathBuf>,
     /// `KEY=VALUE` settings.
@@ -71,8 +56,9 @@ pub(super) struct Cluster {
     options: ClusterOptions,
     // Dropped in this order: processes, then what they live in.
     nodes: BTreeMap<i32, Node>,
-    /// Ends of nodes that nobody asked for, or that went wrong.
+    /// Ends of nodes that nobody asked for, or that went wrong, and log lines that tell of a bug.
     findings: Vec<String>,
+    crashed: BTreeSet<BrokerEpoch>,
     network: Network,
     guard: Guard,
 }
@@ -88,7 +74,7 @@ struct Node {
     has_failed_disk: bool,
     /// The page cache of its last process is gone.
     has_lost_power: bool,
-    log: PathBuf,
+    log: NodeLog,
 }
 
 impl Cluster {
@@ -105,15 +91,16 @@ impl Cluster {
                 is_stopping: false,
                 has_failed_disk: false,
                 has_lost_power: false,
-                log,
+                log: NodeLog::create(log).context("create a node's log")?,
             };
-            (id, node)
+            Ok((id, node))
         });
-        let nodes = nodes.collect();
+        let nodes = nodes.collect::<Result<_>>()?;
         let mut cluster = Self {
             options,
             nodes,
             findings: Vec::new(),
+            crashed: BTreeSet::new(),
             network,
             guard,
         };
@@ -140,10 +127,12 @@ impl Cluster {
         if !self.has_ended(id)? {
             return Ok(());
         }
+        self.read_log(id)?;
         let node = self.nodes.get_mut(&id).context("no such node")?;
         node.is_stopping = false;
-        let log = File::options().create(true).append(true).open(&node.log);
-        let log = log.with_context(|| format!("open {}", node.log.display()))?;
+        node.log.epoch = None;
+        let log = File::options().append(true).open(node.log.path());
+        let log = log.with_context(|| format!("open {}", node.log.path().display()))?;
         let program = self.options.lossy.as_ref();
         let program = program.unwrap_or(&self.options.program);
         let mut command = self.network.command(id, program);
@@ -157,6 +146,11 @@ impl Cluster {
             command.arg("--durable").arg(durable);
             if !node.has_lost_power {
                 command.arg("--keep-cache");
+            }
+            if self.options.has_relays
+                && let Some(at) = self.network.addresses().get(&id)
+            {
+                command.arg("--relay").arg(at.own.quorum.to_string());
             }
             command.arg("--");
         } else {
@@ -180,7 +174,7 @@ impl Cluster {
         }
         let starting = self.network.starting();
         let child = command
-            .stdin(Stdio::null())
+            .stdin(Stdio::piped())
             .stdout(log.try_clone().context("share the log")?)
             .stderr(log)
             // Ctrl-C is for the harness.
@@ -207,6 +201,11 @@ impl Cluster {
         node.is_paused = false;
         child.kill().context("kill a node")?;
         child.wait().context("wait for a node")?;
+        // One that was asked to stop may have got that far.
+        if !node.is_stopping {
+            self.read_log(id)?;
+            self.crashed.extend(self.epoch_of(id));
+        }
         Ok(self.guard.gone(&Made::Process(child.id()))?)
     }
 
@@ -257,21 +256,37 @@ impl Cluster {
         remove_dir(&data_dir(&self.options.dir, id))
     }
 
-    /// Has the syncs of a node hang or fail, by the words of the lossy disk; none: they work again.
-    pub(super) fn torment_disk(&mut self, id: i32, how: Option<&str>) -> Result<()> {
+    /// Gives a node's disk a fault; none: it works again.
+    pub(super) fn torment_disk(&mut self, id: i32, how: Option<Disk>) -> Result<()> {
         ensure!(self.options.lossy.is_some(), "this disk can't be tormented");
-        let durable = durable_dir(&self.options.dir, id);
-        let file = durable.join("FAULTS");
+        let file = durable_dir(&self.options.dir, id).join("FAULTS");
         let node = self.nodes.get_mut(&id).context("no such node")?;
-        node.has_failed_disk |= how == Some(FAIL_SYNCS);
+        node.has_failed_disk |= how == Some(Disk::FailSyncs);
+        let [first, second] = DATA;
         let done = match how {
-            Some(how) => fs::write(&file, format!("{how} {}\n", DATA[0])),
+            Some(Disk::HangSyncs) => fs::write(&file, format!("hang-sync {first}\n")),
+            Some(Disk::FailSyncs) => fs::write(&file, format!("fail-sync {first}\n")),
+            Some(Disk::Full) => fs::write(&file, format!("full {first}\nfull {second}\n")),
+            Some(Disk::HangAt(text, count)) => {
+                fs::write(&file, format!("hang-at {count} {text}\n"))
+            }
             None => fs::remove_file(&file),
         };
         match done {
             // A disk that was well, or is gone.
             Err(error) if how.is_none() && error.kind() == io::ErrorKind::NotFound => Ok(()),
             done => done.with_context(|| format!("change {}", file.display())),
+        }
+    }
+
+    /// Tells a node's relay what to do. That of its next process knows nothing of it.
+    pub(super) fn order_relay(&self, id: i32, order: relay::Order) {
+        let child = self.nodes.get(&id).and_then(|node| node.child.as_ref());
+        if self.options.has_relays
+            && let Some(mut stdin) = child.and_then(|child| child.stdin.as_ref())
+        {
+            // It may just have ended.
+            let _ = writeln!(stdin, "{}", order.name());
         }
     }
 
@@ -328,6 +343,7 @@ impl Cluster {
         self.heal_disks()?;
         for id in self.ids() {
             self.set_clock(id, 0)?;
+            self.order_relay(id, relay::Order::Pass);
             let is = |state: fn(&Node) -> bool| self.nodes.get(&id).is_some_and(state);
             if is(|node| node.has_failed_disk) {
                 self.cut_power(id)?;
@@ -339,9 +355,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// The nodes that ended though nobody killed them; they run again.
-    pub(super) fn ended_unasked(&mut self) -> Result<Vec<String>> {
+    /// What went wrong with nodes since the last call. Those that ended though nobody killed them run again.
+    pub(super) fn take_findings(&mut self) -> Result<Vec<String>> {
         for id in self.ids() {
+            self.read_log(id)?;
             let is = |state: fn(&Node) -> bool| self.nodes.get(&id).is_some_and(state);
             let must_run =
                 is(|node| node.child.is_some() && !node.is_stopping && !node.has_failed_disk);
@@ -371,12 +388,12 @@ impl Cluster {
 
     /// Where a node writes its log.
     pub(super) fn log_of(&self, id: i32) -> Option<&Path> {
-        self.nodes.get(&id).map(|node| node.log.as_path())
+        self.nodes.get(&id).map(|node| node.log.path())
     }
 
     /// How long the nodes' logs are.
     pub(super) fn log_ends(&self) -> BTreeMap<i32, u64> {
-        let end = |node: &Node| fs::metadata(&node.log).map_or(0, |found| found.len());
+        let end = |node: &Node| fs::metadata(node.log.path()).map_or(0, |found| found.len());
         let nodes = self.nodes.iter();
         nodes.map(|(id, node)| (*id, end(node))).collect()
     }
@@ -388,17 +405,31 @@ impl Cluster {
             .collect()
     }
 
-    /// What the nodes' logs tell of the run.
-    pub(super) fn read_logs(&self) -> Result<Told> {
-        let mut told = Told::default();
-        for (id, node) in &self.nodes {
-            let text = fs::read(&node.log);
-            let text = text.with_context(|| format!("read {}", node.log.display()))?;
-            for line in String::from_utf8_lossy(&text).lines() {
-                told.look_at(*id, line);
-            }
+    /// How many lines of the nodes' logs have told of each event.
+    pub(super) fn met(&self) -> BTreeMap<&'static str, u64> {
+        let mut met = BTreeMap::new();
+        for (event, count) in self.nodes.values().flat_map(|node| &node.log.met) {
+            *met.entry(*event).or_default() += count;
         }
-        Ok(told)
+        met
+    }
+
+    /// The broker epoch of a node's present process, once it is known.
+    pub(super) fn epoch_of(&self, id: i32) -> Option<BrokerEpoch> {
+        self.nodes.get(&id)?.log.epoch
+    }
+
+    /// The broker epochs of the processes that were killed.
+    pub(super) fn crashed(&self) -> &BTreeSet<BrokerEpoch> {
+        &self.crashed
+    }
+
+    fn read_log(&mut self, id: i32) -> Result<()> {
+        let node = self.nodes.get_mut(&id).context("no such node")?;
+        let bugs = node.log.read().context("read a node's log")?;
+        self.findings
+            .extend(bugs.iter().map(|line| format!("node {id} wrote: {line}")));
+        Ok(())
     }
 
     /// Ends all nodes and removes their data.
@@ -424,25 +455,6 @@ impl Drop for Cluster {
                 let _ = child.wait();
                 let _ = self.guard.gone(&Made::Process(child.id()));
             }
-        }
-    }
-}
-
-/// What the logs of a run say.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Told {
-    /// How many lines tell of each event.
-    pub(super) met: BTreeMap<&'static str, u64>,
-    pub(super) bugs: BTreeSet<String>,
-}
-
-impl Told {
-    fn look_at(&mut self, id: i32, line: &str) {
-        for (_, event) in EVENTS.iter().filter(|(text, _)| line.contains(text)) {
-            *self.met.entry(event).or_default() += 1;
-        }
-        if BUGS.iter().any(|bug| line.contains(bug)) {
-            self.bugs.insert(format!("node {id} wrote: {line}"));
         }
     }
 }
@@ -488,10 +500,13 @@ fn arguments(options: &ClusterOptions, network: &Network, id: i32) -> Vec<String
     }
     let addresses = network.addresses();
     if let Some(at) = addresses.get(&id) {
-        if at.own == at.told {
+        if at.own == at.told && !options.has_relays {
             add("--listen", at.own.clients.to_string());
         } else {
-            let (clients, quorum) = (at.own.clients, at.own.quorum);
+            let (clients, mut quorum) = (at.own.clients, at.own.quorum);
+            if options.has_relays {
+                quorum = relay::behind(quorum);
+            }
             let listeners = format!("listeners=PLAINTEXT://{clients},CONTROLLER://{quorum}");
             add("--config", listeners);
             add(
@@ -531,21 +546,6 @@ pub(super) fn make_dir(dir: &Path) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn logs_tell_of_truncations_and_bugs() {
-        let mut told = Told::default();
-        for line in [
-            "INFO ottla::replica: truncated the log topic=w1 partition=3 from=10 to=8",
-            "INFO ottla::replica: became the leader",
-            "thread 'x' panicked at src/a.rs:1",
-        ] {
-            told.look_at(2, line);
-        }
-        let bugs = ["node 2 wrote: thread 'x' panicked at src/a.rs:1".to_owned()].into();
-        let met = [(met::TRUNCATION, 1)].into();
-        assert_eq!(told, Told { met, bugs });
-    }
 
     #[test]
     fn a_directory_that_holds_a_run_is_not_written_over() {

@@ -14,7 +14,7 @@ use anyhow::{Context as _, Result};
 use ottla::clock;
 use tokio::time::{sleep, timeout};
 
-use super::cluster::{Cluster, FAIL_SYNCS, HANG_SYNCS};
+use super::cluster::Cluster;
 use super::plan::{Role, Step, Who};
 use super::run::{RECOVER_WITHIN, not_whole};
 use super::scenario::met;
@@ -50,6 +50,8 @@ pub(super) struct Nemesis {
     pub(super) order: Vec<i32>,
     /// Nothing was done since all replicas were in sync.
     pub(super) is_whole: bool,
+    /// The last step has waited for a line, and it came.
+    pub(super) has_seen_line: bool,
     /// How often each scenario was begun.
     pub(super) done: BTreeMap<&'static str, u64>,
     /// Where each partition's replicas were before any moved; empty: none has.
@@ -88,6 +90,7 @@ impl Nemesis {
         if !matches!(step, Step::AwaitLine(..)) {
             self.log_ends = self.cluster.borrow().log_ends();
         }
+        let is_aimed = std::mem::take(&mut self.has_seen_line);
         match step {
             Step::Begin(name) => {
                 *self.done.entry(name).or_default() += 1;
@@ -98,15 +101,17 @@ impl Nemesis {
             Step::AwaitProduce(place) => self.await_produce(*place).await,
             Step::AwaitLine(place, text) => self.await_line(*place, text).await?,
             Step::AwaitWhole => self.await_whole().await?,
-            Step::Kill(who) => self.each(*who, "kill", |this, id| {
-                this.count_work(id);
-                this.cluster.borrow_mut().kill(id)
-            })?,
-            Step::PowerCut(who) => self.each(*who, "cut-power", |this, id| {
-                this.count_work(id);
-                this.shared.meet(met::POWER_CUT);
-                this.cluster.borrow_mut().cut_power(id)
-            })?,
+            Step::Kill(who) => {
+                self.aim_at(*who, is_aimed).await;
+                self.each(*who, "kill", |this, id| this.cluster.borrow_mut().kill(id))?;
+            }
+            Step::PowerCut(who) => {
+                self.aim_at(*who, is_aimed).await;
+                self.each(*who, "cut-power", |this, id| {
+                    this.shared.meet(met::POWER_CUT);
+                    this.cluster.borrow_mut().cut_power(id)
+                })?;
+            }
             Step::Stop(who) => {
                 let ids = self.nodes(*who);
                 self.record("stop", numbers(&ids));
@@ -153,16 +158,12 @@ impl Nemesis {
                 self.record("heal-links", Datum::Nil);
                 self.cluster.borrow().network().heal()?;
             }
-            Step::Hear(who) => self.each(*who, "hear", |this, id| {
-                this.cluster.borrow().network().heal_to(id)
+            Step::Calls(order) => self.each(Who::All, order.name(), |this, id| {
+                this.cluster.borrow().order_relay(id, *order);
+                Ok(())
             })?,
-            Step::HangSyncs(who) => self.each(*who, "hang-syncs", |this, id| {
-                let mut cluster = this.cluster.borrow_mut();
-                cluster.torment_disk(id, Some(HANG_SYNCS))
-            })?,
-            Step::FailSyncs(who) => self.each(*who, "fail-syncs", |this, id| {
-                let mut cluster = this.cluster.borrow_mut();
-                cluster.torment_disk(id, Some(FAIL_SYNCS))
+            Step::Disk(who, fault) => self.each(*who, fault.name(), |this, id| {
+                this.cluster.borrow_mut().torment_disk(id, Some(*fault))
             })?,
             Step::HealDisks => {
                 self.record("heal-disks", Datum::Nil);
@@ -177,8 +178,14 @@ impl Nemesis {
                 self.record("ask-the-avoided", Datum::Nil);
                 self.shared.are_avoided_asked.set(true);
             }
+            Step::SpreadLeaders => {
+                self.record("spread-leaders", Datum::Nil);
+                // If nobody does it now, leaders stay.
+                let _ = self.shared.elect_preferred().await;
+            }
             Step::Move => self.move_partitions().await,
             Step::MoveBack => self.move_back().await?,
+            Step::MoveToDirectory(who, number) => self.move_to_directory(*who, *number).await,
             Step::Mend => {
                 self.record("mend", Datum::Nil);
                 self.cluster.borrow_mut().mend()?;
@@ -303,6 +310,17 @@ impl Nemesis {
         }
     }
 
+    async fn move_to_directory(&self, who: Who, number: usize) {
+        let (ids, data) = (self.nodes(who), self.cluster.borrow().data_dirs());
+        self.record("move-to-directory", numbers(&ids));
+        for id in ids {
+            if let Some(path) = data.get(&id).and_then(|dirs| dirs.get(number)) {
+                // A node that is not up yet moves nothing.
+                let _ = self.shared.move_to_directory(id, path).await;
+            }
+        }
+    }
+
     /// Moves every partition back to where it was at first, if any has moved.
     async fn move_back(&mut self) -> Result<()> {
         if self.homes.is_empty() {
@@ -321,10 +339,25 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Whether requests are under way at a node that is about to die.
-    fn count_work(&self, id: i32) {
-        if self.shared.under_way(id, Verb::Send) > 0 {
-            self.shared.meet(met::DEATH_AT_WORK);
+    /// Waits until nodes that are about to die have work under way, unless the step before has found some, and counts it.
+    async fn aim_at(&self, who: Who, is_aimed: bool) {
+        let ids = self.nodes(who);
+        let is_at_work = |id: &i32| is_aimed || self.shared.is_written_to(*id);
+        let at_work = async {
+            while !ids.iter().all(is_at_work) {
+                self.shared.sent.notified().await;
+            }
+        };
+        // No partition of theirs may have a leader.
+        let _ = timeout(PRODUCE_WITHIN, at_work).await;
+        for id in &ids {
+            self.shared.meet(met::DEATH);
+            if is_at_work(id) {
+                self.shared.meet(met::AIMED_DEATH);
+            }
+            if self.shared.under_way(*id, Verb::Send) > 0 {
+                self.shared.meet(met::DEATH_AT_WORK);
+            }
         }
     }
 
@@ -332,9 +365,7 @@ impl Nemesis {
     async fn wait(&mut self, duration: Duration) -> Result<()> {
         let until = clock::uptime().saturating_add(duration);
         loop {
-            for problem in self.cluster.borrow_mut().ended_unasked()? {
-                self.shared.problem(problem);
-            }
+            look_after(&self.shared, &self.cluster)?;
             let left = until.saturating_sub(clock::uptime());
             if left.is_zero() || self.shared.is_over() {
                 return Ok(());
@@ -381,6 +412,7 @@ impl Nemesis {
         while clock::uptime() < until && !self.shared.is_over() {
             log.read_to_string(&mut news).context("read a node's log")?;
             if news.contains(text) {
+                self.has_seen_line = true;
                 return Ok(());
             }
             // A line may come in two parts.
@@ -408,6 +440,14 @@ impl Nemesis {
             waited = self.wait(Duration::MAX) => waited,
         }
     }
+}
+
+/// Reports what went wrong with nodes, and starts those again that ended by themselves.
+pub(super) fn look_after(shared: &Shared, cluster: &RefCell<Cluster>) -> Result<()> {
+    for problem in cluster.borrow_mut().take_findings()? {
+        shared.problem(problem);
+    }
+    Ok(())
 }
 
 /// Has nodes stop in order; whether all did. One that takes too long is a problem, and is killed.

@@ -173,7 +173,6 @@ impl Network {
                 let doors: &[_] = match traffic {
                     Traffic::Everything => &[true, false],
                     Traffic::Records => &[true],
-                    Traffic::Requests => bail!("a proxy can't tell requests from answers"),
                 };
                 proxies.cut(from, to, doors);
                 Ok(())
@@ -210,18 +209,6 @@ impl Network {
         match &self.cutter {
             Cutter::Namespaces(namespaces) => namespaces.met(),
             Cutter::Nothing | Cutter::Proxies(_) => BTreeMap::new(),
-        }
-    }
-
-    /// A node gets all that others send to it.
-    pub(super) fn heal_to(&self, node: i32) -> Result<()> {
-        match &self.cutter {
-            Cutter::Nothing => Ok(()),
-            Cutter::Namespaces(namespaces) => namespaces.heal_to(node),
-            Cutter::Proxies(proxies) => {
-                proxies.heal_to(node);
-                Ok(())
-            }
         }
     }
 

@@ -11,6 +11,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use super::scenario::{self, Scenario};
+use crate::relay;
 use crate::rng::Rng;
 
 /// A kind of fault.
@@ -26,9 +27,11 @@ pub enum Fault {
     Loss,
     /// Packets come late, and out of order.
     Delay,
+    /// Single calls to the controller come late or twice, or get no answer.
+    Calls,
     /// A node loses its power: what it did not sync is gone.
     Power,
-    /// Syncs that hang or fail.
+    /// A disk hangs, fails or is full.
     Disk,
     /// The wall clock of a node jumps.
     Clock,
@@ -40,12 +43,13 @@ pub enum Fault {
 
 impl Fault {
     /// All kinds.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Kill,
         Self::Pause,
         Self::Cut,
         Self::Loss,
         Self::Delay,
+        Self::Calls,
         Self::Power,
         Self::Disk,
         Self::Clock,
@@ -53,9 +57,9 @@ impl Fault {
         Self::Move,
     ];
 
-    /// Whether it needs a disk that loses what was not synced.
-    pub(super) fn needs_a_lossy_disk(self) -> bool {
-        matches!(self, Self::Power | Self::Disk)
+    /// Whether nodes must be run by `ottla-fault lossy-node`, which has the lossy disk and the relay.
+    pub(super) fn needs_a_lossy_node(self) -> bool {
+        matches!(self, Self::Power | Self::Disk | Self::Calls)
     }
 }
 
@@ -67,6 +71,7 @@ impl fmt::Display for Fault {
             Self::Cut => "cut",
             Self::Loss => "loss",
             Self::Delay => "delay",
+            Self::Calls => "calls",
             Self::Power => "power",
             Self::Disk => "disk",
             Self::Clock => "clock",
@@ -114,8 +119,30 @@ pub(super) enum Traffic {
     Everything,
     /// Followers' fetches and their answers, but nothing of the quorum and the controller.
     Records,
-    /// What a node asks the controller. Its answers in the quorum arrive.
-    Requests,
+}
+
+/// What is wrong with a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Disk {
+    /// Syncs do not come back.
+    HangSyncs,
+    FailSyncs,
+    /// No file grows.
+    Full,
+    /// Work on files with this text in their path stops after so many steps.
+    HangAt(&'static str, u64),
+}
+
+impl Disk {
+    /// What histories call it.
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::HangSyncs => "hang-syncs",
+            Self::FailSyncs => "fail-syncs",
+            Self::Full => "fill-disk",
+            Self::HangAt(..) => "hang-at-file",
+        }
+    }
 }
 
 /// One thing that is done, or waited for.
@@ -154,22 +181,23 @@ pub(super) enum Step {
     SetClock(Who, i64),
     /// Ends all cuts, losses and delays.
     HealLinks,
-    /// Ends cuts and losses of what other nodes send to these nodes.
-    Hear(Who),
-    /// Syncs do not come back.
-    HangSyncs(Who),
-    /// Syncs fail.
-    FailSyncs(Who),
-    /// Syncs work again.
+    /// What happens to calls of brokers at whichever node is the controller.
+    Calls(relay::Order),
+    Disk(Who, Disk),
+    /// Disks work again.
     HealDisks,
     /// Clients do not ask these nodes for changes of topics until everything is mended.
     Avoid(Who),
     /// Clients whose topic was created or deleted meanwhile ask the avoided nodes about it.
     AskTheAvoided,
+    /// The preferred replicas lead, so that every node does: failovers leave all leaderships with the last survivor.
+    SpreadLeaders,
     /// Each partition of the log workload gets other replicas: another order, other nodes, or one fewer.
     Move,
     /// They go back to where they were at first.
     MoveBack,
+    /// Their replicas on these nodes move to the data directory with this number.
+    MoveToDirectory(Who, usize),
     /// Every node runs, nothing is cut, disks work, partitions are or go where they were at first.
     Mend,
 }

@@ -15,9 +15,10 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::sleep;
 
+use super::audit::Audit;
 use super::cluster::{Cluster, ClusterOptions, make_dir};
 use super::keyed::Keyed;
-use super::nemesis::{Nemesis, stop};
+use super::nemesis::{Nemesis, look_after, stop};
 use super::network::NetworkKind;
 use super::page::{self, Page};
 use super::passing::{Habit, Passing};
@@ -39,6 +40,8 @@ const START_WITHIN: Duration = Duration::from_mins(1);
 pub(super) const RECOVER_WITHIN: Duration = Duration::from_secs(30);
 const DRAIN_WITHIN: Duration = Duration::from_mins(1);
 const LEFTOVERS_WITHIN: Duration = Duration::from_secs(10);
+/// A cluster at rest has nothing to ask the controller for so long.
+const QUIET_FOR: Duration = Duration::from_millis(500);
 /// Readers of everything at the end.
 const READER_COUNT: u64 = 2;
 /// Topics beside that of the log workload, by what is done to them.
@@ -52,7 +55,8 @@ const TRY_EVERY: Duration = Duration::from_millis(50);
 /// A silent broker is replaced after this, unless the run's settings say otherwise. Most faults have to last for about as
 /// long, so the shorter it is, the more of them a run has.
 const SESSION: Duration = Duration::from_millis(1500);
-const CONFIG: [&str; 5] = [
+const CONFIG: [&str; 6] = [
+    "metadata.log.max.snapshot.interval.ms=2000",
     "log.cleaner.backoff.ms=300",
     // A busy machine holds a disk up for longer than the default.
     "log.dir.stall.ms=4000",
@@ -186,6 +190,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     }
 
     let cluster = Rc::new(RefCell::new(cluster));
+    let audit = Audit::start(&shared, &cluster, &mut followers);
     let began = clock::uptime();
     shared.view.borrow_mut().forget_changes(began);
     shared
@@ -207,40 +212,35 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     let reading = read_everything(options, &shared, now + within, &mut rng);
     let finishing = beside.finish(now + within.min(patience(&shared)));
     tokio::join!(reading, finishing).0?;
-    for problem in cluster.borrow_mut().ended_unasked()? {
-        shared.problem(problem);
-    }
-    let met = cluster.borrow().read_logs()?.met;
+    look_after(&shared, &cluster)?;
+    let mut met = cluster.borrow().met();
     let is_whole = match recovered {
         Some(_) => shared.become_whole(replication, RECOVER_WITHIN).await,
         None => None,
     };
     if is_whole.is_some() {
+        check_quiet(&shared, &cluster).await?;
         compare_replicas(&shared, &cluster, replication, &beside.keyed).await?;
     } else if shared.problems.borrow().is_empty() {
         shared.problem(not_whole());
     }
 
-    followers.abort_all();
-    for problem in cluster.borrow_mut().ended_unasked()? {
-        shared.problem(problem);
-    }
+    followers.shutdown().await;
+    look_after(&shared, &cluster)?;
+    let is_audited = audit.finish();
     let edn = shared.recorder.borrow_mut().finish();
     let edn = edn.context("write the history")?;
     let history = History::read(&edn).context("read the history back")?;
     let verdict = w1::check(&history, Rules::default());
-    for bug in cluster.borrow().read_logs()?.bugs {
-        shared.problem(bug);
-    }
     let view = shared.view.borrow();
-    let mut met = met;
     met.extend(shared.met.borrow().iter());
     met.extend(cluster.borrow().network().met());
     met.insert(met::LEADER_CHANGE, view.leader_changes);
     met.insert(met::UNCLEAR_AND_WRITTEN, unclear_and_written(&history));
     let is_met = |event: &&str| met.get(event).is_some_and(|count| *count > 0);
     let must_meet = setup.must_meet.iter().copied();
-    let not_covered: Vec<_> = must_meet.filter(|event| !is_met(event)).collect();
+    let mut not_covered: Vec<_> = must_meet.filter(|event| !is_met(event)).collect();
+    not_covered.extend((!is_audited).then_some("a metadata log without a gap"));
     let problems = shared.problems.borrow().clone();
     let report = Report {
         result: Outcome::of(&verdict, &problems, &not_covered),
@@ -347,6 +347,22 @@ fn build(program: &Path) -> Result<String> {
     Ok(format!("ottla {version}"))
 }
 
+/// A cluster that is whole and has no clients goes quiet: brokers send the controller nothing but heartbeats.
+async fn check_quiet(shared: &Shared, cluster: &RefCell<Cluster>) -> Result<()> {
+    let calls = || cluster.borrow().met().get(met::CALL).copied();
+    let until = clock::uptime() + LEFTOVERS_WITHIN;
+    while clock::uptime() < until {
+        let before = calls();
+        sleep(QUIET_FOR).await;
+        look_after(shared, cluster)?;
+        if calls() == before {
+            return Ok(());
+        }
+    }
+    shared.problem("brokers keep calling the controller although nothing happens".to_owned());
+    Ok(())
+}
+
 /// Stops all nodes and looks whether their logs are the same.
 async fn compare_replicas(
     shared: &Shared,
@@ -404,6 +420,7 @@ fn cluster_options(options: &Options, setup: &Setup) -> ClusterOptions {
         nodes: options.nodes,
         network: setup.network,
         lossy: setup.lossy.clone(),
+        has_relays: setup.has_relays(),
         faketime: setup.faketime.clone(),
         config: config.chain(options.config.iter().cloned()).collect(),
         dir: options.out.clone(),
@@ -431,6 +448,7 @@ async fn work(
         replication: options.nodes.min(3),
         order: cluster.borrow().ids(),
         is_whole: true,
+        has_seen_line: false,
         done: BTreeMap::new(),
         homes: Vec::new(),
         log_ends: BTreeMap::new(),

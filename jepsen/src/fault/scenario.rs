@@ -1,6 +1,8 @@
 //! The scenarios by name: what each does to a cluster, and what a run of it must have met to say anything.
 
-use super::plan::{Draft, Fault, Role, Step, Traffic, Who};
+use super::plan::{Disk, Draft, Fault, Role, Step, Traffic, Who};
+use crate::lossy::HANGS_AT;
+use crate::relay::Order;
 
 /// The name of the mix of all.
 pub const RANDOM: &str = "random";
@@ -17,6 +19,12 @@ pub mod met {
     pub const ISR_GROWTH: &str = "replicas back in sync";
     /// A follower dropped records that its leader did not have.
     pub const TRUNCATION: &str = "truncations";
+    /// A node was killed, or lost its power.
+    pub const DEATH: &str = "deaths";
+    /// It led or followed a partition with a produce request under way, or had just begun the work that the kill waited for.
+    pub const AIMED_DEATH: &str = "deaths with work under way";
+    /// A replica has moved to another directory of its node.
+    pub const DIRECTORY_MOVE: &str = "moves between directories";
     /// A node died while a produce request had no answer yet.
     pub const DEATH_AT_WORK: &str = "deaths with a produce under way";
     /// A produce request of unknown outcome whose records were found in the log.
@@ -33,6 +41,20 @@ pub mod met {
     pub const LOST_PACKET: &str = "lost packets";
     /// A packet between two nodes went through the slow queue.
     pub const LATE_PACKET: &str = "late packets";
+    /// A broker sent the controller something other than a heartbeat.
+    pub const CALL: &str = "calls to the controller";
+    /// Such a call, or its answer, did not arrive.
+    pub const LOST_CALL: &str = "lost calls";
+    /// Such a call arrived a second time, late.
+    pub const REPEATED_CALL: &str = "repeated calls";
+    /// A node was stopped between two steps of its work on a file.
+    pub const HALF_DONE: &str = "files left half done";
+    /// A full disk refused a write.
+    pub const NO_SPACE: &str = "writes without space";
+    /// An entry of the metadata log was checked.
+    pub const ENTRY_CHECKED: &str = "metadata entries checked";
+    /// A replica that may lead showed that it has all that is committed.
+    pub const REPLICA_CHECKED: &str = "log ends checked";
 }
 
 /// A scenario: steps that are drawn anew until the run is over.
@@ -126,7 +148,7 @@ pub const ALL: &[Scenario] = &[
         about: "the controller is cut off until the others have another one; clients ask them first, and then it",
         faults: &[Fault::Cut],
         must_meet: &[met::CONTROLLER_CHANGE],
-        weight: 4,
+        weight: 3,
         draw: old_controller,
         ..DEFAULT
     },
@@ -143,7 +165,6 @@ pub const ALL: &[Scenario] = &[
         about: "a leader that has to change its in-sync set and the controller do not hear each other",
         faults: &[Fault::Cut, Fault::Pause, Fault::Kill],
         must_meet: &[met::ISR_SHRINK],
-        weight: 2,
         draw: link_to_the_controller,
         ..DEFAULT
     },
@@ -167,7 +188,7 @@ pub const ALL: &[Scenario] = &[
         about: "a deposed leader comes back with records of its own, may die while it drops them, and its successor dies",
         faults: &[Fault::Cut, Fault::Kill],
         must_meet: &[met::LEADER_CHANGE, met::TRUNCATION],
-        weight: 3,
+        weight: 2,
         draw: logs_that_part,
         ..DEFAULT
     },
@@ -176,7 +197,7 @@ pub const ALL: &[Scenario] = &[
         about: "leaders die one after the other while their followers fetch only now and then",
         faults: &[Fault::Cut, Fault::Kill],
         must_meet: &[met::LEADER_CHANGE, met::DEATH_AT_WORK],
-        weight: 7,
+        weight: 4,
         draw: chained_failovers,
         ..DEFAULT
     },
@@ -185,7 +206,7 @@ pub const ALL: &[Scenario] = &[
         about: "a leader dies before its successor hears what is committed, and the successor while a follower catches up",
         faults: &[Fault::Cut, Fault::Delay, Fault::Kill],
         must_meet: &[met::LEADER_CHANGE, met::ISR_SHRINK],
-        weight: 3,
+        weight: 2,
         draw: late_high_watermark,
         ..DEFAULT
     },
@@ -202,7 +223,6 @@ pub const ALL: &[Scenario] = &[
         about: "a leader alone in sync loses its power, and is back before the follower that has everything",
         faults: &[Fault::Cut, Fault::Power, Fault::Maintenance],
         must_meet: &[met::ISR_SHRINK, met::POWER_CUT],
-        weight: 2,
         draw: last_out_first_in,
         ..DEFAULT
     },
@@ -211,23 +231,58 @@ pub const ALL: &[Scenario] = &[
         about: "a leader or follower loses its power and is back before anybody misses it; then the leader dies",
         faults: &[Fault::Power, Fault::Kill],
         must_meet: &[met::POWER_CUT],
-        weight: 2,
         draw: quick_return,
         ..DEFAULT
     },
     Scenario {
         name: "late-isr-change",
-        about: "a leader's request to let a follower in is held up, and arrives when that has stopped or lost its power",
-        faults: &[
-            Fault::Cut,
-            Fault::Loss,
-            Fault::Kill,
-            Fault::Power,
-            Fault::Maintenance,
-        ],
-        must_meet: &[met::LEADER_CHANGE, met::ISR_SHRINK],
-        weight: 5,
+        about: "a leader's request to let a follower in is held up, and arrives when that is down, or back after a power cut",
+        faults: &[Fault::Calls, Fault::Cut, Fault::Kill, Fault::Power],
+        must_meet: &[met::LOST_CALL, met::ISR_SHRINK],
+        weight: 2,
         draw: late_isr_change,
+        ..DEFAULT
+    },
+    Scenario {
+        name: "late-shrink",
+        about: "a leader's request to drop a follower from the in-sync set is held up; the leader may die meanwhile",
+        faults: &[Fault::Calls, Fault::Cut, Fault::Kill],
+        must_meet: &[met::LOST_CALL],
+        draw: late_shrink,
+        ..DEFAULT
+    },
+    Scenario {
+        name: "lost-answers",
+        about: "the controller registers a node and lets it into in-sync sets, and its answers get lost",
+        faults: &[Fault::Calls, Fault::Kill],
+        must_meet: &[met::LOST_CALL],
+        draw: lost_answers,
+        ..DEFAULT
+    },
+    Scenario {
+        name: "repeated-calls",
+        about: "old registrations and changes of in-sync sets reach the controller again when they are wrong",
+        faults: &[Fault::Calls, Fault::Cut, Fault::Kill],
+        must_meet: &[met::REPEATED_CALL, met::ISR_SHRINK],
+        weight: 2,
+        draw: repeated_calls,
+        ..DEFAULT
+    },
+    Scenario {
+        name: "half-done-files",
+        about: "a node dies in the middle of a segment roll, a compaction's swap, a checkpoint or a snapshot",
+        faults: &[Fault::Disk, Fault::Kill, Fault::Power],
+        must_meet: &[met::HALF_DONE],
+        weight: 2,
+        draw: half_done_files,
+        ..DEFAULT
+    },
+    Scenario {
+        name: "full-disk",
+        about: "the disk of a leader, the controller or any node has no space for a while",
+        faults: &[Fault::Disk],
+        must_meet: &[met::NO_SPACE],
+        draw: full_disk,
         ..DEFAULT
     },
     Scenario {
@@ -246,7 +301,6 @@ pub const ALL: &[Scenario] = &[
         about: "syncs of one node do not come back for a while, or until it loses its power",
         faults: &[Fault::Disk, Fault::Power],
         must_meet: &[met::ISR_SHRINK],
-        weight: 2,
         draw: hanging_disk,
         ..DEFAULT
     },
@@ -280,6 +334,14 @@ pub const ALL: &[Scenario] = &[
         must_meet: &[met::MOVE, met::LEADER_CHANGE],
         weight: 2,
         draw: moves,
+        ..DEFAULT
+    },
+    Scenario {
+        name: "directory-moves",
+        about: "replicas move to another directory of their node, which dies in the middle of it",
+        faults: &[Fault::Move, Fault::Disk, Fault::Kill, Fault::Power],
+        must_meet: &[met::DIRECTORY_MOVE, met::HALF_DONE],
+        draw: directory_moves,
         ..DEFAULT
     },
     Scenario {
@@ -414,7 +476,7 @@ fn link_to_the_controller(draft: &mut Draft<'_>) {
 /// What a leader writes when it asks the controller for other in-sync sets.
 pub(super) const ASKS_FOR_ISR: &str = "asks for other in-sync sets";
 /// What a node writes when the controller knows its process.
-const REGISTERED: &str = "registered with the controller";
+pub(super) const REGISTERED: &str = "registered with the controller";
 /// What a follower writes when it has cut its log.
 pub(super) const TRUNCATES: &str = "truncated the log";
 
@@ -463,7 +525,7 @@ fn logs_that_part(draft: &mut Draft<'_>) {
 /// All within the time in which followers stay in sync, so that any of them may be elected.
 fn chained_failovers(draft: &mut Draft<'_>) {
     let key = draft.key();
-    draft.step(Step::AwaitWhole);
+    draft.step(Step::AwaitWhole).step(Step::SpreadLeaders);
     for _ in 0..3 + draft.rng.below(3) {
         draft.step(Step::Order([Role::Leader(key), Role::Follower(key)]));
         // One follower lacks what the other has.
@@ -472,6 +534,8 @@ fn chained_failovers(draft: &mut Draft<'_>) {
         if draft.rng.chance(50) {
             draft.step(Step::HealLinks);
             draft.step(Step::Cut(Who::All, Who::At(2), Traffic::Records));
+            // The first one may catch up: then the other has records, and does not know that they are committed.
+            draft.wait(0, 700);
         }
         draft.step(Step::AwaitProduce(0)).step(Step::Kill(A));
         // The quorum needs it, and it is no member any more.
@@ -543,35 +607,116 @@ fn quick_return(draft: &mut Draft<'_>) {
     draft.step(Step::Mend).step(Step::AwaitWhole);
 }
 
-fn late_isr_change(draft: &mut Draft<'_>) {
-    let (controller, leader, follower) = (Who::At(0), Who::At(1), Who::At(2));
-    draft.step(Step::AwaitWhole);
+/// Orders the nodes so that `B` is a follower whose leader is not the controller: calls to oneself pass no relay.
+fn follower_of_a_remote_leader(draft: &mut Draft<'_>) {
+    draft.step(Step::AwaitWhole).step(Step::SpreadLeaders);
     draft.step(Step::Order([Role::Controller, Role::Any]));
-    draft.step(Step::Kill(follower)).wait(50, 150);
-    draft
-        .step(Step::Start(follower))
-        .step(Step::AwaitLine(2, REGISTERED));
-    // The leader is not heard any more, either: all that follows has to happen within its session.
-    draft.step(Step::Cut(leader, controller, Traffic::Requests));
-    draft.step(Step::AwaitLine(1, ASKS_FOR_ISR));
-    if draft.rng.chance(40) {
-        draft.step(Step::Stop(follower));
-        draft.step(Step::Hear(controller)).wait(600, 900);
-    } else {
-        draft.step(Step::PowerCut(follower));
-        // It does not get back what it lost.
-        draft.step(Step::Cut(follower, leader, Traffic::Records));
+}
+
+fn late_isr_change(draft: &mut Draft<'_>) {
+    for is_back in [false, true] {
+        follower_of_a_remote_leader(draft);
         draft
-            .step(Step::Start(follower))
-            .step(Step::AwaitLine(2, REGISTERED));
-        draft.step(Step::Hear(controller));
-        draft.step(Step::Cut(follower, controller, Traffic::Records));
-        draft.wait(600, 900).step(Step::Kill(leader));
-        // The controller alone is in sync now: whoever leads before it is back lacks records.
-        draft.wait(200, 600).step(Step::Kill(controller));
-        draft.step(Step::Start(controller)).wait(300, 1500);
+            .step(Step::Kill(B))
+            .step(Step::Calls(Order::HoldIsrChanges));
+        draft
+            .step(Step::Start(B))
+            .step(Step::AwaitLine(2, ASKS_FOR_ISR));
+        draft.wait(100, 300).step(Step::PowerCut(B));
+        if is_back {
+            // It does not get back what it lost.
+            draft.step(Step::Cut(B, Who::All, Traffic::Records));
+            draft
+                .step(Step::Start(B))
+                .step(Step::AwaitLine(1, REGISTERED));
+        }
+        draft.wait(300, 600).step(Step::Calls(Order::Pass));
+        draft.wait(400, 700).step(Step::Mend);
     }
-    draft.step(Step::Mend).step(Step::AwaitWhole);
+    draft.step(Step::AwaitWhole);
+}
+
+fn late_shrink(draft: &mut Draft<'_>) {
+    follower_of_a_remote_leader(draft);
+    draft.step(Step::Calls(Order::HoldIsrChanges));
+    draft.step(Step::Cut(B, Who::All, Traffic::Records));
+    draft.step(Step::AwaitLine(2, ASKS_FOR_ISR)).wait(300, 900);
+    if draft.rng.chance(50) {
+        draft.step(Step::Kill(Who::At(2))).wait(100, 600);
+    }
+}
+
+fn lost_answers(draft: &mut Draft<'_>) {
+    draft.step(Step::Order([Role::Controller, Role::Any]));
+    draft
+        .step(Step::Kill(B))
+        .step(Step::Calls(Order::LoseAnswers));
+    draft.step(Step::Start(B)).wait(600, 1200);
+    draft
+        .step(Step::Calls(Order::Pass))
+        .step(Step::AwaitLine(1, REGISTERED));
+    draft.step(Step::Calls(Order::LoseAnswers));
+    draft.step(Step::AwaitLine(2, ASKS_FOR_ISR)).wait(0, 300);
+    let dies = Who::At(draft.rng.index(3));
+    draft.step(Step::Kill(dies)).wait(0, 600);
+}
+
+fn repeated_calls(draft: &mut Draft<'_>) {
+    follower_of_a_remote_leader(draft);
+    // Calls that let it in.
+    draft.step(Step::Kill(B)).step(Step::Start(B));
+    draft.step(Step::AwaitLine(2, ASKS_FOR_ISR)).wait(200, 400);
+    draft.step(Step::Cut(B, Who::All, Traffic::Records));
+    draft
+        .wait_sessions(160, 180)
+        .step(Step::Calls(Order::Repeat));
+    draft.wait(500, 900);
+}
+
+/// Files that take several steps to write or replace, by a part of their path, and about how many.
+const FILES: [(&str, u64); 6] = [
+    ("leader-epoch-checkpoint", 3),
+    ("cleaner-offset-checkpoint", 3),
+    ("partition.metadata", 3),
+    // Written when a segment is rolled.
+    ("index", 6),
+    // `.cleaned`, `.swap` and `.deleted`.
+    (".log.", 6),
+    ("raft/snapshots", 5),
+];
+
+fn half_done_files(draft: &mut Draft<'_>) {
+    draft.step(Step::AwaitWhole);
+    let role = important(draft);
+    draft.step(Step::Order([role, Role::Any]));
+    for (text, steps) in FILES {
+        let fault = Disk::HangAt(text, draft.rng.below(steps + 1));
+        draft.step(Step::Disk(A, fault));
+        die_half_way(draft);
+    }
+    draft.step(Step::AwaitWhole);
+}
+
+/// `A` dies where its disk has stopped it, and comes back.
+fn die_half_way(draft: &mut Draft<'_>) {
+    let death = if draft.rng.chance(40) {
+        Step::PowerCut(A)
+    } else {
+        Step::Kill(A)
+    };
+    draft
+        .step(Step::AwaitLine(0, HANGS_AT))
+        .step(death)
+        .step(Step::HealDisks);
+    draft
+        .step(Step::Start(A))
+        .step(Step::AwaitLine(0, REGISTERED));
+}
+
+fn full_disk(draft: &mut Draft<'_>) {
+    let role = important(draft);
+    draft.step(Step::Order([role, Role::Any]));
+    draft.step(Step::Disk(A, Disk::Full)).wait_sessions(30, 200);
 }
 
 fn power_loss(draft: &mut Draft<'_>) {
@@ -589,7 +734,7 @@ fn hanging_disk(draft: &mut Draft<'_>) {
     let role = important(draft);
     draft.step(Step::AwaitWhole);
     draft.step(Step::Order([role, Role::Any]));
-    draft.step(Step::HangSyncs(A)).wait(200, 7000);
+    draft.step(Step::Disk(A, Disk::HangSyncs)).wait(200, 7000);
     if draft.rng.chance(50) {
         // What was being written may be there in part.
         draft.step(Step::PowerCut(A));
@@ -602,7 +747,7 @@ fn failing_disk(draft: &mut Draft<'_>) {
     let role = important(draft);
     draft.step(Step::AwaitWhole);
     draft.step(Step::Order([role, Role::Any]));
-    draft.step(Step::FailSyncs(A)).wait(200, 3000);
+    draft.step(Step::Disk(A, Disk::FailSyncs)).wait(200, 3000);
     draft.step(Step::PowerCut(A)).step(Step::HealDisks);
     draft.wait(0, 1000).step(Step::Mend).step(Step::AwaitWhole);
 }
@@ -636,11 +781,32 @@ fn moves(draft: &mut Draft<'_>) {
         draft.step(Step::Order([role, Role::Any]));
         draft.step(Step::Move).wait(0, 300);
         draft.step(Step::AwaitProduce(0)).step(Step::Kill(A));
-        draft.wait(0, 1000).step(Step::Start(A)).wait(0, 1000);
+        // Another target, with a node in it that can't catch up.
+        draft.wait(200, 800).step(Step::Move);
+        draft.step(Step::Start(A)).wait(0, 1000);
     }
     draft.step(Step::MoveBack).wait(0, 300);
     draft.step(Step::Kill(B)).wait(0, 1000);
     draft.step(Step::Mend).step(Step::AwaitWhole);
+}
+
+fn directory_moves(draft: &mut Draft<'_>) {
+    draft.step(Step::AwaitWhole);
+    let role = important(draft);
+    draft.step(Step::Order([role, Role::Any]));
+    // While a log is copied, and around the moment in which both directories have it.
+    for (directory, (text, steps)) in [("-future", 60), ("partition-journal", 12)]
+        .into_iter()
+        .enumerate()
+    {
+        let fault = Disk::HangAt(text, draft.rng.below(steps));
+        draft
+            .step(Step::Disk(A, fault))
+            .step(Step::MoveToDirectory(A, directory));
+        die_half_way(draft);
+        draft.wait(300, 900);
+    }
+    draft.step(Step::AwaitWhole);
 }
 
 fn lossy_links(draft: &mut Draft<'_>) {

@@ -60,7 +60,7 @@ impl Setup {
         let network = choose_network(options.network, &mut faults, &mut missing);
         let lossy = choose_disk(&options.program, &mut faults, &mut missing);
         let faketime = choose_clock(&mut faults, &mut missing);
-        let (scenarios, must_meet) = if let Some(one) = named {
+        let (scenarios, mut must_meet) = if let Some(one) = named {
             let lacks = one.faults.iter().any(|fault| !faults.contains(fault));
             let why = missing.join("; ");
             ensure!(!lacks, "{} can't be run here: {why}", one.name);
@@ -76,6 +76,7 @@ impl Setup {
             );
             (scenarios, must_meet(&faults, options.nodes))
         };
+        must_meet.extend([met::ENTRY_CHECKED, met::REPLICA_CHECKED]);
         Ok(Self {
             scenarios,
             must_meet,
@@ -84,6 +85,13 @@ impl Setup {
             faketime,
             missing,
         })
+    }
+
+    /// Whether single calls to the controller are lost or repeated.
+    pub(super) fn has_relays(&self) -> bool {
+        self.scenarios
+            .iter()
+            .any(|scenario| scenario.faults.contains(&Fault::Calls))
     }
 
     /// Whether producers are answered only after syncs.
@@ -169,16 +177,16 @@ fn choose_disk(
     faults: &mut Vec<Fault>,
     missing: &mut Vec<String>,
 ) -> Option<PathBuf> {
-    if !faults.iter().any(|fault| fault.needs_a_lossy_disk()) {
+    if !faults.iter().any(|fault| fault.needs_a_lossy_node()) {
         return None;
     }
     let lossy = program.with_file_name("ottla-fault");
     if lossy.is_file() {
         return Some(lossy);
     }
-    faults.retain(|fault| !fault.needs_a_lossy_disk());
+    faults.retain(|fault| !fault.needs_a_lossy_node());
     missing.push(format!(
-        "disks lose nothing, because {} is not there: it is built by \
+        "disks and calls lose nothing, because {} is not there: it is built by \
          cargo build -p ottla-jepsen --features node",
         lossy.display()
     ));

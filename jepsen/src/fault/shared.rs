@@ -52,6 +52,8 @@ pub(super) struct Shared {
     pub(super) sent: Notify,
     /// Requests without an answer, by node and kind.
     under_way: RefCell<BTreeMap<(i32, Verb), usize>>,
+    /// Produce requests without an answer, by key.
+    sending: RefCell<BTreeMap<Key, usize>>,
     /// What happened how often, by the names of [`met`](super::scenario::met).
     pub(super) met: RefCell<BTreeMap<&'static str, u64>>,
     /// When clients and faults end, in the time of the process.
@@ -87,6 +89,7 @@ impl Shared {
             stale: Notify::new(),
             sent: Notify::new(),
             under_way: RefCell::default(),
+            sending: RefCell::default(),
             met: RefCell::default(),
             recorder: RefCell::new(recorder),
             until: Cell::default(),
@@ -128,16 +131,23 @@ impl Shared {
     }
 
     /// A request to send or to poll has gone out to a node.
-    pub(super) fn began_at(&self, node: i32, verb: Verb) {
+    pub(super) fn began_at(&self, node: i32, (verb, key): (Verb, Key)) {
         let mut under_way = self.under_way.borrow_mut();
         *under_way.entry((node, verb)).or_default() += 1;
         if verb == Verb::Send {
+            *self.sending.borrow_mut().entry(key).or_default() += 1;
             self.sent.notify_waiters();
         }
     }
 
     /// It is answered, or given up.
-    pub(super) fn ended_at(&self, node: i32, verb: Verb) {
+    pub(super) fn ended_at(&self, node: i32, (verb, key): (Verb, Key)) {
+        if verb == Verb::Send {
+            self.sending
+                .borrow_mut()
+                .entry(key)
+                .and_modify(|count| *count -= 1);
+        }
         if let Some(count) = self.under_way.borrow_mut().get_mut(&(node, verb)) {
             *count = count.saturating_sub(1);
         }
@@ -147,6 +157,19 @@ impl Shared {
     pub(super) fn under_way(&self, node: i32, verb: Verb) -> usize {
         let under_way = self.under_way.borrow();
         under_way.get(&(node, verb)).copied().unwrap_or(0)
+    }
+
+    /// Whether a produce request is under way for a partition that has a replica on the node.
+    pub(super) fn is_written_to(&self, node: i32) -> bool {
+        let view = self.view.borrow();
+        let is_there = |key| {
+            view.partition(key)
+                .is_some_and(|known| known.replicas.contains(&node))
+        };
+        self.sending
+            .borrow()
+            .iter()
+            .any(|(key, count)| *count > 0 && is_there(*key))
     }
 
     /// Something happened that a scenario asks for.

@@ -1,5 +1,6 @@
 //! Requests about one topic of one partition, each over a connection of its own.
 
+use std::path::Path;
 use std::time::Duration;
 
 use ottla::wire::Uuid;
@@ -8,6 +9,9 @@ use ottla::wire::messages::Request;
 use ottla::wire::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
+use ottla::wire::messages::alter_replica_log_dirs::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
+};
 use ottla::wire::messages::create_topics::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
@@ -15,6 +19,7 @@ use ottla::wire::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
 };
 use ottla::wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
+use ottla::wire::messages::elect_leaders::ElectLeadersRequest;
 use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla::wire::messages::init_producer_id::InitProducerIdRequest;
 use ottla::wire::messages::list_offsets::{
@@ -27,7 +32,7 @@ use ottla_storage::{ProducerEpoch, ProducerId};
 
 use super::client::{Answer, CallError, Connection};
 use super::outcome::Trouble;
-use super::shared::Shared;
+use super::shared::{Shared, TOPIC};
 
 /// How long a node may work on an admin request; a little later the client gives up.
 const ADMIN_WITHIN: Duration = Duration::from_secs(4);
@@ -137,6 +142,32 @@ impl Shared {
         accepted(Some(
             refused.map_or(ErrorCode::None, |told| told.error_code),
         ))
+    }
+
+    /// Asks a node to move its replicas of the log workload to one of its directories.
+    pub(super) async fn move_to_directory(&self, node: i32, path: &Path) -> Result<(), Trouble> {
+        let request = AlterReplicaLogDirsRequest {
+            dirs: vec![AlterReplicaLogDir {
+                path: path.to_string_lossy(),
+                topics: vec![AlterReplicaLogDirTopic {
+                    name: TOPIC.into(),
+                    partitions: (0..).take(self.keys.len()).collect(),
+                }],
+            }],
+        };
+        self.ask(node, &request, DATA_WITHIN).await.map(drop)
+    }
+
+    /// Asks for the preferred replica of every partition to lead.
+    pub(super) async fn elect_preferred(&self) -> Result<(), Trouble> {
+        let request = ElectLeadersRequest {
+            topic_partitions: None,
+            timeout_ms: millis(ADMIN_WITHIN),
+            ..ElectLeadersRequest::default()
+        };
+        self.ask(self.any_node(), &request, ANSWER_WITHIN)
+            .await
+            .map(drop)
     }
 
     /// Makes an idempotent producer.

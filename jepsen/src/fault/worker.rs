@@ -264,7 +264,7 @@ impl Worker {
         &self,
         node: i32,
         connection: &mut Connection,
-        verb: Verb,
+        (verb, key): (Verb, Key),
         request: &R,
     ) -> Result<Answer<R>, Trouble> {
         let within = match verb {
@@ -273,12 +273,12 @@ impl Worker {
         };
         let is_sent = Cell::new(false);
         let sent = || {
-            self.shared.began_at(node, verb);
+            self.shared.began_at(node, (verb, key));
             is_sent.set(true);
         };
         let answer = connection.call_telling(request, within, sent).await;
         if is_sent.get() {
-            self.shared.ended_at(node, verb);
+            self.shared.ended_at(node, (verb, key));
         }
         answer.map_err(Trouble::Call)
     }
@@ -339,7 +339,7 @@ impl Worker {
         let batch = (batch.to_vec(), -1);
         let request = produce_request(topic, partition(key), batch, PRODUCE_HELD);
         let mut connection = self.connection(leader).await?;
-        let answer = self.call(leader, &mut connection, Verb::Send, &request);
+        let answer = self.call(leader, &mut connection, (Verb::Send, key), &request);
         let answer = answer.await?;
         let response = answer.decode().map_err(Trouble::Call)?;
         self.connections.insert(leader, connection);
@@ -390,7 +390,7 @@ impl Worker {
         let leader = leader.ok_or(Trouble::NoLeader)?;
         let request = self.fetch_request(leader);
         let mut connection = self.connection(leader).await?;
-        let answer = self.call(leader, &mut connection, Verb::Poll, &request);
+        let answer = self.call(leader, &mut connection, (Verb::Poll, key), &request);
         let answer = answer.await?;
         let response = answer.decode().map_err(Trouble::Call)?;
         self.connections.insert(leader, connection);

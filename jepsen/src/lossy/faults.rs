@@ -1,12 +1,18 @@
 //! Faults of single directories, asked for while the process runs.
 //!
-//! The file `FAULTS` in the durable directory is read at every sync. Each line is `fail-sync PATH` or `hang-sync PATH`:
-//! syncs of files and directories at PATH, which is below the live directory, fail, or do not come back for as long as the
-//! line is there. Reads, writes into the page cache and renames go on as before.
+//! The file `FAULTS` in the durable directory is read at every sync and every change. A fault lasts for as long as its line
+//! is there; PATH is below the live directory.
+//!
+//! - `fail-sync PATH`, `hang-sync PATH`: syncs of files and directories there fail, or do not come back. Reads, writes into the
+//!   page cache and renames go on as before.
+//! - `full PATH`: no file there grows.
+//! - `hang-at COUNT TEXT`: after COUNT changes or syncs of files whose path has TEXT in it, the next ones do not begin. A kill
+//!   then hits that work half done.
 
 use std::fs;
-use std::io;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -14,18 +20,27 @@ use std::time::Duration;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// What a disk says that has lost a write.
 const EIO: i32 = 5;
+const ENOSPC: i32 = 28;
+/// How the line on stderr begins that says where `hang-at` has stopped a thread.
+pub const HANGS_AT: &str = "disk: hangs at";
+/// How the line on stderr begins that says which write `full` has refused.
+pub const NO_SPACE: &str = "disk: no space for";
 
 /// The faults of one disk.
 #[derive(Debug)]
 pub(super) struct Faults {
     file: PathBuf,
     live: PathBuf,
+    /// Changes that `hang-at` has counted.
+    counted: AtomicU64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     Fail,
     Hang,
+    Full,
+    HangAfter(u64),
 }
 
 impl Faults {
@@ -33,26 +48,68 @@ impl Faults {
         Self {
             file: durable.join("FAULTS"),
             live: live.to_owned(),
+            counted: AtomicU64::new(0),
         }
     }
 
     /// Called before a sync of what is at `path`, with no lock held.
     pub(super) fn before_sync(&self, path: &Path) -> io::Result<()> {
-        let below = path.strip_prefix(&self.live).unwrap_or(path);
-        loop {
-            // A process that nobody torments has no such file.
-            let asked = fs::read_to_string(&self.file).unwrap_or_default();
-            match fault_of(&asked, below) {
-                None => return Ok(()),
-                Some(Fault::Fail) => return Err(io::Error::from_raw_os_error(EIO)),
-                #[expect(
-                    clippy::disallowed_methods,
-                    reason = "a sync that hangs blocks its thread"
-                )]
-                Some(Fault::Hang) => thread::sleep(LOOK_EVERY),
-            }
+        self.before_change(path);
+        match self.wait_while(Fault::Hang, path) {
+            Some(Fault::Fail) => Err(io::Error::from_raw_os_error(EIO)),
+            _ => Ok(()),
         }
     }
+
+    /// Called before a file is cut, renamed or removed, with no lock held.
+    pub(super) fn before_change(&self, path: &Path) {
+        if let Some(fault @ Fault::HangAfter(count)) = self.at(path)
+            && self.counted.fetch_add(1, Ordering::Relaxed) >= count
+        {
+            tell(HANGS_AT, path);
+            self.wait_while(fault, path);
+        }
+    }
+
+    /// Called before a write, with no lock held.
+    pub(super) fn before_write(&self, path: &Path, grows: impl FnOnce() -> bool) -> io::Result<()> {
+        self.before_change(path);
+        if self.is_full(path) && grows() {
+            tell(NO_SPACE, path);
+            return Err(io::Error::from_raw_os_error(ENOSPC));
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_full(&self, path: &Path) -> bool {
+        self.at(path) == Some(Fault::Full)
+    }
+
+    /// Returns the fault that comes after it, if any.
+    fn wait_while(&self, fault: Fault, path: &Path) -> Option<Fault> {
+        loop {
+            let now = self.at(path);
+            if now != Some(fault) {
+                return now;
+            }
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "a disk that hangs blocks its thread"
+            )]
+            thread::sleep(LOOK_EVERY);
+        }
+    }
+
+    fn at(&self, path: &Path) -> Option<Fault> {
+        // A process that nobody torments has no such file.
+        let asked = fs::read_to_string(&self.file).ok()?;
+        fault_of(&asked, path.strip_prefix(&self.live).unwrap_or(path))
+    }
+}
+
+fn tell(what: &str, path: &Path) {
+    // In one write: the node's log goes to the same file.
+    let _ = io::stderr().write_all(format!("{what} {}\n", path.display()).as_bytes());
 }
 
 /// The first fault that was asked for at this path.
@@ -62,6 +119,12 @@ fn fault_of(asked: &str, path: &Path) -> Option<Fault> {
         let fault = match kind {
             "fail-sync" => Fault::Fail,
             "hang-sync" => Fault::Hang,
+            "full" => Fault::Full,
+            "hang-at" => {
+                let (count, text) = at.split_once(' ')?;
+                let fault = Fault::HangAfter(count.parse().ok()?);
+                return path.to_str()?.contains(text).then_some(fault);
+            }
             _ => return None,
         };
         path.starts_with(at).then_some(fault)
@@ -74,12 +137,14 @@ mod tests {
 
     #[test]
     fn a_fault_is_of_one_directory() {
-        let asked = "hang-sync b\nfail-sync a/t-0\n";
+        let asked = "hang-sync b\nfail-sync a/t-0\nfull c\nhang-at 2 .swap\n";
         let of = |path: &str| fault_of(asked, Path::new(path));
         assert_eq!(of("b/t-0/0.log"), Some(Fault::Hang));
         assert_eq!(of("b"), Some(Fault::Hang));
         assert_eq!(of("a/t-0"), Some(Fault::Fail));
         assert_eq!(of("a/t-00"), None);
         assert_eq!(of("a"), None);
+        assert_eq!(of("c/t-0/0.log"), Some(Fault::Full));
+        assert_eq!(of("a/t-1/0.log.swap"), Some(Fault::HangAfter(2)));
     }
 }

@@ -111,6 +111,10 @@ impl Fs for LossyDisk {
     }
 
     fn space(&self, dir: &Path) -> io::Result<Space> {
-        StdFs.space(dir)
+        let mut space = StdFs.space(dir)?;
+        if self.faults.is_full(dir) {
+            space.available = 0;
+        }
+        Ok(space)
     }
 }

@@ -4,8 +4,7 @@
 //! - `loss`: a leader that was elected cleanly has every record that was committed or acknowledged with `acks=all`.
 //! - `divergence`: below their high watermarks the logs of a partition's replicas are the same.
 //! - `log matching`: two logs that have a batch of the same leader epoch and offset are the same up to it.
-//! - `restart`: a new process of a broker never leads under the leader epoch of the one before.
-//! - `repeated registration`: a process that registers again keeps its broker epoch.
+//! - `decision`: what [`decisions`](crate::decisions) asks of each record of the metadata log.
 //! - `orderly stop`: a node that stopped in order knows afterwards what was committed.
 //! - `refused`: a batch whose producer was told that it is not written is in no log, nor ever will be.
 //! - `compaction`, `producer`: a compacted log has the latest record of each key, and knows its producer's last batch.
@@ -34,10 +33,10 @@ use super::log_content::{Batch, batches, raw};
 use super::mark::{Content, Left, Mark};
 use super::node::{Node, broker, position};
 use super::rules::{
-    check_members, check_minimum, check_order, check_recovered, check_restart, count_move,
-    eligible, standing, state,
+    check_members, check_minimum, check_order, check_recovered, count_move, eligible, standing,
 };
 use super::table::Writer;
+use crate::decisions::state;
 
 /// A broken rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -631,7 +630,7 @@ impl Oracle {
                 check_members(after, index.get(), partition)?;
             }
         }
-        for (id, change) in &delta.brokers {
+        for change in delta.brokers.values() {
             let (Some(old), Some(new)) = (&change.old, &change.new) else {
                 continue;
             };
@@ -641,18 +640,11 @@ impl Oracle {
             if !old.in_controlled_shutdown && new.in_controlled_shutdown {
                 counts.add("controlled shutdown");
             }
-            if old.epoch != new.epoch {
-                check_restart(before, after, *id)?;
-                if old.incarnation == new.incarnation {
-                    let text = format!("broker {id} registered twice and got another epoch");
-                    return Err(Violation::new("repeated registration", text));
-                }
-            }
         }
         self.check_joined(scene, &delta)
     }
 
-    /// M2; also counts what kind of change it was.
+    /// Elections; also counts what kind of change it was.
     fn check_change(
         &mut self,
         key: ReplicaKey,
@@ -672,22 +664,7 @@ impl Oracle {
                 ),
             )
         };
-        if new.partition_epoch <= old.partition_epoch {
-            return Err(bad("the partition epoch does not rise"));
-        }
-        if new.leader_epoch < old.leader_epoch {
-            return Err(bad("the leader epoch falls"));
-        }
-        if new.leader != old.leader && new.leader_epoch == old.leader_epoch {
-            return Err(bad("another leader in the same leader epoch"));
-        }
         let is_one = old.partition_epoch.next() == Some(new.partition_epoch);
-        let is_same = new.leader == old.leader
-            && new.replicas == old.replicas
-            && new.adding_replicas == old.adding_replicas;
-        if is_one && is_same && new.leader_epoch != old.leader_epoch {
-            return Err(bad("a leader epoch begins, and nobody else leads"));
-        }
         if new.isr.len() < old.isr.len() {
             counts.add("ISR shrink");
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla::metadata::{BrokerId, MetadataImage, PartitionImage, RecoveryState};
+use ottla::metadata::{BrokerId, MetadataImage, PartitionImage};
 use ottla::replica::ReplicaKey;
 use ottla::replica::view::View;
 use ottla_storage::{LeaderEpoch, LogView};
@@ -12,6 +12,7 @@ use super::count::Counts;
 use super::history::History;
 use super::log_content::{Batch, batches, raw};
 use super::mark::{Left, Mark};
+use crate::decisions::state;
 
 /// R3.
 pub(super) fn check_minimum(
@@ -92,28 +93,6 @@ pub(super) fn standing(view: &View) -> String {
         log.log_start(),
         log.log_end(),
         LeaderEpoch::to_wire(log.last_epoch()),
-    )
-}
-
-/// A partition's state in a few words.
-pub(super) fn state(partition: &PartitionImage) -> String {
-    let ids = |ids: &[BrokerId]| {
-        let ids = ids.iter().map(|id| id.get().to_string());
-        ids.collect::<Vec<_>>().join(",")
-    };
-    format!(
-        "leader {} epoch {}/{} replicas {} isr {} elr {} last {}{}",
-        BrokerId::to_wire(partition.leader),
-        partition.leader_epoch,
-        partition.partition_epoch.get(),
-        ids(&partition.replicas),
-        ids(&partition.isr),
-        ids(&partition.elr),
-        ids(&partition.last_known_elr),
-        match partition.recovery_state {
-            RecoveryState::Recovered => "",
-            RecoveryState::Recovering => " recovering",
-        },
     )
 }
 
@@ -224,34 +203,6 @@ pub(super) fn check_members(
     };
     if partition.isr.iter().any(is_fenced) {
         return Err(bad("a fenced broker is in sync"));
-    }
-    Ok(())
-}
-
-/// A new process of a broker never leads under the leader epoch of the one before: its log may be shorter.
-pub(super) fn check_restart(
-    before: &MetadataImage,
-    after: &MetadataImage,
-    broker: BrokerId,
-) -> Result<(), Violation> {
-    for topic in before.topics().iter() {
-        for (index, old) in topic.partitions() {
-            let new = after
-                .topics()
-                .by_id(topic.id())
-                .and_then(|topic| topic.partition(index));
-            if let Some(new) = new.filter(|_| old.leader == Some(broker))
-                && new.leader == Some(broker)
-                && new.leader_epoch == old.leader_epoch
-            {
-                let text = format!(
-                    "broker {broker} came back and still leads partition {} in leader epoch {}",
-                    index.get(),
-                    old.leader_epoch
-                );
-                return Err(Violation::new("restart", text));
-            }
-        }
     }
     Ok(())
 }

@@ -22,6 +22,7 @@ use super::plan::{Plan, Shape};
 use super::quorum::{Proposal, Quorum};
 use super::simulated::Outcome;
 use super::trace::Trace;
+use crate::decisions;
 use crate::rng::Rng;
 
 /// How long a quorum without a majority waits before it elects.
@@ -267,7 +268,7 @@ impl<'p> World<'p> {
                     .iter()
                     .find(|id| lives(id))
                 {
-                    let state = super::rules::state(partition);
+                    let state = decisions::state(partition);
                     let text = format!(
                         "partition {} has no leader although {id} lives: {state}",
                         index.get()
@@ -505,14 +506,16 @@ impl<'p> World<'p> {
 
     /// An entry is committed: it is in the log, and every node will have it.
     pub(super) fn commit(&mut self, proposal: Proposal) -> Result<Option<Applied>, Violation> {
-        let fenced = fenced_in(&proposal.bytes);
+        let entry = Entry::decode(&proposal.bytes);
+        let entry = entry.map_err(|error| Violation::new("M1", error.to_string()))?;
+        let fenced = fenced_in(&entry);
         let (before, after, applied) = self.quorum.commit(proposal.bytes);
         self.trace.add(after.digest());
         self.tell(|| {
             let topics = after.topics().iter();
             let partitions = topics.flat_map(|topic| topic.partitions());
             let partitions =
-                partitions.map(|(index, p)| format!("{}: {}", index.get(), super::rules::state(p)));
+                partitions.map(|(index, p)| format!("{}: {}", index.get(), decisions::state(p)));
             let fenced = after.brokers().iter().filter(|broker| broker.is_fenced);
             let fenced: Vec<_> = fenced.map(|broker| broker.id.get()).collect();
             let partitions: Vec<_> = partitions.collect();
@@ -527,6 +530,9 @@ impl<'p> World<'p> {
             let text = format!("a decision does not apply: {applied:?}");
             return Err(Violation::new("M1", text));
         }
+        // What a crash has taken is seen in the logs themselves.
+        decisions::check(&before, &entry, |_| false)
+            .map_err(|text| Violation::new("decision", text))?;
         let is_anybody_allowed = self.plan.shape.is_unclean_allowed || self.is_operator_here;
         let (degraded, wiped) = (&self.degraded, &self.wiped);
         let is_flushed = self.plan.shape.flush_on_ack;
@@ -703,10 +709,8 @@ impl<'p> World<'p> {
 }
 
 /// The brokers that an entry fences.
-fn fenced_in(entry: &[u8]) -> BTreeSet<BrokerId> {
-    let records = Entry::decode(entry).map(|entry| entry.records);
-    let records = records.unwrap_or_default();
-    let fenced = records.iter().filter_map(|record| match record {
+fn fenced_in(entry: &Entry) -> BTreeSet<BrokerId> {
+    let fenced = entry.records.iter().filter_map(|record| match record {
         Record::BrokerChange(change) if change.fenced == Some(true) => {
             BrokerId::from_wire(change.broker)
         }

@@ -114,7 +114,6 @@ impl Namespaces {
         let rules = match traffic {
             Traffic::Everything => rule(sender, "drop"),
             Traffic::Records => between(sender, CLIENTS_PORT),
-            Traffic::Requests => rule(sender, &format!("tcp dport {QUORUM_PORT} drop")),
         };
         self.nft(to, &rules)
     }
@@ -139,7 +138,7 @@ impl Namespaces {
     pub(super) fn cut_clients(&self, node: i32) -> Result<()> {
         let clients = self.host(CLIENTS);
         let both = format!(
-            "add rule inet ottla clients ip saddr {clients} drop\n\
+            "add rule inet ottla input ip saddr {clients} drop\n\
              add rule inet ottla output ip daddr {clients} drop\n"
         );
         self.nft(node, &both)
@@ -166,11 +165,6 @@ impl Namespaces {
         // One that fails must not leave the others cut.
         let healed: Vec<_> = self.nodes.iter().map(heal).collect();
         healed.into_iter().collect()
-    }
-
-    /// Ends what is done to packets that other nodes send to this one.
-    pub(super) fn heal_to(&self, node: i32) -> Result<()> {
-        self.nft(node, "flush chain inet ottla input\n")
     }
 
     /// Counts what the rules of a node have done.
@@ -204,7 +198,6 @@ impl Namespaces {
         within(&["link", "set", "eth0", "up"])?;
         let chain = "add table inet ottla\n\
                      add chain inet ottla input { type filter hook input priority 0 ; }\n\
-                     add chain inet ottla clients { type filter hook input priority 0 ; }\n\
                      add chain inet ottla output { type filter hook output priority 0 ; }\n";
         self.nft(node, chain)?;
         if has_queues {

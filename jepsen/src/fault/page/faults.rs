@@ -59,7 +59,12 @@ pub(super) fn lanes(
                 close(&mut open, *at, &|(lane, _)| lane > links);
                 "gap"
             }
-            "hang-syncs" | "fail-syncs" => "disk",
+            "hang-syncs" | "fail-syncs" | "fill-disk" | "hang-at-file" => "disk",
+            "hold-isr-changes" | "lose-answers" | "repeat-calls" => "calls",
+            "pass-calls" => {
+                close(&mut open, *at, &|(_, class)| class == "calls");
+                continue;
+            }
             "start" => {
                 close(&mut open, *at, &|(lane, class)| {
                     class == "down" && ids.contains(&lane)

@@ -1,0 +1,113 @@
+//! Follows what a node writes to its log: events that a run counts, lines that no healthy node writes, and its broker epoch.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+
+use ottla::metadata::BrokerEpoch;
+
+use super::scenario::{REGISTERED, TRUNCATES, met};
+use crate::{lossy, relay};
+
+/// What a line says, and what that tells of the run.
+const EVENTS: [(&str, &str); 9] = [
+    ("has moved to another directory", met::DIRECTORY_MOVE),
+    (TRUNCATES, met::TRUNCATION),
+    ("isr_shrunk=", met::ISR_SHRINK),
+    ("isr_grown=", met::ISR_GROWTH),
+    (relay::CALL, met::CALL),
+    (relay::LOST, met::LOST_CALL),
+    (relay::REPEATED, met::REPEATED_CALL),
+    (lossy::HANGS_AT, met::HALF_DONE),
+    (lossy::NO_SPACE, met::NO_SPACE),
+];
+/// What no line of a healthy node holds.
+const BUGS: [&str; 9] = [
+    "panicked at",
+    // Disks lose what was not synced, and damage nothing.
+    "was on stable storage",
+    "is damaged",
+    "how far logs were cleaned is not known",
+    "the log is offline",
+    "UNKNOWN_SERVER_ERROR",
+    "metadata differ from the controller's",
+    "a decision does not apply",
+    "an entry of the metadata log was rejected",
+];
+
+/// The log of one node, over all its restarts.
+#[derive(Debug)]
+pub(super) struct NodeLog {
+    path: PathBuf,
+    file: File,
+    /// The beginning of a line that is still being written.
+    partial: Vec<u8>,
+    /// How many lines have told of each event.
+    pub(super) met: BTreeMap<&'static str, u64>,
+    /// The broker epoch that the node was given last.
+    pub(super) epoch: Option<BrokerEpoch>,
+}
+
+impl NodeLog {
+    pub(super) fn create(path: PathBuf) -> io::Result<Self> {
+        Ok(Self {
+            file: File::create_new(&path)?,
+            path,
+            partial: Vec::new(),
+            met: BTreeMap::new(),
+            epoch: None,
+        })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Reads the new lines; returns those that tell of a bug.
+    pub(super) fn read(&mut self) -> io::Result<Vec<String>> {
+        self.file.read_to_end(&mut self.partial)?;
+        let last = self.partial.iter().rposition(|byte| *byte == b'\n');
+        let whole: Vec<_> = self.partial.drain(..last.map_or(0, |at| at + 1)).collect();
+        let mut bugs = Vec::new();
+        for line in String::from_utf8_lossy(&whole).lines() {
+            for (_, event) in EVENTS.iter().filter(|(text, _)| line.contains(text)) {
+                *self.met.entry(event).or_default() += 1;
+            }
+            self.epoch = epoch_in(line).or(self.epoch);
+            if BUGS.iter().any(|bug| line.contains(bug)) {
+                bugs.push(line.to_owned());
+            }
+        }
+        Ok(bugs)
+    }
+}
+
+fn epoch_in(line: &str) -> Option<BrokerEpoch> {
+    let (_, fields) = line.split_once(REGISTERED)?;
+    BrokerEpoch::from_wire(fields.trim().strip_prefix("epoch=")?.parse().ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+
+    #[test]
+    fn whole_lines_tell_of_events_bugs_and_the_epoch() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = NodeLog::create(dir.path().join("node-1.log")).unwrap();
+        let mut node = File::options().append(true).open(log.path()).unwrap();
+        let lines = "INFO ottla::replica: truncated the log topic=w1 partition=3 from=10 to=8\n\
+                     thread 'x' panicked at src/a.rs:1\n\
+                     INFO ottla::broker: registered with the controller epoch=1";
+        node.write_all(lines.as_bytes()).unwrap();
+        assert_eq!(log.read().unwrap(), ["thread 'x' panicked at src/a.rs:1"]);
+        assert_eq!(log.epoch, None);
+        node.write_all(b"7\n").unwrap();
+        assert!(log.read().unwrap().is_empty());
+        assert_eq!(log.epoch, BrokerEpoch::from_wire(17));
+        assert_eq!(log.met, [(met::TRUNCATION, 1)].into());
+    }
+}
