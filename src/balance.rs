@@ -10,6 +10,7 @@
 
 mod leaders;
 mod load;
+mod purpose;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::metadata::BrokerId;
 use load::Loads;
+pub use purpose::Standing;
 
 /// A broker as a place for replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -111,6 +111,7 @@ impl Broker {
         let throttle = |rate| {
             let throttle = Throttle::default();
             throttle.set(rate);
+            throttle.cover_all_moves(config.live.is_balanced);
             Arc::new(throttle)
         };
         let moves = replicas.directory_moves();
@@ -137,6 +138,11 @@ impl Broker {
             aside: Aside::default(),
             all_topics: handler::metadata::AllTopics::default(),
         }
+    }
+
+    /// Whether the controller has answered within the last session.
+    pub fn has_controller(&self) -> bool {
+        self.contact.last().is_recent(crate::clock::mono())
     }
 
     /// The epoch of this process's registration, once it has one. It may change: a controller that lost it gives

@@ -34,6 +34,7 @@ mod cleaner;
 mod data_plane;
 mod desk;
 mod directories;
+mod log_sizes;
 mod memory;
 mod names;
 mod probe;

@@ -33,7 +33,7 @@ use combining::{Combining, Limits};
 use core::effect::FollowerFetch;
 use core::partition::Partition;
 use directories::Directories;
-use driver::{Closing, Departure, Driver, Event, Part};
+use driver::{Closing, Driver, Event, Part};
 use following::FromLeader;
 use isr_change::IsrAnswer;
 use replicas::Outbound;
@@ -220,7 +220,7 @@ impl Replica {
         self.home().get_or_insert(directory);
     }
 
-    /// The log is, or will be made, in another directory than before.
+    /// The log is in another directory than before.
     pub(crate) fn change_directory(&self, directory: DirectoryId) {
         *self.home() = Some(directory);
     }
@@ -236,11 +236,15 @@ impl Replica {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the log, which is to move to another directory. `None`: there is none to be had now, or none was written yet, and
-    /// then it will be made there.
-    pub(crate) fn depart(&self, to: DirectoryId) -> Option<PartitionLog> {
+    /// Has the files of a log made that was never written.
+    pub(crate) fn ask_for_files(&self) {
+        self.post(Event::Make);
+    }
+
+    /// Takes the log, which is to move to another directory. `None`: there is none to be had now.
+    pub(crate) fn depart(&self) -> Option<PartitionLog> {
         let (log, taken) = mpsc::sync_channel(1);
-        self.post(Event::Depart(Departure { to, log }));
+        self.post(Event::Depart(log));
         taken.recv().ok()
     }
 

@@ -1,12 +1,12 @@
 //! How fast replicas that are not in sync are copied (KIP-73), so that moves leave room for clients.
 //!
 //! - Each broker has one rate for what it sends as a leader and one for what it fetches as a follower. Topics say which of
-//!   their replicas these are for.
+//!   their replicas these are for. With `balance.enable` they are for every move: nobody names those of the controller.
 //! - A replica in sync is never held back: producers wait for it.
 //! - An answer is never cut for it. What it took beyond the rate is waited for afterwards, so the mean holds however large
 //!   answers are.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -41,6 +41,7 @@ impl Side {
 pub struct Throttle {
     /// Bytes a second; the largest number is no limit.
     rate: AtomicU64,
+    covers_all_moves: AtomicBool,
     balance: Mutex<Balance>,
 }
 
@@ -55,6 +56,7 @@ impl Default for Throttle {
     fn default() -> Self {
         Self {
             rate: AtomicU64::new(u64::MAX),
+            covers_all_moves: AtomicBool::new(false),
             balance: Mutex::default(),
         }
     }
@@ -108,26 +110,37 @@ impl Throttle {
         balance.left = (balance.left + earned).min(saved_max) - i128::from(bytes) * 1000;
         balance.left
     }
-}
 
-/// Whether a replica's copies are held back on the side of `me`: its topic names it, and the follower is not in sync.
-pub fn is_throttled(
-    image: &MetadataImage,
-    (topic, partition): (TopicId, PartitionIndex),
-    (side, me, follower): (Side, BrokerId, BrokerId),
-) -> bool {
-    let named = image.topic_overrides(topic);
-    let named = named.and_then(|overrides| overrides.get(side.replicas_key()));
-    let Some(named) = named.filter(|named| !named.is_empty()) else {
-        return false;
-    };
-    let known = image.topics().by_id(topic);
-    let known = known.and_then(|topic| topic.partition(partition));
-    if known.is_none_or(|known| known.isr.contains(&follower)) {
-        return false;
+    /// Says whether the rate is also for replicas that are being added and that no topic names.
+    pub fn cover_all_moves(&self, covers: bool) {
+        self.covers_all_moves.store(covers, Ordering::Relaxed);
     }
-    let mine = format!("{}:{}", partition.get(), me.get());
-    named.split(',').any(|item| item == "*" || item == mine)
+
+    /// Whether the rate is for the copy to a follower, on the side of `me`.
+    pub fn covers(
+        &self,
+        image: &MetadataImage,
+        (topic, partition): (TopicId, PartitionIndex),
+        (side, me, follower): (Side, BrokerId, BrokerId),
+    ) -> bool {
+        let known = image
+            .topics()
+            .by_id(topic)
+            .and_then(|topic| topic.partition(partition));
+        let Some(known) = known.filter(|known| !known.isr.contains(&follower)) else {
+            return false;
+        };
+        if self.covers_all_moves.load(Ordering::Relaxed)
+            && known.adding_replicas.contains(&follower)
+        {
+            return true;
+        }
+        let named = image
+            .topic_overrides(topic)
+            .and_then(|set| set.get(side.replicas_key()));
+        let mine = format!("{}:{}", partition.get(), me.get());
+        named.is_some_and(|named| named.split(',').any(|item| item == "*" || item == mine))
+    }
 }
 
 #[cfg(test)]

@@ -8,10 +8,10 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_storage::DirectoryId;
-use ottla_storage::journal::LogKey;
-use ottla_storage::log_dir::LogDir;
+use ottla_storage::journal::{LogKey, LogState};
 
 use super::{Broker, housekeeping};
 use crate::config::{Layers, LiveConfig, StaticConfig, TopicConfig};
@@ -73,15 +73,15 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
             set_strays_aside(broker.here(), &image);
         }
         apply(broker.here(), &delta, &image);
-        if was_first {
-            broker.replicas.resume_directory_moves();
-        }
         if is_about_broker(broker.id, &delta) {
             let live = LiveConfig::resolve(&broker.config_layers(&image, None));
             match live.check() {
                 Ok(live) => {
                     broker.leader_throttle.set(live.leader_rate);
                     broker.follower_throttle.set(live.follower_rate);
+                    for throttle in [&broker.leader_throttle, &broker.follower_throttle] {
+                        throttle.cover_all_moves(live.is_balanced);
+                    }
                     let moves = broker.replicas.directory_moves();
                     moves.set_rate(live.directory_rate);
                     broker.live.send_if_modified(|old| {
@@ -93,6 +93,9 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
                 // An earlier release stored what it did not use, and the controller does not know what each node was given.
                 Err(error) => tracing::error!(%error, "dynamic settings have no effect"),
             }
+        }
+        if was_first {
+            broker.replicas.resume_directory_moves();
         }
         let assignment_interval = broker.live.borrow().assignment_interval;
         let coordinators = &broker.coordinators;
@@ -277,7 +280,8 @@ fn configure_topic(here: Here<'_>, image: &MetadataImage, id: TopicId) {
 /// Sets aside the logs that no metadata know of, and old copies of replicas that went on in another directory. It is done
 /// before logs are scanned, once the image has caught up, and for the first image that replicas follow.
 ///
-/// They are renamed, never removed: the metadata may be the part that is wrong.
+/// They are renamed, not removed: the metadata may be the part that is wrong. Only a twin goes, which a crash during a move
+/// between directories leaves.
 pub fn set_strays_aside(here: Here<'_>, image: &MetadataImage) {
     for dir in here.replicas.directories() {
         for (key, state) in dir.logs() {
@@ -287,7 +291,13 @@ pub fn set_strays_aside(here: Here<'_>, image: &MetadataImage) {
             let known = image.topics().by_id(topic).zip(partition);
             let known = known.and_then(|(topic, partition)| topic.partition(partition));
             let named = known.and_then(|partition| partition.directory_of(here.id));
-            if named.is_some_and(|named| !goes_on_elsewhere(here, key, dir.id(), named)) {
+            let elsewhere = named.and_then(|named| goes_on_elsewhere(here, key, dir.id(), named));
+            if named.is_some() && elsewhere.is_none() {
+                continue;
+            }
+            if !state.is_dirty && elsewhere.as_ref() == Some(&state) {
+                // If this fails, the directory is offline and says so.
+                dir.delete(key, None, Duration::ZERO, Box::new(drop));
                 continue;
             }
             tracing::warn!(
@@ -306,9 +316,14 @@ pub fn set_strays_aside(here: Here<'_>, image: &MetadataImage) {
     }
 }
 
-/// Whether a log's replica is known to lie in another directory, and does: its disk was away for a while.
-fn goes_on_elsewhere(here: Here<'_>, key: LogKey, found: DirectoryId, named: DirectoryId) -> bool {
+/// The log of the same replica in the directory that the metadata names, if that is another one and has it.
+fn goes_on_elsewhere(
+    here: Here<'_>,
+    key: LogKey,
+    found: DirectoryId,
+    named: DirectoryId,
+) -> Option<LogState> {
     let mut dirs = here.replicas.directories().iter();
-    let is_there = |dir: &Arc<LogDir>| dir.id() == named && dir.log(key).is_some();
-    named != found && dirs.any(is_there)
+    dirs.find(|dir| dir.id() == named && named != found)?
+        .log(key)
 }

@@ -64,7 +64,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "Whether the controller spreads replicas and preferred leaders evenly over the brokers, a few partitions at a time.",
+        doc: "Whether the controller spreads replicas, their bytes and preferred leaders evenly over the brokers, a few partitions at a time.",
     },
     ConfigKey {
         name: ASSIGNMENTS,

@@ -31,6 +31,8 @@ pub struct LiveConfig {
     pub follower_rate: Option<u64>,
     /// The same for what is copied from one log directory of this broker to another.
     pub directory_rate: Option<u64>,
+    /// `balance.enable`: the controller moves replicas by itself.
+    pub is_balanced: bool,
     /// The shortest time between two target assignments of a consumer group (KIP-848) without one of its own.
     pub assignment_interval: Duration,
 }
@@ -48,6 +50,7 @@ impl LiveConfig {
             leader_rate: rate(&typed, "leader.replication.throttled.rate"),
             follower_rate: rate(&typed, "follower.replication.throttled.rate"),
             directory_rate: rate(&typed, "replica.alter.log.dirs.io.max.bytes.per.second"),
+            is_balanced: typed.flag("balance.enable"),
             assignment_interval: typed.millis("group.consumer.assignment.interval.ms"),
         }
     }

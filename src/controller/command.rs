@@ -25,7 +25,7 @@ pub use directories::{
 };
 pub use elections::{ElectLeaders, ElectionError, ElectionKind, TopicElections};
 pub use features::{FeatureChange, FeatureError, FeatureErrorKind, FeatureUpdate, UpdateFeatures};
-pub use reassignments::{AlterReassignments, ReassignError, Reassignment};
+pub use reassignments::{AlterReassignments, LogSizes, ReassignError, Reassignment};
 pub use replication::{
     AlterPartition, AlterPartitionError, AlterPartitionOne, AlteredPartition, AlteredPartitions,
     Heartbeat, HeartbeatAnswer,
@@ -59,7 +59,8 @@ pub enum Command {
     /// Raise or lower the levels of features.
     UpdateFeatures(UpdateFeatures),
     /// Bring leaderships back to preferred replicas, and replicas off brokers that leave: the controller's own.
-    BalanceLeaders,
+    /// Replicas are spread evenly only once their sizes are known.
+    Balance(Option<LogSizes>),
     /// Give a broker a block of producer ids.
     AllocateProducerIds {
         /// The broker.
@@ -84,7 +85,7 @@ impl Command {
             | Self::CreatePartitions(_)
             | Self::ElectLeaders(_)
             | Self::AlterReassignments(_)
-            | Self::BalanceLeaders
+            | Self::Balance(_)
             | Self::UpdateFeatures(_)
             | Self::AlterConfigs(_) => false,
         }
@@ -118,8 +119,8 @@ pub enum Outcome {
     AlterReassignments(Vec<Result<(), ReassignError>>),
     /// Of [`Command::UpdateFeatures`].
     UpdateFeatures(Result<(), FeatureError>),
-    /// Of [`Command::BalanceLeaders`].
-    BalanceLeaders,
+    /// Of [`Command::Balance`].
+    Balance,
     /// Of [`Command::AllocateProducerIds`].
     AllocateProducerIds(Result<ProducerIdBlock, AllocateError>),
 }

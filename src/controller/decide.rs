@@ -160,8 +160,8 @@ pub fn decide(
         Command::UpdateFeatures(command) => {
             features::update(image, command).map(Outcome::UpdateFeatures)
         }
-        Command::BalanceLeaders => {
-            elections::balance(settings, image).map(|()| Outcome::BalanceLeaders)
+        Command::Balance(sizes) => {
+            elections::balance(settings, image, sizes.as_ref()).map(|()| Outcome::Balance)
         }
         Command::RegisterBroker(command) => {
             brokers::register(settings, image, command).map(Outcome::RegisterBroker)

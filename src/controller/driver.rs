@@ -23,9 +23,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_storage::time::MonoMillis;
+use tokio::sync::watch::Receiver;
 
 use crate::clock;
 use crate::controller::Command;
+use crate::controller::command::LogSizes;
 use crate::controller::decide::{Draw, Settings, first_records};
 use crate::controller::handle::{ControllerError, Request, Requests};
 use crate::controller::machine::Applied;
@@ -65,6 +67,7 @@ pub struct Driver<Q, P> {
     /// Why replicas can't leave their brokers, as it was said last.
     obstacle: Option<String>,
     counters: Arc<Replication>,
+    sizes: Receiver<Option<LogSizes>>,
 }
 
 impl<Q: Quorum, P: Prober> Driver<Q, P> {
@@ -91,7 +94,15 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             balance_at: MonoMillis::ZERO,
             obstacle: None,
             counters: Arc::default(),
+            sizes: tokio::sync::watch::channel(None).1,
         }
+    }
+
+    /// Takes the sizes of logs from there.
+    #[must_use]
+    pub fn with_sizes(mut self, sizes: Receiver<Option<LogSizes>>) -> Self {
+        self.sizes = sizes;
+        self
     }
 
     /// Counts what it decides there.

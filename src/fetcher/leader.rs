@@ -19,7 +19,7 @@ use crate::metadata::{BrokerId, PartitionIndex, TopicId};
 use crate::net::peer::PeerConnection;
 use crate::replica::ReplicaKey;
 use crate::replica::following::{Answer, FetchOrder, FromLeader, LeaderState};
-use crate::throttle::{Side, is_throttled};
+use crate::throttle::Side;
 use crate::wire::api::ApiKey;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::fetch::{FetchResponse, PartitionData};
@@ -169,7 +169,8 @@ impl Leader {
         let image = self.settings.metadata.load();
         let throttled = ready.positions.keys().filter(|key| {
             let side = (Side::Follower, me, me);
-            !self.caught_up.contains(key) && is_throttled(&image, (key.topic, key.partition), side)
+            !self.caught_up.contains(key)
+                && throttle.covers(&image, (key.topic, key.partition), side)
         });
         self.throttled = throttled.copied().collect();
         let now = clock::mono();

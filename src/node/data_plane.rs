@@ -60,7 +60,10 @@ impl DataPlane {
         let (stop_applying, stopped) = oneshot::channel();
         let live = follow_settings((settings, now), cleaner.clone(), quota.clone());
         let applying = start_applying(broker.clone(), live, stopped)?;
-        let moving = broker.replicas.start_directory_moves();
+        let asked = broker.clone();
+        let moving = broker
+            .replicas
+            .start_directory_moves(move || asked.has_controller());
         Ok(Self {
             broker: broker.clone(),
             cleaner,

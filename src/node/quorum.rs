@@ -19,6 +19,7 @@ use uuid::Uuid;
 
 use super::desk::Desk;
 use super::directories::{Directories, cluster_id};
+use super::log_sizes;
 use super::probe::TcpProber;
 use super::{Disks, Ending, Endings, StartError};
 use crate::broker::admin::Admin;
@@ -67,6 +68,7 @@ struct Setup {
     listener: Option<Listener>,
     settings: Settings,
     snapshot_interval: Duration,
+    inter_broker_listener: String,
     publisher: Publisher,
     counters: Arc<Replication>,
     endings: Endings,
@@ -99,6 +101,7 @@ impl QuorumThread {
             listener,
             settings: Settings::new(config),
             snapshot_interval: config.snapshot_interval,
+            inter_broker_listener: config.inter_broker_listener.clone(),
             publisher: publisher.clone(),
             counters: counters.clone(),
             endings: endings.clone(),
@@ -290,6 +293,7 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
         listener,
         settings,
         snapshot_interval,
+        inter_broker_listener,
         publisher,
         counters,
         endings,
@@ -307,8 +311,14 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
     tokio::task::spawn_local(write_anew(member.raft.clone(), publisher.clone(), lowered));
     let (controller, requests) = queues();
     let quorum = RaftQuorum::new(member.raft.clone());
+    let (measured, sizes) = watch::channel(None);
+    tokio::task::spawn_local(log_sizes::run(
+        (member.raft.clone(), publisher.clone()),
+        (settings.clone(), inter_broker_listener),
+        measured,
+    ));
     let driver = Driver::new(node, settings, quorum, publisher, requests, TcpProber);
-    tokio::task::spawn_local(driver.counting(counters).run());
+    tokio::task::spawn_local(driver.counting(counters).with_sizes(sizes).run());
     let handles = Handles {
         cluster: member.cluster,
         controller,

@@ -219,13 +219,6 @@ impl Directories {
         lock(&self.wished).insert(key, directory);
     }
 
-    /// Gives a replica that was never written another home.
-    pub(crate) fn resettle(&self, replica: &Replica, directory: DirectoryId) {
-        self.plan(replica.key(), directory);
-        replica.change_directory(directory);
-        self.doubt(replica.key());
-    }
-
     fn plan(&self, key: ReplicaKey, home: DirectoryId) -> DirectoryId {
         if self.dirs.len() > 1 {
             lock(&self.planned).insert(key, home);

@@ -49,6 +49,8 @@ pub(crate) enum Event {
     Resume,
     /// Someone needs the log.
     Open,
+    /// Someone wants a log that was never written to have files.
+    Make,
     /// Someone wants the log, to bring it to another directory.
     Depart(Departure),
     /// The I/O thread has opened the log, or could not.
@@ -201,7 +203,8 @@ impl Driver {
             }
             Event::Resume => self.resume(now),
             Event::Open => self.open(now),
-            Event::Depart(departure) => self.depart(departure),
+            Event::Make => self.make(now),
+            Event::Depart(taker) => self.depart(&taker),
             Event::Opened(result) => self.opened(now, *result),
             Event::Play(part) => match &self.log {
                 Log::Open(log) => {

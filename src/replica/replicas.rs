@@ -176,7 +176,16 @@ impl Replicas {
             let assigned = replica.assigned_directory();
             return (assigned != DIRECTORY_LOST).then_some(home);
         }
+        let is_stuck = |(moving, to)| {
+            let has_failed = || {
+                self.directories
+                    .find(to)
+                    .is_some_and(|dir| dir.failure().is_some())
+            };
+            moving == key && (self.directories.hangs(to) || has_failed())
+        };
         let is_lost = self.directories.hangs(home)
+            || self.directory_moves.switching().is_some_and(is_stuck)
             || matches!(**replica.view(), View::Refused(Refusal::Offline))
             || matches!(dir.status(log_key(key)), LogStatus::Offline(_));
         Some(if is_lost { DIRECTORY_LOST } else { home })
@@ -192,7 +201,9 @@ impl Replicas {
                 home.is_some_and(|home| changed.contains(&home))
             };
             let concerned = all.values().filter(is_there);
-            self.in_doubt().note(concerned.map(|replica| replica.key()));
+            let switching = self.directory_moves.switching().map(|(key, _)| key);
+            self.in_doubt()
+                .note(concerned.map(|replica| replica.key()).chain(switching));
         }
         changed
     }

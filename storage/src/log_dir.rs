@@ -21,11 +21,12 @@ use crate::compact::CompactedLog;
 use crate::directory::events::{Clock, LogEvents};
 use crate::directory::queue::{Job, QueueFull};
 use crate::directory::{Directory, DirectoryFailure};
-use crate::fs::{File, Fs, Space};
+use crate::fs::{File, Fs, OpenMode, Space};
 use crate::ids::DirectoryId;
 use crate::journal::{LogKey, LogState};
 use crate::log::{LogConfig, PartitionLog};
 use crate::recovery::OpenError;
+use crate::segment::FileKind;
 
 mod future;
 mod identity;
@@ -258,6 +259,31 @@ impl LogDir {
     /// What the journal says of one log.
     pub fn log(&self, key: LogKey) -> Option<LogState> {
         self.directory.journal.state(key)
+    }
+
+    /// Bytes of a log's segment files, without opening the log. What can't be read counts as nothing.
+    pub fn size_on_disk(&self, key: LogKey) -> u64 {
+        let (Some(state), fs) = (self.log(key), &self.directory.fs) else {
+            return 0;
+        };
+        let dir = self
+            .path()
+            .join(names::log_dir_name(&state.topic, key.partition));
+        let size = |name: &str| {
+            FileKind::parse(name).filter(|(_, kind)| *kind == FileKind::Log)?;
+            Some(
+                fs.open(&dir.join(name), OpenMode::Read)
+                    .ok()?
+                    .stat()
+                    .ok()?
+                    .len,
+            )
+        };
+        fs.list(&dir)
+            .iter()
+            .flatten()
+            .filter_map(|entry| size(&entry.name))
+            .sum()
     }
 
     /// Whether a log can be opened.

@@ -205,6 +205,11 @@ impl Segment {
         Ok(())
     }
 
+    /// Whether it is sealed, and index files of its name may still be older ones.
+    pub(crate) fn awaits_index_files(&self) -> bool {
+        self.index.load().is_some()
+    }
+
     /// Gives the index's memory back: the files are written.
     pub(crate) fn drop_index(&self) {
         self.index.store(None);

@@ -52,7 +52,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// The directory that `DescribeLogDirs` shows under this path, or that has it as its absolute one.
+/// The directory that `DescribeLogDirs` shows under this path, or that was given to the node by it.
 fn find(cx: &Context, wanted: &str) -> Option<DirectoryId> {
     let wanted = Path::new(wanted);
     let is_it = |path: &Path| {

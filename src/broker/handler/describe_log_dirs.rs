@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_storage::log_dir::{LogDir, LogStatus};
-use ottla_storage::{DirectoryId, LeaderEpoch, Offset};
+use ottla_storage::{DirectoryId, Offset};
 
 use crate::broker::authorize::{Operation, Resource, authorize};
 use crate::broker::context::Context;
-use crate::broker::partitions;
 use crate::replica::request::Refusal;
 use crate::replica::view::View;
 use crate::replica::{Replica, Replicas};
@@ -18,9 +17,6 @@ use crate::wire::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
     DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-
-/// Above this many, logs are not opened only to be measured.
-const OPENED_COUNT_MAX: usize = 1000;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -48,14 +44,13 @@ pub(crate) async fn handle<'r>(
         .into_iter()
         .filter(|replica| is_wanted(replica))
         .collect();
-    let is_opening = replicas.len() <= OPENED_COUNT_MAX;
     let futures = cx.broker.replicas.directory_moves().futures();
     let mut topics_by_directory: BTreeMap<DirectoryId, Topics> = BTreeMap::new();
     for replica in &replicas {
         let Some(dir) = directory_of(&cx.broker.replicas, replica) else {
             continue;
         };
-        let size = size_of(cx, replica, dir, is_opening).await;
+        let size = size_of(cx, replica, dir).await;
         let mut add = |directory, partition| {
             let topics: &mut Topics = topics_by_directory.entry(directory).or_default();
             let partitions = topics.entry(replica.topic().to_string()).or_default();
@@ -126,22 +121,30 @@ fn directory_of<'a>(replicas: &'a Replicas, replica: &Replica) -> Option<&'a Arc
     (!matches!(status, LogStatus::Offline(_))).then_some(dir)
 }
 
-async fn size_of(cx: &Context, replica: &Arc<Replica>, dir: &LogDir, is_opening: bool) -> u64 {
-    let state = dir.log(Replicas::log_key(replica.key()));
-    // A log that was never written has no files, and is not made for the asking.
-    let Some(state) = state else { return 0 };
-    if is_opening && let Ok(led) = partitions::open_view(cx, replica, LeaderEpoch::ZERO).await {
-        return led.log.size_bytes();
-    }
+/// No log is opened only to be measured.
+async fn size_of(cx: &Context, replica: &Replica, dir: &Arc<LogDir>) -> u64 {
     match &**replica.view() {
-        View::Led(led) => led.log.size_bytes(),
-        View::Followed(followed) => followed.log.size_bytes(),
-        View::Closed | View::Refused(_) => state.active_size,
+        View::Led(led) => return led.log.size_bytes(),
+        View::Followed(followed) => return followed.log.size_bytes(),
+        View::Closed | View::Refused(_) => {}
+    }
+    let (dir, key) = (dir.clone(), Replicas::log_key(replica.key()));
+    match dir.log(key) {
+        None => 0,
+        Some(state) if !state.is_dirty && state.active_base <= state.log_start => state.active_size,
+        Some(_) => {
+            cx.broker
+                .workers
+                .finish(move |_| Some(dir.size_on_disk(key)))
+                .await
+        }
     }
 }
 
 fn describe(dir: &Arc<LogDir>, topics: Topics) -> DescribeLogDirsResult<'static> {
-    let log_dir = Cow::Owned(dir.path().display().to_string());
+    // The protocol asks for absolute paths.
+    let path = std::path::absolute(dir.path()).unwrap_or_else(|_| dir.path().to_owned());
+    let log_dir = Cow::Owned(path.display().to_string());
     if dir.failure().is_some() {
         let error_code = ErrorCode::KafkaStorageError;
         return DescribeLogDirsResult {

@@ -37,7 +37,7 @@ use crate::metadata::{
     BrokerEpoch, BrokerId, ImageVersion, MetadataImage, PartitionIndex, TopicId, TopicImage,
 };
 use crate::replica::Replica;
-use crate::throttle::{self, Side, Throttle};
+use crate::throttle::{Side, Throttle};
 use crate::wire::Uuid;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::fetch::{
@@ -341,7 +341,7 @@ fn is_throttled(
     let partition = topic.zip(PartitionIndex::from_wire(partition));
     let is_it = |(partition, follower): (_, Follower)| {
         let side = (Side::Leader, cx.broker.id, follower.id);
-        throttle::is_throttled(image, partition, side)
+        cx.broker.leader_throttle.covers(image, partition, side)
     };
     partition.zip(follower).is_some_and(is_it)
 }

@@ -1,6 +1,13 @@
 //! Partitions that move to other brokers.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use super::{AssignmentError, OperationTooLarge};
+use crate::metadata::{PartitionIndex, TopicId};
+
+/// Bytes of the largest replica of each partition, as the brokers told them lately.
+pub type LogSizes = Arc<BTreeMap<(TopicId, PartitionIndex), u64>>;
 
 /// Moves to begin, to change or to cancel: each partition by itself.
 #[derive(Clone, Debug, Default)]

@@ -2,8 +2,8 @@
 //!
 //! - Each partition is judged by itself; what the metadata say already is no fact, so a broker may ask again.
 //! - A replica in a directory that is not online is out of the ISR by the same fact, and leads no more.
-//! - A replica that was known to lie in another directory, and is not in sync, is another replica: what the old one was
-//!   eligible for the new one is not.
+//! - A replica whose known directory is gone, and that is not in sync, is another replica: what the old one was eligible for the
+//!   new one is not. If that directory is still online, the log has moved with all its records.
 
 use std::collections::BTreeSet;
 
@@ -98,7 +98,8 @@ impl Assignment<'_> {
         (known, directory): (DirectoryId, DirectoryId),
     ) {
         let id = self.broker.id;
-        let was_elsewhere = !is_reserved_directory(known) && known != directory;
+        let was_elsewhere =
+            !is_reserved_directory(known) && known != directory && !self.broker.is_online(known);
         // A lost replica may be found again where it was.
         if was_elsewhere && directory != DIRECTORY_LOST && !partition.isr.contains(&id) {
             update.replace(id);

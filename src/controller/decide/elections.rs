@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use crate::controller::command::{
-    ElectLeaders, ElectionError, ElectionKind, OperationTooLarge, TopicElections,
+    ElectLeaders, ElectionError, ElectionKind, LogSizes, OperationTooLarge, TopicElections,
 };
 use crate::controller::decide::brokers::update_partitions;
 use crate::controller::decide::partitions::{Candidates, PartitionUpdate};
@@ -44,8 +44,12 @@ pub(super) fn elect(
 
 /// Moves replicas where they should be, brings leaderships back to preferred replicas that are in sync, if that is
 /// wanted, and looks once more for leaders of partitions that have none.
-pub(super) fn balance(settings: &Settings, image: &MetadataImage) -> Decision<()> {
-    let mut records = spread::begin(settings, image);
+pub(super) fn balance(
+    settings: &Settings,
+    image: &MetadataImage,
+    sizes: Option<&LogSizes>,
+) -> Decision<()> {
+    let mut records = spread::begin(settings, image, sizes);
     if !records.is_empty() {
         // Who leads is decided over the replicas that are there then.
         return Decision {

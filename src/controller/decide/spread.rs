@@ -1,5 +1,5 @@
 //! Partitions that the controller moves by itself: off brokers that leave the cluster, and, where `balance.enable` says so, to
-//! brokers that have fewer than others.
+//! brokers that have fewer than others, or far fewer bytes.
 //!
 //! - A broker keeps a replica until the one in its place is in sync, as in every move.
 //! - What has to go somewhere has a plan for all of it or none: there may be room later.
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use crate::balance::{Extent, Movable, Place, Room, plan};
 use crate::config::{Layers, broker_keys};
-use crate::controller::command::AlterConfigsError;
+use crate::controller::command::{AlterConfigsError, LogSizes};
 use crate::controller::decide::partitions::PartitionUpdate;
 use crate::controller::decide::{STEP_RECORDS_MAX, Settings};
 use crate::metadata::image::Assignments;
@@ -40,10 +40,14 @@ pub fn spreads_replicas(settings: &Settings, image: &MetadataImage) -> bool {
 }
 
 /// Begins the moves that are due, up to one step of them.
-pub(super) fn begin(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
-    let mut moves = moves(image, Extent::Needed).unwrap_or_default();
-    if moves.is_empty() && spreads_replicas(settings, image) && is_calm(image) {
-        moves = self::moves(image, Extent::Even).unwrap_or_default();
+pub(super) fn begin(
+    settings: &Settings,
+    image: &MetadataImage,
+    sizes: Option<&LogSizes>,
+) -> Vec<Record> {
+    let mut moves = moves(image, Extent::Needed, sizes).unwrap_or_default();
+    if moves.is_empty() && sizes.is_some() && spreads_replicas(settings, image) && is_calm(image) {
+        moves = self::moves(image, Extent::Even, sizes).unwrap_or_default();
         // Another preferred leader costs nothing.
         let mut copied = 0;
         moves.retain(|(_, _, partition, replicas)| {
@@ -66,7 +70,7 @@ pub(super) fn begin(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
 /// # Errors
 /// Names the partition that has not.
 pub fn check_leaving(image: &MetadataImage) -> Result<(), AlterConfigsError> {
-    moves(image, Extent::Needed).map(|_| ())
+    moves(image, Extent::Needed, None).map(|_| ())
 }
 
 /// Whether every broker is there, and every partition has all its replicas in sync and stays where it is.
@@ -76,7 +80,11 @@ fn is_calm(image: &MetadataImage) -> bool {
         && partitions.all(|(_, one)| !one.is_reassigning() && one.isr.len() == one.replicas.len())
 }
 
-fn moves(image: &MetadataImage, extent: Extent) -> Result<Vec<Moved<'_>>, AlterConfigsError> {
+fn moves<'a>(
+    image: &'a MetadataImage,
+    extent: Extent,
+    sizes: Option<&LogSizes>,
+) -> Result<Vec<Moved<'a>>, AlterConfigsError> {
     let places = places(image);
     let leaves = |id: &BrokerId| {
         places
@@ -102,13 +110,18 @@ fn moves(image: &MetadataImage, extent: Extent) -> Result<Vec<Moved<'_>>, AlterC
             topics.push(number);
         }
     }
-    let movable = all.iter().zip(topics).map(|((.., target), topic)| Movable {
-        topic,
-        factor: target.len(),
-        replicas: target.clone(),
-        // How large logs are the controller does not know.
-        bytes: 0,
-    });
+    let movable = all
+        .iter()
+        .zip(topics)
+        .map(|((topic, index, _, target), number)| Movable {
+            topic: number,
+            factor: target.len(),
+            replicas: target.clone(),
+            bytes: sizes
+                .and_then(|sizes| sizes.get(&(topic.id(), *index)))
+                .copied()
+                .unwrap_or(0),
+        });
     let movable: Vec<_> = movable.collect();
     let planned = plan(&places, &movable, extent).map_err(|error| {
         let partition = all.get(error.partition);

@@ -1,11 +1,14 @@
 //! What decisions did to leaders, in-sync sets and brokers: counted, and said in one line each.
 //!
 //! - It is told after it was applied, never of a decision that came to nothing.
-//! - A line names the first partitions and counts the rest, however many there are.
+//! - A line names the first partitions and counts the rest, however many there are. Only moves have a line each, with their
+//!   reason.
 
+use std::cell::LazyCell;
 use std::fmt;
 
 use super::Driver;
+use crate::balance::Standing;
 use crate::controller::Command;
 use crate::controller::command::{BrokerState, ChangeBroker, Heartbeat};
 use crate::metadata::record::{BrokerChange, Record};
@@ -34,8 +37,9 @@ pub(super) struct Consequences {
     from_elr: Named,
     unclean: Named,
     leaderless: Named,
-    /// They begin to move, and have ended to.
-    moving: Named,
+    /// Moves that begin or get another target, each with what it achieves.
+    moves: Vec<(String, Option<String>)>,
+    /// Moves that have ended.
     moved: Named,
     fenced: Option<(BrokerId, BrokerEpoch)>,
 }
@@ -86,6 +90,7 @@ impl Consequences {
     /// What `records` made of one image in the next.
     pub(super) fn of(before: &MetadataImage, after: &MetadataImage, records: &[Record]) -> Self {
         let mut found = Self::default();
+        let standing = LazyCell::new(|| standing(before));
         for record in records {
             match record {
                 Record::PartitionChange(change) => {
@@ -98,6 +103,14 @@ impl Consequences {
                         && let Some(new) = after.partition(index)
                     {
                         found.partition(format_args!("{}-{index}", after.name()), old, new);
+                        let to = without(new, &new.removing_replicas);
+                        let from = without(old, &old.adding_replicas);
+                        let is_cancelled = old.is_reassigning() && !new.is_reassigning();
+                        if to != without(old, &old.removing_replicas) && !is_cancelled {
+                            let what =
+                                format!("{}-{index} moves from {from:?} to {to:?}", after.name());
+                            found.moves.push((what, standing.purpose(&from, &to)));
+                        }
                     }
                 }
                 Record::BrokerChange(BrokerChange { broker, .. }) => {
@@ -117,9 +130,7 @@ impl Consequences {
         let joined = new.isr.iter().any(|member| !old.isr.contains(member));
         let isr = Ids(&new.isr);
         let replicas = Ids(&new.replicas);
-        if new.is_reassigning() && old.replicas != new.replicas {
-            self.moving.add(format_args!("{name} {replicas}"));
-        } else if old.is_reassigning() && !new.is_reassigning() {
+        if old.is_reassigning() && !new.is_reassigning() {
             self.moved.add(format_args!("{name} {replicas}"));
         }
         if left {
@@ -192,7 +203,18 @@ impl Consequences {
     }
 
     fn say(&self, why: Why) {
-        if *self == Self::default() {
+        for (what, purpose) in &self.moves {
+            let (by, otherwise) = match why {
+                Why::Preferred => ("the controller", Some("evens out disk use")),
+                _ => ("a client", None),
+            };
+            tracing::info!(by, why = purpose.as_deref().or(otherwise), "{what}");
+        }
+        let only_moves = Self {
+            moves: self.moves.clone(),
+            ..Self::default()
+        };
+        if *self == only_moves {
             return;
         }
         let broker = self
@@ -214,7 +236,6 @@ impl Consequences {
             elected_from_elr = self.from_elr.field(),
             elected_unclean = self.unclean.field(),
             leaderless = self.leaderless.field(),
-            moving = self.moving.field(),
             moved = self.moved.field(),
             "{message}"
         );
@@ -238,9 +259,6 @@ impl Consequences {
             Why::Leader => "one follower does not keep up, another one has caught up",
             Why::LetIn => "a broker is let in",
             Why::Directory => "a directory failed, hangs, or is back",
-            Why::Preferred if self.moving.count > 0 => {
-                "brokers that leave, or have more than others"
-            }
             Why::Preferred => "preferred replicas lead",
             Why::Operator => "somebody asked",
         }
@@ -283,7 +301,7 @@ impl<Q, P> Driver<Q, P> {
             Command::RegisterBroker(_) => Why::Restart,
             Command::AlterPartition(_) => Why::Leader,
             Command::AssignReplicas(_) => Why::Directory,
-            Command::BalanceLeaders => Why::Preferred,
+            Command::Balance(_) => Why::Preferred,
             Command::ElectLeaders(_)
             | Command::AlterReassignments(_)
             | Command::CreateTopics(_)
@@ -294,6 +312,27 @@ impl<Q, P> Driver<Q, P> {
             | Command::AllocateProducerIds { .. } => Why::Operator,
         }
     }
+}
+
+/// A partition's replicas, but for some.
+fn without(partition: &PartitionImage, some: &[BrokerId]) -> Vec<i32> {
+    partition
+        .replicas
+        .iter()
+        .filter(|id| !some.contains(id))
+        .map(|id| id.get())
+        .collect()
+}
+
+fn standing(image: &MetadataImage) -> Standing {
+    let mut standing = Standing::default();
+    standing.leaving.extend(image.leaving().map(BrokerId::get));
+    for (_, partition) in image.topics().iter().flat_map(|topic| topic.partitions()) {
+        for id in without(partition, &partition.adding_replicas) {
+            *standing.replicas.entry(id).or_default() += 1;
+        }
+    }
+    standing
 }
 
 /// A list of brokers as people write it.

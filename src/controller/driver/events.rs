@@ -104,7 +104,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
         let image = self.publisher.image();
         self.balance_at = now.saturating_add(self.balance_interval(&image));
-        let balance = Request::own(Command::BalanceLeaders);
+        let balance = Request::own(Command::Balance(self.sizes.borrow().clone()));
         self.waiting.push_back(balance);
         self.say_obstacle(&image);
         for broker in image.leaving().filter_map(|id| image.brokers().find(id)) {

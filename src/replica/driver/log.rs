@@ -10,7 +10,7 @@ use std::sync::{Arc, mpsc};
 
 use ottla_storage::log::PartitionLog;
 use ottla_storage::time::MonoMillis;
-use ottla_storage::{DirectoryId, LogEvent, LogView};
+use ottla_storage::{LogEvent, LogView};
 
 use super::super::core::effect::{self, LogBounds};
 use super::super::core::partition::Standing;
@@ -66,14 +66,9 @@ pub(super) enum Disposal {
 /// Dropped when a log is closed: the node's stop waits until all clones are.
 pub(crate) type Closing = mpsc::SyncSender<()>;
 
-/// The wish to bring a log to another directory.
-#[derive(Debug)]
-pub(crate) struct Departure {
-    pub(crate) to: DirectoryId,
-    /// Gets the log, and [`Replica::opened`](super::super::Replica::opened) tells where it is open again. Dropped if there is
-    /// none to be had: one that was never written has its home there at once, others have to be asked for again.
-    pub(crate) log: mpsc::SyncSender<PartitionLog>,
-}
+/// Gets a log that moves to another directory; [`Replica::opened`](super::super::Replica::opened) tells when it is open again.
+/// Dropped if there is none to be had now.
+pub(crate) type Departure = mpsc::SyncSender<PartitionLog>;
 
 impl Driver {
     pub(super) fn open(&mut self, now: MonoMillis) {
@@ -125,7 +120,7 @@ impl Driver {
         }
     }
 
-    pub(super) fn depart(&mut self, Departure { to, log: taker }: Departure) {
+    pub(super) fn depart(&mut self, taker: &Departure) {
         if let Log::Open(log) = &mut self.log
             && !log.is_ready()
         {
@@ -139,12 +134,6 @@ impl Driver {
                     Err(mpsc::SendError(log)) => Log::Open(Box::new(log)),
                 };
                 self.turn.is_changed = true;
-            }
-            unwritten @ Log::Unwritten(_) => {
-                if let Some(replica) = self.replica.upgrade() {
-                    self.directories.resettle(&replica, to);
-                }
-                self.log = unwritten;
             }
             other => self.log = other,
         }

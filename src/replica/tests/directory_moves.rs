@@ -56,7 +56,7 @@ impl Pair {
         let replicas = Replicas::new(ME, map, dirs.clone(), settings, outbound);
         let replicas = Arc::new(replicas);
         replicas.recover().unwrap();
-        let moving = replicas.start_directory_moves().unwrap();
+        let moving = replicas.start_directory_moves(|| true).unwrap();
         Self {
             disks,
             dirs,
@@ -87,6 +87,14 @@ impl Pair {
             config: &TopicConfig::resolve(&Layers::of_static(&config.values)),
         }]);
         self.replicas.find(key().topic, key().partition).unwrap()
+    }
+
+    /// Does the controller's part. Returns whether all moves are over.
+    fn confirm(&self) -> bool {
+        if self.replicas.in_doubt().take().contains(&key()) {
+            self.lead(self.replicas.lies_in(key()).unwrap());
+        }
+        self.replicas.directory_moves().futures().is_empty()
     }
 
     fn id(&self, at: usize) -> DirectoryId {
@@ -178,14 +186,17 @@ fn a_replica_is_written_to_while_it_moves_to_and_fro() {
             // Several under way, so that some wait while the log changes its place.
             let told: Vec<_> = (0..5).map(|_| produce(&replica, 500)).collect();
             for told in told {
-                let at = told.recv_timeout(LONG).unwrap().unwrap();
-                assert_eq!(at.get(), count);
+                let mut at = None;
+                until("an answer", || {
+                    pair.confirm();
+                    at = told.try_recv().ok();
+                    at.is_some()
+                });
+                assert_eq!(at.unwrap().unwrap().get(), count);
                 count += 1;
             }
         }
-        until("the end of the move", || {
-            pair.replicas.directory_moves().futures().is_empty()
-        });
+        until("the end of the move", || pair.confirm());
         assert!(pair.holds(to) && !pair.holds(1 - to));
     }
     until(
@@ -193,9 +204,7 @@ fn a_replica_is_written_to_while_it_moves_to_and_fro() {
         || matches!(&**replica.view(), View::Led(led) if led.high_watermark().get() == count),
     );
     assert_eq!(offsets(&replica), (0..count).collect::<Vec<_>>());
-    // The controller is to hear of the last one.
-    assert_eq!(pair.replicas.lies_in(key()), Some(pair.id(0)));
-    assert!(pair.replicas.in_doubt().take().contains(&key()));
+    assert_eq!(replica.assigned_directory(), pair.id(0));
     pair.stop();
 }
 
@@ -221,9 +230,7 @@ fn a_move_goes_on_after_a_restart_and_can_be_taken_back() {
     let pair = Pair::on(pair.stop());
     let replica = pair.lead(pair.id(0));
     pair.replicas.resume_directory_moves();
-    until("the end of the move", || {
-        replica.directory() == Some(pair.id(1))
-    });
+    until("the end of the move", || pair.confirm());
     until("the log", || {
         matches!(**replica.view(), View::Led(_)) && pair.holds(1)
     });
@@ -245,7 +252,7 @@ fn a_move_goes_on_after_a_restart_and_can_be_taken_back() {
 }
 
 #[test]
-fn a_replica_without_records_or_that_is_to_come_gets_its_home_at_once() {
+fn a_replica_without_records_or_that_is_to_come_gets_its_home() {
     let pair = Pair::on([SimDisk::new(), SimDisk::new()]);
     let nowhere = DirectoryId::new(uuid::Uuid::from_u128(1 << 90));
     let move_to = |to| pair.replicas.move_to_directory(key(), to);
@@ -253,12 +260,45 @@ fn a_replica_without_records_or_that_is_to_come_gets_its_home_at_once() {
     assert_eq!(move_to(pair.id(1)), Err(MoveRefusal::NoReplica));
     let replica = pair.lead(DIRECTORY_UNASSIGNED);
     assert_eq!(replica.directory(), Some(pair.id(1)));
-    replica.ask_open();
-    until("a part", || matches!(**replica.view(), View::Led(_)));
     move_to(pair.id(0)).unwrap();
-    until("another home", || replica.directory() == Some(pair.id(0)));
+    until("another home", || pair.confirm());
     produce(&replica, 10).recv().unwrap().unwrap();
     assert!(pair.holds(0) && !pair.holds(1));
+    drop(replica);
+    pair.stop();
+}
+
+/// If the new disk were missing after a crash, the metadata would name a directory without the log: an empty one would lead.
+#[test]
+fn the_old_log_stays_and_nothing_is_written_until_the_metadata_names_the_new_directory() {
+    let pair = Pair::on([SimDisk::new(), SimDisk::new()]);
+    let replica = pair.lead(pair.id(0));
+    produce(&replica, 10).recv().unwrap().unwrap();
+    pair.replicas.move_to_directory(key(), pair.id(1)).unwrap();
+    until("the report", || {
+        pair.replicas.lies_in(key()) == Some(pair.id(1))
+    });
+    let told = produce(&replica, 10);
+    drop(replica);
+    let pair = Pair::on(pair.stop());
+    assert!(told.recv().unwrap().is_err());
+    let [old, new] = [0, 1].map(|at| pair.dirs[at].log(Replicas::log_key(key())).unwrap());
+    assert_eq!((old.log_end.get(), &old), (1, &new));
+    pair.stop();
+}
+
+#[test]
+fn a_move_that_does_not_fit_is_given_up_and_fills_no_disk() {
+    let pair = Pair::on([SimDisk::new(), SimDisk::new()]);
+    let replica = pair.lead(pair.id(0));
+    produce(&replica, 600_000).recv().unwrap().unwrap();
+    pair.disks[1].limit_space(Some(300_000));
+    pair.replicas.move_to_directory(key(), pair.id(1)).unwrap();
+    until("no move and no copy", || {
+        pair.confirm() && pair.dirs[1].futures().unwrap().is_empty()
+    });
+    assert!(pair.holds(0) && !pair.holds(1) && !pair.dirs[1].is_disk_full());
+    produce(&replica, 10).recv().unwrap().unwrap();
     drop(replica);
     pair.stop();
 }

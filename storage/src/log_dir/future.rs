@@ -9,9 +9,10 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use super::remove::is_taken;
+use super::remove::{is_taken, remove_files};
 use super::{LogDir, names};
 use crate::checkpoint::{LEADER_EPOCH_FILE, encode_epochs};
 use crate::directory::{Directory, Fault, replace_file};
@@ -25,6 +26,8 @@ use crate::view::LogView;
 
 /// Bytes that are read and written at once.
 const CHUNK_BYTES: u64 = 1 << 20;
+/// A copy is synced after so many bytes: the sync of a whole segment would take so long that the disk counts as hanging.
+const SYNC_BYTES: u64 = 16 << 20;
 /// No index or producer snapshot is larger.
 const SMALL_FILE_BYTES_MAX: u64 = 1 << 30;
 
@@ -38,14 +41,17 @@ pub enum MoveError {
     /// The disk is full, or there are no descriptors or no memory left: try again later.
     #[error("no room on the disk, or no descriptors or memory left")]
     Shortage,
+    /// The copy would fill its disk, which other logs need.
+    #[error("the log does not fit on the other disk")]
+    NoRoom,
     /// Files of an earlier log have the name that the copy is to get: try again later.
     #[error("an earlier log of this name is still being removed")]
     NameTaken,
     /// One of the two directories is offline.
     #[error("a directory is offline")]
     Offline,
-    /// The log has files that its last view does not show, or lacks some: it is to be opened first.
-    #[error("the log was not closed as it was shown")]
+    /// The log's files are not those of the view: try again with a newer one.
+    #[error("the log has changed while it was copied")]
     NotAsShown,
     /// The caller did not want to go on.
     #[error("stopped")]
@@ -87,18 +93,14 @@ impl LogDir {
         if to.is_offline() || from.directory.is_offline() {
             return Err(MoveError::Offline);
         }
-        let dir = to
-            .path
-            .join(names::renamed(&state.topic, key, names::FUTURE));
+        let dir = self.note_future(key, &state.topic)?;
         let home = Home {
             fs: Arc::clone(&to.fs),
             dir,
         };
-        let made = to.fs.create_dir(&home.dir).map_err(Fault::of_call);
         let text = partition_metadata::encode(key.log);
         let path = home.dir.join(partition_metadata::FILE);
-        made.and_then(|()| replace_file(&*to.fs, &path, text.as_bytes()))
-            .map_err(|fault| judged(to, fault))?;
+        replace_file(&*to.fs, &path, text.as_bytes()).map_err(|fault| judged(to, fault))?;
         Ok(Some(FutureLog {
             key,
             topic: state.topic,
@@ -107,6 +109,22 @@ impl LogDir {
             home,
             copied: BTreeMap::new(),
         }))
+    }
+
+    /// Makes the directory of a copy, by which the next start knows of the move. Returns its path.
+    ///
+    /// # Errors
+    /// [`MoveError`].
+    pub fn note_future(&self, key: LogKey, topic: &str) -> Result<PathBuf, MoveError> {
+        let to = &self.directory;
+        if to.is_full() {
+            return Err(MoveError::NoRoom);
+        }
+        let dir = to.path.join(names::renamed(topic, key, names::FUTURE));
+        to.fs
+            .create_dir(&dir)
+            .map_err(|error| judged(to, Fault::of_call(error)))?;
+        Ok(dir)
     }
 
     /// The unfinished copies here.
@@ -129,7 +147,7 @@ impl LogDir {
         let is_it = |name: &str| names::parse_renamed(name, names::FUTURE) == Some(key);
         for entry in entries.iter().filter(|entry| is_it(&entry.name)) {
             let path = self.directory.path.join(&entry.name);
-            ignore_missing(self.directory.fs.remove(&path))?;
+            remove_files(&self.directory, &path)?;
         }
         Ok(())
     }
@@ -147,6 +165,11 @@ fn judged(directory: &Directory, fault: Fault) -> MoveError {
 }
 
 impl FutureLog {
+    /// Whether it copies from this directory.
+    pub fn is_from(&self, dir: &LogDir) -> bool {
+        Arc::ptr_eq(&self.from, &dir.directory)
+    }
+
     /// Bytes that the copy has.
     pub fn size_bytes(&self) -> u64 {
         self.copied.values().map(|copied| copied.size).sum()
@@ -192,7 +215,7 @@ impl FutureLog {
             Ok(())
         };
         let result = result.and_then(|()| {
-            if is_sealed && !copied.is_indexed {
+            if is_sealed && !copied.is_indexed && !segment.awaits_index_files() {
                 self.copy_files_beside(segment)?;
                 copied.is_indexed = true;
             }
@@ -251,7 +274,8 @@ impl FutureLog {
             let len = usize::try_from(bytes).unwrap_or(usize::MAX);
             chunk.resize(len, 0);
             if source.read_at(&mut chunk, copied.size).map_err(reading)? < len {
-                return Err(reading(io::ErrorKind::UnexpectedEof.into()));
+                // The name belongs to another file by now.
+                return Err(MoveError::NotAsShown);
             }
             found.resize(if copied.size + bytes <= there { len } else { 0 }, 0);
             copied
@@ -259,18 +283,31 @@ impl FutureLog {
                 .read_at(&mut found, copied.size)
                 .map_err(writing)?;
             if found != chunk {
+                self.check_room(size.saturating_sub(there.max(copied.size)))?;
                 write_all_at(&*copied.file, &chunk, copied.size).map_err(writing)?;
             }
             copied.size += bytes;
+            if copied.size == size || copied.size % SYNC_BYTES < bytes {
+                let synced = copied.file.sync();
+                synced.map_err(|error| judged(&self.to, Fault::Sync(error)))?;
+            }
             if !pace(bytes, segment.base()) {
                 return Err(MoveError::Stopped);
             }
         }
-        let synced = copied.file.sync();
-        synced.map_err(|error| judged(&self.to, Fault::Sync(error)))?;
         // Retention goes by it where records have no timestamps.
         let modified = source.stat().map_err(reading)?.modified;
         copied.file.set_modified(modified).map_err(writing)
+    }
+
+    /// Whether so many bytes fit, and leave as much free as a full disk needs to take writes again.
+    fn check_room(&self, bytes: u64) -> Result<(), MoveError> {
+        let needed = bytes + 2 * self.to.ballast_bytes;
+        let space = self.to.fs.space(&self.to.path);
+        if self.to.is_full() || space.is_ok_and(|space| space.available < needed) {
+            return Err(MoveError::NoRoom);
+        }
+        Ok(())
     }
 
     /// Copies a segment's indexes and the producers at its start. What is missing is made again when the log is opened.
@@ -307,7 +344,10 @@ impl FutureLog {
         let has_all_of = |at| {
             let visible = view.visible(at);
             let copied = visible.and_then(|visible| self.copied.get(&visible.base()));
-            copied.is_some_and(|copied| copied.size == view.size_of(at))
+            let is_last = at + 1 == view.segments.len();
+            copied.is_some_and(|copied| {
+                copied.size == view.size_of(at) && (copied.is_indexed || is_last)
+            })
         };
         let last = view.segments.last();
         let last = last.filter(|_| (0..view.segments.len()).all(has_all_of));

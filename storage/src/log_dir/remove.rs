@@ -16,6 +16,7 @@ use crate::directory::{Directory, DirectoryFailure, Fault, RETRY_AFTER};
 use crate::journal::LogKey;
 use crate::log::{PartitionLog, files::ignore_missing};
 use crate::recovery::{self, OpenError};
+use crate::segment::FileKind;
 
 /// Why a log was not removed.
 #[derive(Debug, thiserror::Error)]
@@ -219,6 +220,16 @@ pub(super) fn set_aside(
     Err(io::ErrorKind::AlreadyExists.into())
 }
 
+/// Removes a log's directory, its segments one by one: a single call for a large log would count as a disk that hangs.
+pub(super) fn remove_files(directory: &Directory, dir: &Path) -> io::Result<()> {
+    for entry in directory.fs.list(dir).unwrap_or_default() {
+        if matches!(FileKind::parse(&entry.name), Some((_, FileKind::Log))) {
+            ignore_missing(directory.fs.remove(&dir.join(entry.name)))?;
+        }
+    }
+    ignore_missing(directory.fs.remove(dir))
+}
+
 /// Removes the files of a deleted log when `delay` has passed.
 pub(super) fn remove_later(directory: &Directory, dir: PathBuf, delay: Duration) {
     directory.after(delay, move |directory| {
@@ -226,7 +237,7 @@ pub(super) fn remove_later(directory: &Directory, dir: PathBuf, delay: Duration)
         if let Err(error) = directory.journal.sync_removals() {
             return directory.handle(Fault::Sync(error));
         }
-        let Err(error) = ignore_missing(directory.fs.remove(&dir)) else {
+        let Err(error) = remove_files(directory, &dir) else {
             return;
         };
         tracing::warn!(path = %dir.display(), %error, "remove a deleted log");

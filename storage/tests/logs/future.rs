@@ -182,7 +182,8 @@ fn a_full_disk_or_a_caller_that_gives_up_leaves_the_log_where_it_is() {
     assert_eq!(stopped, Err(MoveError::Stopped));
     disk.limit_space(Some(10));
     let full = future.catch_up(&log.view(), &mut |_, _| true);
-    assert_eq!(full, Err(MoveError::Shortage));
+    assert_eq!(full, Err(MoveError::NoRoom));
+    assert!(!two.to.dir.is_disk_full());
     disk.limit_space(None);
     future.catch_up(&log.view(), &mut |_, _| true).unwrap();
     drop(future);

@@ -29,7 +29,7 @@ fn leader(world: &World) -> Option<i32> {
 fn a_drained_broker_leads_only_what_nobody_else_can() {
     let mut world = with_replicas(&[1, 2]);
     give(&mut world, "1", Some("replicas")).unwrap();
-    world.run(Command::BalanceLeaders);
+    world.run(Command::Balance(None));
     assert_eq!((leader(&world), state(&world)), (Some(2), settled(&[1, 2])));
     world.change(2, BrokerState::Fenced);
     assert_eq!(leader(&world), Some(1), "better than nobody");
@@ -44,7 +44,7 @@ fn a_drained_broker_leads_only_what_nobody_else_can() {
         .filter(|(_, one)| one.leader == Some(broker(1)));
     assert_eq!(leads.count(), 0);
     give(&mut world, "1", None).unwrap();
-    world.run(Command::BalanceLeaders);
+    world.run(Command::Balance(None));
     assert_eq!(leader(&world), Some(1));
 }
 
@@ -52,13 +52,13 @@ fn a_drained_broker_leads_only_what_nobody_else_can() {
 fn who_is_decommissioned_gives_everything_up_and_is_let_in_only_when_asked_for() {
     let mut world = with_replicas(&[1, 2]);
     give(&mut world, "1", Some("none")).unwrap();
-    world.run(Command::BalanceLeaders);
+    world.run(Command::Balance(None));
     let [replicas, adding, removing, _] = state(&world);
     assert_eq!((replicas, removing), (vec![3, 2, 1], vec![1]));
     assert_eq!(adding, [3]);
     assert_eq!(leader(&world), Some(2));
     let moving = state(&world);
-    world.run(Command::BalanceLeaders);
+    world.run(Command::Balance(None));
     assert_eq!(state(&world), moving, "it is on its way");
     sync(&mut world, &[1, 2, 3]);
     assert!(!world.image.has_any_replica(broker(1)));
@@ -112,13 +112,7 @@ fn nobody_leaves_whom_the_others_can_not_do_without() {
     ));
 }
 
-#[test]
-fn replicas_are_spread_where_that_is_wanted_and_then_left_alone() {
-    let mut world = World::with_brokers(settings(), 2);
-    world.create_one(sized("many", 30, 1)).unwrap();
-    world.join(registration(3));
-    let nothing = |world: &mut World| world.decide(&Command::BalanceLeaders).records.is_empty();
-    assert!(nothing(&mut world));
+fn enable_balancing(world: &mut World) {
     let op = ConfigOp::Set(Some("true".to_owned()));
     world.run(Command::AlterConfigs(AlterConfigs {
         resources: vec![AlterResource {
@@ -127,8 +121,43 @@ fn replicas_are_spread_where_that_is_wanted_and_then_left_alone() {
         }],
         validate_only: false,
     }));
-    let decided = world.decide(&Command::BalanceLeaders);
+}
+
+#[test]
+fn replicas_are_spread_where_that_is_wanted_and_then_left_alone() {
+    let mut world = World::with_brokers(settings(), 2);
+    world.create_one(sized("many", 30, 1)).unwrap();
+    world.join(registration(3));
+    let balance = Command::Balance(Some(LogSizes::default()));
+    let nothing = |world: &mut World| world.decide(&balance).records.is_empty();
+    assert!(nothing(&mut world));
+    enable_balancing(&mut world);
+    assert!(
+        world.decide(&Command::Balance(None)).records.is_empty(),
+        "until sizes are known"
+    );
+    let decided = world.decide(&balance);
     assert_eq!(decided.records.len(), 8, "a few at a time");
     world.apply(decided.records);
     assert!(nothing(&mut world), "until these have moved");
+}
+
+#[test]
+fn a_broker_with_the_large_logs_exchanges_one_for_a_small_one() {
+    let mut world = World::with_brokers(settings(), 2);
+    world.create_one(sized("t", 4, 1)).unwrap();
+    enable_balancing(&mut world);
+    let topic = world.image.topics().by_name("t").unwrap();
+    let large = topic
+        .partitions()
+        .filter(|(_, one)| one.has_replica(broker(1)));
+    let sizes = large
+        .map(|(index, _)| ((topic.id(), index), 10 << 30))
+        .collect();
+    world.run(Command::Balance(Some(std::sync::Arc::new(sizes))));
+    let mut adding: Vec<_> = (0..4)
+        .flat_map(|at| world.partition("t", at).adding_replicas.clone())
+        .collect();
+    adding.sort_unstable();
+    assert_eq!(adding, [broker(1), broker(2)]);
 }

@@ -286,3 +286,18 @@ fn an_operator_can_not_elect_a_replica_whose_directory_is_offline() {
         assert_eq!(world.partition("t", 0).leader, Some(broker(1)));
     }
 }
+
+/// A move between directories may end while its broker is fenced. The only replica was then never elected again.
+#[test]
+fn a_log_that_moves_to_another_directory_stays_eligible() {
+    let mut world = world(&[3]);
+    assert_eq!(world.place(3, both()[0], "t"), Ok(()));
+    world.run(Command::RegisterBroker(again(
+        0x55,
+        Some(world.epoch(3)),
+        &both(),
+    )));
+    assert_eq!(world.partition("t", 0).elr, [broker(3)]);
+    assert_eq!(world.place(3, both()[1], "t"), Ok(()));
+    assert_eq!(world.partition("t", 0).elr, [broker(3)]);
+}

@@ -128,13 +128,13 @@ fn leaderships_go_back_by_themselves_unless_that_is_switched_off() {
             rebalances_leaders,
             ..settings()
         });
-        world.run(Command::BalanceLeaders);
+        world.run(Command::Balance(None));
         assert_eq!(world.partition("t", 0).leader, Some(broker(2)), "1 lags");
         catch_up(&mut world);
-        world.run(Command::BalanceLeaders);
+        world.run(Command::Balance(None));
         let leader = if rebalances_leaders { 1 } else { 2 };
         assert_eq!(world.partition("t", 0).leader, Some(broker(leader)));
-        let again = world.decide(&Command::BalanceLeaders);
+        let again = world.decide(&Command::Balance(None));
         assert!(again.records.is_empty() && again.is_last);
     }
 }

@@ -1,0 +1,100 @@
+//! Asks the brokers how large their logs are while this node is the controller and `balance.enable` is set. Sizes change with
+//! every write, so they are not in the metadata.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_raft::Raft;
+use tokio::sync::watch;
+
+use crate::controller::Settings;
+use crate::controller::command::LogSizes;
+use crate::controller::decide::spreads_replicas;
+use crate::metadata::record::EndpointRecord;
+use crate::metadata::{MetadataImage, PartitionIndex, Publisher};
+use crate::net::peer::{PeerConnection, PeerError, PeerLimits};
+use crate::wire::api::ApiKey;
+use crate::wire::frame::encode_request;
+use crate::wire::header::{RequestHeader, decode_response_header};
+use crate::wire::messages::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use crate::wire::reader::{DecodeError, Reader};
+
+const API: ApiKey = ApiKey::DescribeLogDirs;
+/// Between two measurements.
+const MEASURE_EVERY: Duration = Duration::from_secs(30);
+/// Between two looks at whether sizes are needed.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const LIMITS: PeerLimits = PeerLimits {
+    in_flight_count: 1,
+    response_bytes: 100 << 20,
+    connect: Duration::from_secs(1),
+    unacknowledged: None,
+};
+
+#[derive(Debug, thiserror::Error)]
+enum MeasureError {
+    #[error(transparent)]
+    Peer(#[from] PeerError),
+    #[error(transparent)]
+    Answer(#[from] DecodeError),
+}
+
+/// Keeps `sizes` up to date. `listener` is the one over which brokers reach each other.
+pub(super) async fn run(
+    (raft, metadata): (Raft, Publisher),
+    (settings, listener): (Settings, String),
+    sizes: watch::Sender<Option<LogSizes>>,
+) {
+    loop {
+        let (quorum, image) = (raft.metrics(), metadata.image());
+        let is_needed = quorum.leader == Some(quorum.node) && spreads_replicas(&settings, &image);
+        let measured = if is_needed {
+            let warn = |error: &MeasureError| tracing::warn!(%error, "replicas are not balanced: a broker does not tell its sizes");
+            measure(&image, &listener).await.inspect_err(warn).ok()
+        } else {
+            None
+        };
+        drop(image);
+        sizes.send_replace(measured);
+        tokio::time::sleep(if is_needed { MEASURE_EVERY } else { LOOK_EVERY }).await;
+    }
+}
+
+/// The largest replica of each partition.
+async fn measure(image: &MetadataImage, listener: &str) -> Result<LogSizes, MeasureError> {
+    let mut sizes = BTreeMap::new();
+    let active = image.brokers().iter().filter(|broker| broker.is_active());
+    for endpoint in active.filter_map(|broker| broker.endpoint(listener)) {
+        let frame = ask(endpoint).await?;
+        let (mut reader, version) = (Reader::new(&frame), API.served().max);
+        decode_response_header(&mut reader, API, version)?;
+        let directories = DescribeLogDirsResponse::decode(&mut reader, version)?.results;
+        for topic in directories.iter().flat_map(|directory| &directory.topics) {
+            let id = image.topics().by_name(&topic.name).map(|known| known.id());
+            for log in &topic.partitions {
+                if let Some(key) = id.zip(PartitionIndex::from_wire(log.partition_index)) {
+                    let largest = sizes.entry(key).or_default();
+                    *largest = u64::try_from(log.partition_size).unwrap_or(0).max(*largest);
+                }
+            }
+        }
+    }
+    Ok(Arc::new(sizes))
+}
+
+async fn ask(endpoint: &EndpointRecord) -> Result<Vec<u8>, PeerError> {
+    let connection = PeerConnection::open((&endpoint.host, endpoint.port), LIMITS).await?;
+    let (request, version) = (DescribeLogDirsRequest { topics: None }, API.served().max);
+    let encode = |correlation_id| {
+        let header = RequestHeader {
+            api: API,
+            version,
+            correlation_id,
+            client_id: Some("ottla-controller".into()),
+        };
+        encode_request(&header, |writer| request.encode(writer, version))
+    };
+    connection.call(encode, ANSWER_WITHIN).await
+}
