@@ -15,12 +15,12 @@ mod consume;
 mod dev;
 mod group;
 mod log;
+mod log_dirs;
 mod node;
 mod output;
 mod produce;
 mod quorum;
 mod reassign;
-mod sizes;
 mod topic;
 mod value;
 

@@ -18,6 +18,8 @@ pub(super) enum Kind {
 /// Kafka's codes of what to do with a setting.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
+/// Kafka's code of the source of a value that nobody has set.
+const DEFAULT_SOURCE: i8 = 5;
 
 /// A topic or a broker whose settings are to change; a value of `None` is the default.
 pub(super) struct Change<'a> {
@@ -26,7 +28,7 @@ pub(super) struct Change<'a> {
     pub configs: Vec<(&'a str, Option<String>)>,
 }
 
-/// The values of these settings, each with the name of the topic or broker that has it.
+/// The values that somebody gave these settings, each with the name of the topic or broker that has it.
 pub(super) async fn described(
     client: &mut Client,
     kind: Kind,
@@ -46,7 +48,10 @@ pub(super) async fn described(
     let results = answer.decode()?.results.into_iter();
     let values = results.flat_map(|result| {
         let name = result.resource_name.to_string();
-        let configs = result.configs.into_iter();
+        let configs = result
+            .configs
+            .into_iter()
+            .filter(|config| config.config_source != DEFAULT_SOURCE);
         configs.filter_map(move |config| Some((name.clone(), config.value?.to_string())))
     });
     Ok(values.collect())

@@ -5,7 +5,9 @@
 
 mod apply;
 mod cancel;
+mod check;
 mod directories;
+mod factor;
 mod layout;
 mod moves;
 mod outcomes;
@@ -19,7 +21,9 @@ use anyhow::Result;
 
 use super::client::Client;
 
-pub(super) use self::plan::with_factor;
+pub(super) use self::apply::Moving;
+pub(super) use self::factor::with_factor;
+pub(super) use self::plan::without as plan_without;
 pub(super) use self::throttle::{clear_if_idle as unthrottle, set_for as throttle_topics};
 
 #[derive(Debug, clap::Subcommand)]

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Lab, OTTLA, until};
 
@@ -105,13 +105,74 @@ fn a_move_to_a_node_that_is_away_can_be_taken_back() {
     let plan = format!(
         r#"{{"version":1,"partitions":[{{"topic":"t","partition":0,"replicas":[{home},{away}]}}]}}"#
     );
-    lab.done("reassign apply -", &plan);
+    lab.done("reassign apply - --force", &plan);
     let status = lab.done("reassign status", "");
     assert!(status.contains("1 partitions move"), "{status}");
+    assert!(status.contains("replication factor 1 to 2"), "{status}");
     // It takes writes meanwhile: what is not there yet does not count.
     lab.done("produce t", "a\n");
     lab.done("reassign cancel --all", "");
     assert_eq!(lab.done("reassign status", ""), "nothing moves\n");
     assert_eq!(lab.whole("t").unwrap(), [[home]]);
     assert_eq!(lab.done("consume t --from-beginning --exit", ""), "a\n");
+}
+
+#[test]
+fn a_plan_with_one_bad_partition_changes_nothing() {
+    let lab = Lab::start();
+    lab.done(
+        "topic create t -p 2 -r 2 --config min.insync.replicas=2",
+        "",
+    );
+    let before = lab.whole("t").unwrap();
+    let good = json!({"topic": "t", "partition": 0, "replicas": [1, 2, 3]});
+    for (replicas, dirs, reason) in [
+        (json!([1, 9]), json!([]), "there is no broker 9"),
+        (json!([2, 2]), json!([]), "broker 2 is named twice"),
+        (json!([1]), json!([]), "min.insync.replicas is 2"),
+        (
+            json!([1, 2]),
+            json!(["/nowhere", "any"]),
+            "no working directory /nowhere",
+        ),
+    ] {
+        let bad = json!({"topic": "t", "partition": 1, "replicas": replicas, "log_dirs": dirs});
+        let plan = json!({"partitions": [good, bad]}).to_string();
+        let (text, is_done) = lab.run("reassign apply - --throttle 1MiB", &plan);
+        assert!(!is_done && text.contains(reason), "{text}");
+    }
+    let foreign = json!({"cluster_id": "another", "partitions": [good]});
+    assert!(!lab.run("reassign apply -", &foreign.to_string()).1);
+    assert!(!lab.run("topic alter t --replication-factor 1", "").1);
+    assert_eq!(lab.done("reassign status", ""), "nothing moves\n");
+    assert_eq!(lab.whole("t").unwrap(), before);
+}
+
+#[test]
+fn a_move_between_directories_is_shown_cancelled_and_carried_out() {
+    let mut lab = Lab::new();
+    let paths = [lab.data(1), lab.directory.path().join("second")];
+    lab.commands[0] = lab
+        .command(1, &lab.peers)
+        .arguments(["--data", paths[1].to_str().unwrap()]);
+    lab.start_all();
+    lab.done("topic create t -p 1 -r 3", "");
+    let records = format!("{}\n", "x".repeat(999)).repeat(3000);
+    lab.done("produce t", &records);
+    let plan = |to: usize| {
+        let target = json!({"topic": "t", "partition": 0, "replicas": [1, 2, 3], "log_dirs": [paths[to], "any", "any"]});
+        json!({"partitions": [target]}).to_string()
+    };
+    lab.done("reassign apply - --wait", &plan(0));
+    lab.done("reassign apply - --throttle 1KiB", &plan(1));
+    let status = lab.done("reassign status", "");
+    assert!(
+        status.contains("1 replicas move to other directories"),
+        "{status}"
+    );
+    assert!(lab.done("reassign cancel --all", "").contains("cancelled"));
+    lab.done("reassign verify -", &plan(0));
+    lab.done("reassign apply - --wait", &plan(1));
+    assert!(paths[1].join("t-0").is_dir() && !paths[0].join("t-0").exists());
+    assert!(lab.done("consume t --from-beginning --exit", "") == records);
 }

@@ -1,6 +1,6 @@
 //! The setting that says what a broker is given to do.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
@@ -22,6 +22,18 @@ pub(in crate::cli) async fn of_all(
     let set = set.into_iter();
     Ok(set
         .filter_map(|(id, value)| Some((id.parse().ok()?, value)))
+        .collect())
+}
+
+/// The brokers that are being decommissioned.
+pub(in crate::cli) async fn leaving(
+    client: &mut Client,
+    cluster: &Cluster,
+) -> Result<BTreeSet<i32>> {
+    let all = of_all(client, cluster).await?.into_iter();
+    Ok(all
+        .filter(|(_, given)| given == "none")
+        .map(|(id, _)| id)
         .collect())
 }
 

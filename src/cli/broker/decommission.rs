@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use tokio::time::sleep;
 
 use super::assignments;
-use crate::cli::client::{Client, Topics};
-use crate::cli::reassign::{progress, throttle_topics, unthrottle};
+use crate::cli::client::Client;
+use crate::cli::reassign::{plan_without, progress, throttle_topics, unthrottle};
 use crate::cli::{Connect, confirm, say, value};
 
 /// Between two looks at how far it is.
@@ -30,6 +30,9 @@ pub(in crate::cli) struct Options {
     /// Wait until the broker has left, and take the throttle away then; ended before, the moves go on
     #[arg(long)]
     wait: bool,
+    /// Begin also if the other brokers seem to lack room
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     connect: Connect,
 }
@@ -37,31 +40,25 @@ pub(in crate::cli) struct Options {
 pub(super) async fn run(options: Options) -> Result<()> {
     let id = options.broker;
     let mut client = options.connect.client();
-    if !is_registered(&mut client, id).await? {
-        bail!("there is no broker {id}: `ottla broker list` shows them");
-    }
-    let metadata = client.metadata(Topics::All).await?;
-    let mut topics = std::collections::BTreeSet::new();
-    let mut count = 0;
-    for (name, topic) in &metadata.topics {
-        let partitions = topic.partitions.values();
-        let here = partitions.filter(|one| one.replicas.contains(&id)).count();
-        if here > 0 {
-            topics.insert(name.clone());
-            count += here;
-        }
-    }
+    let (topics, summary) = plan_without(&mut client, id, options.throttle, options.force).await?;
     if !options.yes {
-        let question = format!(
-            "Take broker {id} out of the cluster, and move its {count} replicas to others?"
-        );
-        confirm::ask(&question, "nothing was changed")?;
+        confirm::ask(
+            &format!("Take broker {id} out of the cluster? {summary}."),
+            "nothing was changed",
+        )?;
     }
     if let Some(rate) = options.throttle {
         throttle_topics(&mut client, &topics, rate).await?;
     }
-    assignments::set(&mut client, &[id], Some("none")).await?;
-    say(&format!("{count} replicas of broker {id} move to others"));
+    if let Err(refusal) = assignments::set(&mut client, &[id], Some("none")).await {
+        if options.throttle.is_some() {
+            unthrottle(&mut client).await?;
+        }
+        return Err(refusal);
+    }
+    say(&format!(
+        "the replicas of broker {id} move to others: {summary}"
+    ));
     if options.wait {
         wait(&mut client, id).await?;
         if options.throttle.is_some() {

@@ -9,9 +9,9 @@ use serde::Serialize;
 use super::assignments;
 use crate::cli::Reporting;
 use crate::cli::client::{Client, Topics};
+use crate::cli::log_dirs;
 use crate::cli::output::{Report, Table, optional, print};
 use crate::cli::value::cell_bytes;
-use crate::wire::messages::describe_log_dirs::DescribeLogDirsRequest;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Options {
@@ -92,30 +92,24 @@ pub(super) async fn run(options: Options) -> Result<()> {
 
 /// What lies where; `None` if the broker does not answer.
 async fn directories(client: &Client, id: i32) -> Option<(Vec<Directory>, Vec<Topic>)> {
-    let link = client.broker(id).ok()?;
-    let request = DescribeLogDirsRequest { topics: None };
-    let answer = link.call(&request).await.ok()?;
     let mut directories = Vec::new();
     let mut topics: BTreeMap<String, (usize, u64)> = BTreeMap::new();
-    for directory in answer.decode().ok()?.results {
-        let mut log_bytes = 0;
-        for topic in directory.topics {
-            let (replicas, sum) = topics.entry(topic.name.to_string()).or_default();
-            for partition in topic.partitions {
-                let size = u64::try_from(partition.partition_size).unwrap_or(0);
-                // The copy of one that moves to another directory takes room, and is no other replica.
-                *replicas += usize::from(!partition.is_future_key);
-                *sum += size;
-                log_bytes += size;
-            }
+    for dir in log_dirs::ask(client, &[id], None).await {
+        for (topic, _) in dir.logs.keys() {
+            topics.entry(topic.clone()).or_default().0 += 1;
         }
-        let code = directory.error_code;
+        // The copy of a log that moves here takes room, and is no other replica.
+        let mut log_bytes = 0;
+        for ((topic, _), size) in dir.logs.into_iter().chain(dir.futures) {
+            topics.entry(topic).or_default().1 += size;
+            log_bytes += size;
+        }
         directories.push(Directory {
-            path: directory.log_dir.to_string(),
-            error: code.is_error().then(|| code.name()),
+            path: dir.path,
+            error: dir.error.is_error().then(|| dir.error.name()),
             log_bytes,
-            free_bytes: u64::try_from(directory.usable_bytes).ok(),
-            total_bytes: u64::try_from(directory.total_bytes).ok(),
+            free_bytes: dir.free_bytes,
+            total_bytes: dir.total_bytes,
         });
     }
     let topics = topics.into_iter();
@@ -126,7 +120,7 @@ async fn directories(client: &Client, id: i32) -> Option<(Vec<Directory>, Vec<To
     });
     let mut topics: Vec<_> = topics.collect();
     topics.sort_by_key(|topic| std::cmp::Reverse(topic.bytes));
-    Some((directories, topics))
+    (!directories.is_empty()).then_some((directories, topics))
 }
 
 impl Report for Described {

@@ -1,120 +1,162 @@
-//! `ottla reassign apply`: begins what a plan says.
+//! `ottla reassign apply`: begins what a plan says, all of it or nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use tokio::time::sleep;
 
-use super::directories::{self, Progress};
-use super::moves::{self, Name};
+use super::layout::Layout;
+use super::moves::{self, Name, Ongoing};
 use super::outcomes::Outcomes;
 use super::plan_file::{PlanFile, Target};
 use super::status::{PAUSE, Status};
-use super::throttle;
-use crate::cli::client::{Client, Topics};
+use super::{check, directories, throttle, verify};
+use crate::cli::client::Client;
 use crate::cli::output::print;
 use crate::cli::{Reporting, say, value};
+use crate::wire::error_code::ErrorCode;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Options {
     /// A plan of `ottla reassign plan --out` or `kafka-reassign-partitions.sh --generate`; - reads the standard input
     #[arg(value_name = "PLAN")]
     plan: PathBuf,
-    /// What each broker may send and fetch for moves in a second, such as 50MiB; replicas in sync are not held back
-    #[arg(long, value_name = "SIZE", value_parser = value::rate)]
-    throttle: Option<u64>,
-    /// Wait until all has moved, and take the throttle away then; ended before, the moves go on
-    #[arg(long)]
-    wait: bool,
+    #[command(flatten)]
+    moving: Moving,
     #[command(flatten)]
     reporting: Reporting,
 }
 
+// How replicas are moved.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Moving {
+    /// What each broker may copy for moves in a second, such as 50MiB; replicas in sync are not held back
+    #[arg(long, value_name = "SIZE", value_parser = value::rate)]
+    throttle: Option<u64>,
+    /// Wait until all has moved, and take the throttle away then; ended before, the moves go on
+    #[arg(long)]
+    pub(super) wait: bool,
+    /// Move also to brokers that are fenced or lack room, and to fewer replicas than min.insync.replicas
+    #[arg(long)]
+    force: bool,
+}
+
+/// Kafka's code and the reason, by partition.
+pub(super) type Refusals = BTreeMap<Name, (ErrorCode, String)>;
+
 pub(super) async fn run(options: Options) -> Result<()> {
     let plan = PlanFile::read(&options.plan)?;
     let mut client = options.reporting.connect.client();
-    let targets = plan.partitions;
-    let has_directories = targets.iter().any(|one| one.directories().next().is_some());
-    let mut misplaced = if has_directories {
-        // Before the replicas are given out, so that new ones are made in the right place.
-        client.metadata(Topics::All).await?;
-        directories::choose(&client, &targets).await?
-    } else {
-        BTreeMap::new()
-    };
-    let wanted = targets.iter();
-    let wanted = wanted.map(|one| ((one.topic.clone(), one.partition), one.replicas.clone()));
-    let mut wanted: BTreeMap<Name, Vec<i32>> = wanted.collect();
-    let names: Vec<_> = wanted.keys().cloned().collect();
-    let asked = wanted.iter();
-    let asked = asked.map(|(name, replicas)| (name.clone(), Some(replicas.clone())));
-    let answered = moves::alter(&mut client, &asked.collect::<Vec<_>>()).await?;
-    let mut ongoing = moves::ongoing(&mut client).await?;
-    ongoing.retain(|name, _| wanted.contains_key(name));
-    if let Some(rate) = options.throttle {
-        throttle::set(&mut client, &ongoing, rate).await?;
+    let layout = Layout::ask(&mut client, &[]).await?;
+    let targets = plan.targets_for(&layout.cluster_id)?;
+    let (moving, format, all) = (&options.moving, options.reporting.format(), targets.len());
+    let mut refusals = moving.check(&layout, &targets);
+    let failed = refusals.len();
+    if failed > 0 {
+        let mut outcomes = Outcomes::default();
+        for target in targets {
+            let refusal = refusals.remove(&target.name());
+            outcomes.add(target.name(), target.replicas, "not begun", refusal);
+        }
+        print(&outcomes, format)?;
+        bail!("{failed} of {all} partitions were refused, so nothing was changed");
     }
-    let mut outcomes = Outcomes::default();
-    for (name, refusal) in answered {
-        let is_moving = ongoing.contains_key(&name);
-        let replicas = wanted.remove(&name).unwrap_or_default();
-        let refusal = refusal.or_else(|| misplaced.remove(&name).flatten());
-        outcomes.add(
-            name,
-            replicas,
-            if is_moving { "moving" } else { "done" },
-            refusal,
+    let refusals = moving.begin(&mut client, &layout, &targets).await?;
+    let failed = refusals.len();
+    print(
+        &verify::outcomes(&mut client, &targets, refusals).await?,
+        format,
+    )?;
+    if failed > 0 {
+        bail!(
+            "{failed} of {all} partitions were refused after the plan was checked: `ottla reassign cancel` takes the others back"
         );
     }
-    print(&outcomes, options.reporting.format())?;
-    if options.wait {
-        let moving: Vec<_> = ongoing.into_keys().collect();
-        wait(&mut client, &moving).await?;
-        if has_directories {
-            wait_for_directories(&client, &targets).await?;
-        }
-        if options.throttle.is_some() {
-            throttle::clear_if_idle(&mut client).await?;
-        }
-    }
-    // Of those that still move the controller sees to it later.
-    moves::prefer_leaders(&mut client, &names).await?;
-    let (all, failed) = (outcomes.partitions.len(), outcomes.count(&["failed"]));
-    if failed > 0 {
-        bail!("{failed} of {all} partitions were refused");
-    }
-    Ok(())
+    moving.finish(&mut client, &targets).await
 }
 
-/// Returns when no replica is on its way to the directory that its target chooses.
-async fn wait_for_directories(client: &Client, targets: &[Target]) -> Result<()> {
-    let mut last = String::new();
-    loop {
-        let line = match directories::progress(client, targets).await {
-            Ok(progress) => {
-                let moving = progress.values().filter(|one| **one == Progress::Moving);
-                match moving.count() {
-                    0 => return Ok(()),
-                    count => format!("{count} partitions move to other directories"),
-                }
-            }
-            Err(error) => error.to_string(),
-        };
-        if line != last {
-            say(&line);
-            last = line;
+impl Moving {
+    pub(super) fn check(&self, layout: &Layout, targets: &[Target]) -> Refusals {
+        let refusals =
+            check::obstacles(layout, targets)
+                .into_iter()
+                .filter_map(|(name, obstacle)| {
+                    let reason = match (obstacle.can_be_forced(), self.force) {
+                        (true, true) => return None,
+                        (true, false) => format!("{obstacle} (--force moves it all the same)"),
+                        (false, _) => obstacle.to_string(),
+                    };
+                    Some((name, (obstacle.code(), reason)))
+                });
+        refusals.collect()
+    }
+
+    /// Begins moves that were checked. The throttle comes first, so that nothing is copied without it.
+    pub(super) async fn begin(
+        &self,
+        client: &mut Client,
+        layout: &Layout,
+        targets: &[Target],
+    ) -> Result<Refusals> {
+        if let Some(rate) = self.throttle {
+            let copies = targets.iter().filter_map(|target| {
+                let from = layout.partitions.get(&target.name())?.settled();
+                let ongoing = Ongoing::between(&from, &target.replicas);
+                (!ongoing.adding.is_empty()).then(|| (target.name(), ongoing))
+            });
+            let has_directories = targets.iter().any(|one| one.directories().next().is_some());
+            throttle::set(client, &copies.collect(), has_directories, rate).await?;
         }
-        sleep(PAUSE).await;
+        // Before the replicas are given out, so that new ones are made in the right place.
+        let chosen = targets
+            .iter()
+            .flat_map(|one| one.directories().map(|(id, path)| (one.name(), id, path)));
+        let mut refusals = directories::choose(client, chosen).await?;
+        let wanted = targets
+            .iter()
+            .filter(|one| !refusals.contains_key(&one.name()));
+        let wanted: Vec<_> = wanted
+            .map(|one| (one.name(), Some(one.replicas.clone())))
+            .collect();
+        let answered = moves::alter(client, &wanted).await?.into_iter();
+        refusals.extend(answered.filter_map(|(name, refusal)| Some((name, refusal?))));
+        Ok(refusals)
+    }
+
+    /// Waits for moves that were begun, if that is wanted, and has their preferred replicas lead.
+    pub(super) async fn finish(&self, client: &mut Client, targets: &[Target]) -> Result<()> {
+        let names: BTreeSet<_> = targets.iter().map(Target::name).collect();
+        if self.wait {
+            let outcomes = wait(client, targets, &names).await;
+            if self.throttle.is_some() {
+                throttle::clear_if_idle(client).await?;
+            }
+            let (all, missed) = (targets.len(), outcomes.count(&["elsewhere"]));
+            if missed > 0 {
+                bail!(
+                    "{missed} of {all} moves were cancelled, replaced or given up: the nodes' logs say why, and the same command begins them again"
+                );
+            }
+        }
+        // Of those that still move the controller sees to it later.
+        moves::prefer_leaders(client, &Vec::from_iter(names)).await
     }
 }
 
 /// Returns when none of these partitions moves any more. A cluster that does not answer for a moment is asked again.
-async fn wait(client: &mut Client, names: &[Name]) -> Result<()> {
+async fn wait(client: &mut Client, targets: &[Target], names: &BTreeSet<Name>) -> Outcomes {
     let mut last = String::new();
     loop {
         let line = match Status::ask(client, Some(names)).await {
-            Ok(status) if status.is_empty() => return Ok(()),
+            Ok(status) if status.is_empty() => {
+                match verify::outcomes(client, targets, Refusals::new()).await {
+                    Ok(outcomes) if outcomes.count(&["moving", "unknown"]) == 0 => return outcomes,
+                    Ok(_) => "waiting for brokers to say in which directories their replicas are"
+                        .to_owned(),
+                    Err(error) => format!("{error:#}"),
+                }
+            }
             Ok(status) => status.line(),
             Err(error) => format!("{error:#}"),
         };

@@ -1,12 +1,15 @@
 //! `ottla reassign cancel`: takes moves back.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 
-use super::moves;
+use super::directories;
+use super::layout::{Layout, Located};
+use super::moves::{self, Name};
 use super::outcomes::Outcomes;
-use super::plan_file::PlanFile;
+use super::plan_file::{PlanFile, Target};
 use super::throttle;
 use crate::cli::output::print;
 use crate::cli::{Reporting, say};
@@ -26,26 +29,51 @@ pub(in crate::cli) struct Options {
 pub(super) async fn run(options: Options) -> Result<()> {
     let plan = options.plan.as_deref().map(PlanFile::read).transpose()?;
     let mut client = options.reporting.connect.client();
-    let ongoing = moves::ongoing(&mut client).await?;
-    let mut outcomes = Outcomes::default();
-    let names = match plan {
-        None => ongoing.into_keys().collect(),
-        Some(plan) => {
-            let targets = plan.partitions.into_iter();
-            let names = targets.map(|one| (one.topic, one.partition));
-            let (moving, others): (Vec<_>, _) = names.partition(|name| ongoing.contains_key(name));
-            for name in others {
-                outcomes.add(name, Vec::new(), "not moving", None);
-            }
-            moving
-        }
+    let layout = Layout::ask(&mut client, &[]).await?;
+    let targets = plan
+        .map(|plan| plan.targets_for(&layout.cluster_id))
+        .transpose()?;
+    let planned: Option<BTreeSet<_>> =
+        targets.map(|targets| targets.iter().map(Target::name).collect());
+    let is_meant = |name: &Name| {
+        planned
+            .as_ref()
+            .is_none_or(|planned| planned.contains(name))
     };
-    let wanted: Vec<_> = names.into_iter().map(|name| (name, None)).collect();
-    if !wanted.is_empty() {
-        let answered = moves::alter(&mut client, &wanted).await?;
-        for (name, refusal) in answered {
-            outcomes.add(name, Vec::new(), "cancelled", refusal);
-        }
+    // A replica stays where it is if it is asked to move there.
+    let local = directories::ongoing(&layout.dirs);
+    let local = local.iter().map(|one| {
+        (
+            (one.topic.clone(), one.partition),
+            one.broker,
+            one.from.as_str(),
+        )
+    });
+    let local = local.filter(|(name, ..)| is_meant(name));
+    let mut refusals = directories::choose(&client, local.clone()).await?;
+    let mut cancelled: BTreeSet<_> = local.map(|(name, ..)| name).collect();
+    let moving = layout
+        .partitions
+        .iter()
+        .filter(|(name, now)| now.ongoing.is_some() && is_meant(name));
+    let wanted: Vec<_> = moving.map(|(name, _)| (name.clone(), None)).collect();
+    for (name, refusal) in moves::alter(&mut client, &wanted).await? {
+        refusals.extend(refusal.map(|refusal| (name.clone(), refusal)));
+        cancelled.insert(name);
+    }
+    let mut outcomes = Outcomes::default();
+    for name in planned.as_ref().unwrap_or(&cancelled) {
+        let status = if cancelled.contains(name) {
+            "cancelled"
+        } else {
+            "not moving"
+        };
+        let stays = layout
+            .partitions
+            .get(name)
+            .map(Located::settled)
+            .unwrap_or_default();
+        outcomes.add(name.clone(), stays, status, refusals.remove(name));
     }
     if outcomes.partitions.is_empty() {
         say("nothing moves");

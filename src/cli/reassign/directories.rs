@@ -1,18 +1,31 @@
 //! The directories of replicas on their brokers, which a plan may choose.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
-use super::moves::{Name, Refusal};
+use serde::Serialize;
+
+use super::apply::Refusals;
+use super::moves::{Name, by_topic};
 use super::plan_file::Target;
 use crate::cli::client::{Client, ClientError};
+use crate::cli::log_dirs::LogDir;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
-use crate::wire::messages::describe_log_dirs::{DescribableLogDirTopic, DescribeLogDirsRequest};
 
-/// Partitions by topic.
-type Topics = BTreeMap<String, Vec<i32>>;
+/// A replica on its way to another directory of its broker.
+#[derive(Debug, Serialize)]
+pub(super) struct DirectoryMove {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    pub(super) broker: i32,
+    pub(super) from: String,
+    pub(super) to: String,
+    pub(super) copied_bytes: u64,
+    pub(super) total_bytes: u64,
+}
 
 /// How far the replicas of a partition are on their way to the directories of a plan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,27 +33,30 @@ pub(super) enum Progress {
     #[default]
     Done,
     Moving,
+    /// A broker does not answer.
+    Unknown,
     Elsewhere,
 }
 
-/// Asks each broker for the directories that plans choose there. Returns the partitions that were refused, with the reason.
-pub(super) async fn choose(
+/// Asks brokers to have their replicas of partitions in these directories.
+pub(super) async fn choose<'a>(
     client: &Client,
-    targets: &[Target],
-) -> Result<BTreeMap<Name, Refusal>, ClientError> {
-    let mut wanted: BTreeMap<i32, BTreeMap<&str, Topics>> = BTreeMap::new();
-    for target in targets {
-        for (broker, path) in target.directories() {
-            let topics = wanted.entry(broker).or_default().entry(path).or_default();
-            let partitions = topics.entry(target.topic.clone()).or_default();
-            partitions.push(target.partition);
-        }
+    chosen: impl Iterator<Item = (Name, i32, &'a str)>,
+) -> Result<Refusals, ClientError> {
+    let mut wanted: BTreeMap<i32, BTreeMap<&str, Vec<Name>>> = BTreeMap::new();
+    for (name, broker, path) in chosen {
+        wanted
+            .entry(broker)
+            .or_default()
+            .entry(path)
+            .or_default()
+            .push(name);
     }
     let mut refused = BTreeMap::new();
     for (broker, paths) in wanted {
-        let dirs = paths.into_iter().map(|(path, topics)| AlterReplicaLogDir {
+        let dirs = paths.into_iter().map(|(path, names)| AlterReplicaLogDir {
             path: path.into(),
-            topics: topics
+            topics: by_topic(&names)
                 .into_iter()
                 .map(|(name, partitions)| AlterReplicaLogDirTopic {
                     name: name.into(),
@@ -59,7 +75,7 @@ pub(super) async fn choose(
                 if code.is_error() && code != ErrorCode::ReplicaNotAvailable {
                     let message = format!("broker {broker}: {}", code.message());
                     let name = (topic.topic_name.to_string(), partition.partition_index);
-                    refused.insert(name, Some((code, message)));
+                    refused.insert(name, (code, message));
                 }
             }
         }
@@ -67,75 +83,49 @@ pub(super) async fn choose(
     Ok(refused)
 }
 
-/// Says of each partition whose directories a plan chooses how far they are.
-pub(super) async fn progress(
-    client: &Client,
-    targets: &[Target],
-) -> Result<BTreeMap<Name, Progress>, ClientError> {
-    let mut asked: BTreeMap<i32, Topics> = BTreeMap::new();
-    for target in targets {
-        for (broker, _) in target.directories() {
-            let topics = asked.entry(broker).or_default();
-            let partitions = topics.entry(target.topic.clone()).or_default();
-            partitions.push(target.partition);
-        }
-    }
-    let mut found = BTreeMap::new();
-    for (broker, topics) in asked {
-        let topics = topics.into_iter();
-        let topics = topics.map(|(topic, partitions)| DescribableLogDirTopic {
-            topic: topic.into(),
-            partitions,
-        });
-        let request = DescribeLogDirsRequest {
-            topics: Some(topics.collect()),
-        };
-        let answer = client.broker(broker)?.call(&request).await?;
-        for directory in answer.decode()?.results {
-            for topic in directory.topics {
-                for one in topic.partitions {
-                    let place = (topic.name.to_string(), one.partition_index, broker);
-                    let lies: &mut Lies = found.entry(place).or_default();
-                    let path = directory.log_dir.to_string();
-                    if one.is_future_key {
-                        lies.future = Some(path);
-                    } else {
-                        lies.now = Some(path);
-                    }
-                }
-            }
-        }
-    }
-    let unknown = Lies::default();
-    let progress = targets.iter().map(|target| {
-        let (topic, partition) = (target.topic.clone(), target.partition);
-        let replicas = target.directories().map(|(broker, path)| {
-            let place = (topic.clone(), partition, broker);
-            found.get(&place).unwrap_or(&unknown).progress(path)
-        });
-        let last = replicas.max().unwrap_or_default();
-        ((topic, partition), last)
+pub(super) fn find<'a>(dirs: &'a [LogDir], broker: i32, path: &str) -> Option<&'a LogDir> {
+    dirs.iter()
+        .find(|dir| dir.broker == broker && Path::new(&dir.path) == Path::new(path))
+}
+
+pub(super) fn ongoing(dirs: &[LogDir]) -> Vec<DirectoryMove> {
+    let futures = dirs
+        .iter()
+        .flat_map(|to| to.futures.iter().map(move |future| (to, future)));
+    let moves = futures.filter_map(|(to, (name, copied_bytes))| {
+        let mut own = dirs.iter().filter(|dir| dir.broker == to.broker);
+        let (from, total_bytes) = own.find_map(|dir| Some((dir, *dir.logs.get(name)?)))?;
+        Some(DirectoryMove {
+            topic: name.0.clone(),
+            partition: name.1,
+            broker: to.broker,
+            from: from.path.clone(),
+            to: to.path.clone(),
+            copied_bytes: *copied_bytes,
+            total_bytes,
+        })
     });
-    Ok(progress.collect())
+    moves.collect()
 }
 
-/// Where a replica lies on its broker, and where it moves.
-#[derive(Debug, Default)]
-struct Lies {
-    now: Option<String>,
-    future: Option<String>,
+/// That of the partition's replica which is furthest behind.
+pub(super) fn progress(dirs: &[LogDir], target: &Target) -> Progress {
+    let name = target.name();
+    target
+        .directories()
+        .map(|(broker, path)| progress_of(dirs, &name, broker, path))
+        .max()
+        .unwrap_or_default()
 }
 
-impl Lies {
-    fn progress(&self, wanted: &str) -> Progress {
-        let is_wanted = |path: &Option<String>| path.as_deref() == Some(wanted);
-        if is_wanted(&self.future) {
-            Progress::Moving
-        } else if is_wanted(&self.now) && self.future.is_none() {
-            Progress::Done
-        } else {
-            Progress::Elsewhere
-        }
+fn progress_of(dirs: &[LogDir], name: &Name, broker: i32, path: &str) -> Progress {
+    let mut own = dirs.iter().filter(|dir| dir.broker == broker);
+    let is_moving = own.clone().any(|dir| dir.futures.contains_key(name));
+    match find(dirs, broker, path) {
+        Some(dir) if dir.futures.contains_key(name) => Progress::Moving,
+        Some(dir) if dir.logs.contains_key(name) && !is_moving => Progress::Done,
+        None if own.next().is_none() => Progress::Unknown,
+        _ => Progress::Elsewhere,
     }
 }
 
@@ -145,18 +135,28 @@ mod tests {
 
     #[test]
     fn a_replica_is_there_once_no_copy_is_on_its_way() {
-        let lies = |now: &str, future: Option<&str>| Lies {
-            now: Some(now.to_owned()),
-            future: future.map(str::to_owned),
-        };
-        for (lies, expected) in [
-            (lies("/b", None), Progress::Done),
-            (lies("/a", Some("/b")), Progress::Moving),
-            (lies("/b", Some("/a")), Progress::Elsewhere),
-            (lies("/a", None), Progress::Elsewhere),
-            (Lies::default(), Progress::Elsewhere),
+        let name = ("t".to_owned(), 0);
+        let holding = |is_it: bool| is_it.then(|| (name.clone(), 1)).into_iter().collect();
+        for (now, future, expected) in [
+            ("/b", "", Progress::Done),
+            ("/a", "/b", Progress::Moving),
+            ("/b", "/a", Progress::Elsewhere),
+            ("/a", "", Progress::Elsewhere),
+            ("", "", Progress::Elsewhere),
         ] {
-            assert_eq!(lies.progress("/b"), expected, "{lies:?}");
+            let dirs = ["/a", "/b"].map(|path| LogDir {
+                broker: 1,
+                path: path.to_owned(),
+                logs: holding(path == now),
+                futures: holding(path == future),
+                ..LogDir::default()
+            });
+            assert_eq!(
+                progress_of(&dirs, &name, 1, "/b/"),
+                expected,
+                "{now} {future}"
+            );
+            assert_eq!(progress_of(&dirs, &name, 2, "/b"), Progress::Unknown);
         }
     }
 }

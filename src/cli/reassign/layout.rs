@@ -1,97 +1,152 @@
-//! Which partitions there are, where they are, and how large.
+//! The cluster as plans see it: brokers, their disks, where partitions are, and how large.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail, ensure};
 
-use super::moves::{self, Name};
+use super::moves::{self, Name, Ongoing};
 use crate::balance::{Place, Room};
 use crate::cli::broker::assignments;
 use crate::cli::client::{Client, Topics};
-use crate::cli::sizes::sizes;
+use crate::cli::configs::{self, Kind};
+use crate::cli::log_dirs::{self, LogDir};
 use crate::metadata::BrokerId;
 
-/// A partition as a plan sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, Default)]
+pub(super) struct Layout {
+    pub(super) cluster_id: String,
+    pub(super) brokers: BTreeMap<i32, Broker>,
+    pub(super) dirs: Vec<LogDir>,
+    pub(super) partitions: BTreeMap<Name, Located>,
+    /// `min.insync.replicas` by topic, where somebody has set it. The default follows the number of replicas.
+    pub(super) minimums: BTreeMap<String, usize>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Broker {
+    pub(super) rack: Option<String>,
+    pub(super) is_fenced: bool,
+    pub(super) is_decommissioned: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Located {
-    pub(super) name: Name,
     /// Where it is, or will be after the move that is going on.
-    pub(super) replicas: Vec<BrokerId>,
+    pub(super) replicas: Vec<i32>,
+    pub(super) ongoing: Option<Ongoing>,
     /// The size of its largest replica.
     pub(super) bytes: u64,
 }
 
-/// The partitions of these topics, or of all.
-pub(super) async fn partitions(client: &mut Client, topics: &[String]) -> Result<Vec<Located>> {
-    let asked = match topics {
-        [] => Topics::All,
-        names => Topics::Named {
-            names,
-            may_create: false,
-        },
-    };
-    let metadata = client.metadata(asked).await?;
-    for name in topics {
-        metadata.existing(name)?;
+impl Located {
+    /// Where it was before the move that is going on.
+    pub(super) fn settled(&self) -> Vec<i32> {
+        self.ongoing
+            .as_ref()
+            .map_or_else(|| self.replicas.clone(), Ongoing::origin)
     }
-    let ongoing = moves::ongoing(client).await?;
-    let brokers: Vec<_> = metadata.brokers.keys().copied().collect();
-    let sizes = sizes(client, &brokers, None).await;
-    let mut located = Vec::new();
-    for (topic, known) in metadata.topics {
-        for (index, partition) in known.partitions {
-            let name = (topic.clone(), index);
-            let replicas = match ongoing.get(&name) {
-                Some(ongoing) => ongoing.target(),
-                None => partition.replicas,
-            };
-            let replicas = replicas.into_iter().filter_map(BrokerId::from_wire);
-            let largest = sizes.get(&name).and_then(|sizes| sizes.values().max());
-            located.push(Located {
-                replicas: replicas.collect(),
-                bytes: largest.copied().unwrap_or(0),
-                name,
-            });
-        }
-    }
-    Ok(located)
 }
 
-/// The brokers as places for replicas. With `only` the others have to give theirs up.
-pub(super) async fn places(client: &mut Client, only: &[i32]) -> Result<BTreeMap<BrokerId, Place>> {
-    let cluster = client.cluster().await?;
-    let assignments = assignments::of_all(client, &cluster).await?;
-    let registered: BTreeSet<_> = cluster.brokers.iter().map(|broker| broker.id).collect();
-    if let Some(unknown) = only.iter().find(|id| !registered.contains(id)) {
-        bail!("there is no broker {unknown}: `ottla broker list` shows them");
-    }
-    let mut places = BTreeMap::new();
-    for broker in &cluster.brokers {
-        let is_named = only.contains(&broker.id);
-        let is_decommissioned = assignments
-            .get(&broker.id)
-            .is_some_and(|given| given == "none");
-        // A move to a broker that is not there would not end.
-        ensure!(
-            !is_named || (!broker.is_fenced && !is_decommissioned),
-            "broker {} {}",
-            broker.id,
-            if is_decommissioned {
-                "is being decommissioned"
-            } else {
-                "is not there: start it first"
+impl Layout {
+    /// With the partitions of these topics, or of all.
+    pub(super) async fn ask(client: &mut Client, topics: &[String]) -> Result<Self> {
+        let asked = match topics {
+            [] => Topics::All,
+            names => Topics::Named {
+                names,
+                may_create: false,
             },
-        );
-        let room = if is_decommissioned || (!only.is_empty() && !is_named) {
-            Room::Leaving
-        } else if broker.is_fenced {
-            Room::Closed
-        } else {
-            Room::Open
         };
-        let rack = broker.rack.clone();
-        let place = Place { rack, room };
-        places.extend(BrokerId::from_wire(broker.id).map(|id| (id, place)));
+        // First: a move that ends in between is in the metadata then.
+        let mut ongoing = moves::ongoing(client).await?;
+        let metadata = client.metadata(asked).await?;
+        for name in topics {
+            metadata.existing(name)?;
+        }
+        let cluster = client.cluster().await?;
+        let leaving = assignments::leaving(client, &cluster).await?;
+        let names: Vec<_> = metadata.topics.keys().cloned().collect();
+        let minimums =
+            configs::described(client, Kind::Topic, &names, &["min.insync.replicas"]).await?;
+        let minimums = minimums
+            .into_iter()
+            .filter_map(|(topic, value)| Some((topic, value.parse().ok()?)));
+        let live: Vec<_> = metadata.brokers.keys().copied().collect();
+        let dirs = log_dirs::ask(client, &live, None).await;
+        let sizes = log_dirs::sizes(&dirs);
+        let mut partitions = BTreeMap::new();
+        for (topic, known) in metadata.topics {
+            for (index, partition) in known.partitions {
+                let name = (topic.clone(), index);
+                let ongoing = ongoing.remove(&name);
+                let largest = sizes.get(&name).and_then(|sizes| sizes.values().max());
+                let located = Located {
+                    replicas: ongoing.as_ref().map_or(partition.replicas, Ongoing::target),
+                    bytes: largest.copied().unwrap_or(0),
+                    ongoing,
+                };
+                partitions.insert(name, located);
+            }
+        }
+        let brokers = cluster.brokers.into_iter().map(|one| {
+            let is_decommissioned = leaving.contains(&one.id);
+            (
+                one.id,
+                Broker {
+                    rack: one.rack,
+                    is_fenced: one.is_fenced,
+                    is_decommissioned,
+                },
+            )
+        });
+        Ok(Self {
+            cluster_id: cluster.id,
+            brokers: brokers.collect(),
+            dirs,
+            partitions,
+            minimums: minimums.collect(),
+        })
     }
-    Ok(places)
+
+    /// What is free in the directories of a broker that work; `None` if it does not say.
+    pub(super) fn free_bytes(&self, broker: i32) -> Option<u64> {
+        let dirs = self.dirs.iter().filter(|dir| dir.broker == broker);
+        dirs.filter_map(|dir| dir.free_bytes)
+            .reduce(u64::saturating_add)
+    }
+
+    /// The brokers as places for replicas. With `only` the others have to give theirs up.
+    pub(super) fn places(&self, only: &BTreeSet<i32>) -> Result<BTreeMap<BrokerId, Place>> {
+        for id in only {
+            let Some(broker) = self.brokers.get(id) else {
+                bail!("there is no broker {id}: `ottla broker list` shows them");
+            };
+            ensure!(
+                !broker.is_decommissioned,
+                "broker {id} is being decommissioned"
+            );
+            // A move to it would not end.
+            ensure!(
+                !broker.is_fenced,
+                "broker {id} is not there: start it first"
+            );
+        }
+        let places = self.brokers.iter().filter_map(|(id, broker)| {
+            let room = if broker.is_decommissioned || (!only.is_empty() && !only.contains(id)) {
+                Room::Leaving
+            } else if broker.is_fenced || self.free_bytes(*id) == Some(0) {
+                Room::Closed
+            } else {
+                Room::Open
+            };
+            Some((
+                BrokerId::from_wire(*id)?,
+                Place {
+                    rack: broker.rack.clone(),
+                    room,
+                },
+            ))
+        });
+        Ok(places.collect())
+    }
 }

@@ -32,11 +32,42 @@ pub(super) struct Ongoing {
 }
 
 impl Ongoing {
+    pub(super) fn between(from: &[i32], to: &[i32]) -> Self {
+        let removing = without(from, to);
+        Self {
+            replicas: [to, &removing].concat(),
+            adding: without(to, from),
+            removing,
+        }
+    }
+
+    /// Where it was.
+    pub(super) fn origin(&self) -> Vec<i32> {
+        without(&self.replicas, &self.adding)
+    }
+
     /// Where it will be.
     pub(super) fn target(&self) -> Vec<i32> {
-        let stays = |id: &i32| !self.removing.contains(id);
-        self.replicas.iter().copied().filter(stays).collect()
+        without(&self.replicas, &self.removing)
     }
+}
+
+pub(super) fn without(all: &[i32], some: &[i32]) -> Vec<i32> {
+    all.iter()
+        .copied()
+        .filter(|id| !some.contains(id))
+        .collect()
+}
+
+/// Partitions by topic, as requests name them.
+pub(super) fn by_topic<'a>(
+    names: impl IntoIterator<Item = &'a Name>,
+) -> BTreeMap<String, Vec<i32>> {
+    let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
+    for (topic, partition) in names {
+        topics.entry(topic.clone()).or_default().push(*partition);
+    }
+    topics
 }
 
 /// Why the controller refused a partition; `None`: it did not.
@@ -93,11 +124,7 @@ pub(super) async fn alter(
 /// Has partitions led by the first of their replicas, where that is in sync.
 pub(super) async fn prefer_leaders(client: &mut Client, names: &[Name]) -> Result<()> {
     for part in names.chunks(PARTITIONS_MAX) {
-        let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-        for (topic, partition) in part {
-            topics.entry(topic).or_default().push(*partition);
-        }
-        let topics = topics
+        let topics = by_topic(part)
             .into_iter()
             .map(|(topic, partitions)| TopicPartitions {
                 topic: topic.into(),

@@ -1,21 +1,25 @@
 //! `ottla reassign plan`: what would have to move.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
 use serde::Serialize;
 
-use super::layout::{self, Located};
-use super::moves::{self, Refusal};
+use super::check;
+use super::layout::{Layout, Located};
+use super::moves::{self, Name};
 use super::plan_file::{PlanFile, Target};
 use crate::balance::{self, Extent, Movable};
 use crate::cli::Reporting;
 use crate::cli::client::Client;
 use crate::cli::output::{Report, Table, joined, print};
-use crate::cli::value::{bytes, cell_bytes};
+use crate::cli::value::{self, bytes, cell_bytes};
 use crate::metadata::BrokerId;
+
+/// Bytes a second by which the time is estimated without a throttle: about what a link of one gigabit carries.
+const ASSUMED_RATE: u64 = 100 << 20;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Options {
@@ -31,6 +35,9 @@ pub(in crate::cli) struct Options {
     /// Spread replicas and preferred leaders evenly
     #[arg(long)]
     balance: bool,
+    /// Estimate the time for this throttle, which `apply` has to be given, too [default: 100MiB]
+    #[arg(long, value_name = "SIZE", value_parser = value::rate)]
+    throttle: Option<u64>,
     /// Store the plan in a new file, for `ottla reassign apply`; - prints it instead of the table
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -46,7 +53,21 @@ struct Plan {
     moves: Vec<PlannedMove>,
     /// What is copied to brokers that do not have it.
     bytes: u64,
+    /// How long the broker with the most to send or to fetch takes at `bytes_per_second`, if producers write nothing.
+    estimated_seconds: u64,
+    bytes_per_second: u64,
     brokers: Vec<Share>,
+    problems: Vec<Problem>,
+}
+
+/// Why `apply` would refuse the plan.
+#[derive(Debug, Serialize)]
+struct Problem {
+    topic: String,
+    partition: i32,
+    /// Kafka's name of the error.
+    error: &'static str,
+    message: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -79,66 +100,109 @@ pub(super) async fn run(options: Options) -> Result<()> {
         bail!("nothing to plan: give --to, --replication-factor or --balance");
     }
     let mut client = options.reporting.connect.client();
-    let located = layout::partitions(&mut client, &options.topics).await?;
+    let layout = Layout::ask(&mut client, &options.topics).await?;
     let extent = if options.balance {
         Extent::Even
     } else {
         Extent::Needed
     };
-    let wanted = (options.replication_factor, extent);
-    let plan = make(&mut client, &located, &options.to, wanted).await?;
+    let targets = targets(
+        &layout,
+        &options.to.into_iter().collect(),
+        (options.replication_factor, extent),
+    )?;
+    let plan = Plan::of(&layout, &targets, options.throttle);
+    let file = |targets| PlanFile::new(Some(layout.cluster_id.clone()), targets);
     if let Some(path) = &options.back {
-        let now = located.iter().map(|one| target(one, &one.replicas));
-        PlanFile::new(now.collect()).write(path)?;
+        file(layout.partitions.iter().map(as_it_is).collect()).write(path)?;
     }
-    if let Some(path) = &options.out {
-        let moves = plan.moves.iter();
-        let targets =
-            moves.map(|one| Target::new(one.topic.clone(), one.partition, one.to.clone()));
-        let file = PlanFile::new(targets.collect());
-        if path.as_os_str() == "-" {
-            return file.print();
-        }
-        file.write(path)?;
+    match &options.out {
+        Some(path) if path.as_os_str() == "-" => return file(targets).print(),
+        Some(path) => file(targets).write(path)?,
+        None => {}
     }
     print(&plan, options.reporting.format())
 }
 
-fn raw(replicas: &[BrokerId]) -> Vec<i32> {
-    replicas.iter().map(|id| id.get()).collect()
-}
-
-fn target(partition: &Located, replicas: &[BrokerId]) -> Target {
-    let (topic, index) = partition.name.clone();
-    Target::new(topic, index, raw(replicas))
-}
-
-async fn make(
+/// Plans for a broker to leave, as the controller will. Returns the topics that move, and how much that is in a line.
+pub(in crate::cli) async fn without(
     client: &mut Client,
-    located: &[Located],
-    only: &[i32],
+    id: i32,
+    throttle: Option<u64>,
+    is_forced: bool,
+) -> Result<(BTreeSet<String>, String)> {
+    let mut layout = Layout::ask(client, &[]).await?;
+    let Some(broker) = layout.brokers.get_mut(&id) else {
+        bail!("there is no broker {id}: `ottla broker list` shows them");
+    };
+    broker.is_decommissioned = true;
+    let its = layout
+        .partitions
+        .iter()
+        .filter(|(_, now)| now.replicas.contains(&id) || now.settled().contains(&id));
+    let topics = its.map(|((topic, _), _)| topic.clone()).collect();
+    if is_forced {
+        layout.dirs.clear();
+    }
+    let targets = targets(&layout, &BTreeSet::new(), (None, Extent::Needed))
+        .with_context(|| format!("broker {id} can't leave"))?;
+    let plan = Plan::of(&layout, &targets, throttle);
+    if let Some(Problem {
+        topic,
+        partition,
+        message,
+        ..
+    }) = plan.problems.first()
+    {
+        bail!(
+            "broker {id} can't leave: {topic}-{partition}: {message} (--force begins all the same)"
+        );
+    }
+    Ok((topics, plan.summary()))
+}
+
+pub(super) fn as_it_is(((topic, index), now): (&Name, &Located)) -> Target {
+    Target::new(topic.clone(), *index, now.replicas.clone())
+}
+
+/// The partitions that have to change, and their new replicas.
+pub(super) fn targets(
+    layout: &Layout,
+    only: &BTreeSet<i32>,
     (factor, extent): (Option<u16>, Extent),
-) -> Result<Plan> {
-    let places = layout::places(client, only).await?;
+) -> Result<Vec<Target>> {
     let mut topics: BTreeMap<&str, usize> = BTreeMap::new();
-    let movable = located.iter().map(|one| Movable {
+    let movable = layout.partitions.iter().map(|((topic, _), now)| Movable {
         topic: {
             let number = topics.len();
-            *topics.entry(&one.name.0).or_insert(number)
+            *topics.entry(topic).or_insert(number)
         },
-        factor: factor.map_or(one.replicas.len(), usize::from),
-        replicas: one.replicas.clone(),
-        bytes: one.bytes,
+        factor: factor.map_or(now.replicas.len(), usize::from),
+        replicas: now
+            .replicas
+            .iter()
+            .filter_map(|id| BrokerId::from_wire(*id))
+            .collect(),
+        bytes: now.bytes,
     });
     let movable: Vec<_> = movable.collect();
-    let moves = balance::plan(&places, &movable, extent).map_err(|error| {
-        let (topic, index) = located
-            .get(error.partition)
-            .map(|one| one.name.clone())
-            .unwrap_or_default();
-        anyhow!("{topic}-{index}: {error}")
+    let names: Vec<_> = layout.partitions.keys().collect();
+    let name = |position: usize| names.get(position).copied().cloned().unwrap_or_default();
+    let moves = balance::plan(&layout.places(only)?, &movable, extent).map_err(|error| {
+        let (topic, index) = name(error.partition);
+        anyhow!(
+            "{topic}-{index}: {error}; brokers that are fenced, full or decommissioned get none"
+        )
     })?;
-    Ok(Plan::of(located, &moves))
+    let targets = moves.into_iter().map(|one| {
+        let (topic, index) = name(one.partition);
+        Target::new(
+            topic,
+            index,
+            one.replicas.iter().map(|id| id.get()).collect(),
+        )
+    });
+    Ok(targets.collect())
 }
 
 impl Load {
@@ -151,44 +215,81 @@ impl Load {
 }
 
 impl Plan {
-    fn of(located: &[Located], moves: &[balance::Move]) -> Self {
-        let mut after: Vec<_> = located.iter().map(|one| &one.replicas).collect();
+    fn of(layout: &Layout, targets: &[Target], throttle: Option<u64>) -> Self {
+        let wanted: BTreeMap<_, _> = targets
+            .iter()
+            .map(|one| (one.name(), &one.replicas))
+            .collect();
         let mut planned = Vec::new();
-        for one in moves {
-            let (Some(partition), Some(replicas)) =
-                (located.get(one.partition), after.get_mut(one.partition))
-            else {
+        let mut shares: BTreeMap<i32, Share> = BTreeMap::new();
+        let (mut sent, mut fetched) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
+        for (name, now) in &layout.partitions {
+            let after = wanted.get(name).copied().unwrap_or(&now.replicas);
+            for (place, id) in now.replicas.iter().enumerate() {
+                shares.entry(*id).or_default().before.add(place, now.bytes);
+            }
+            for (place, id) in after.iter().enumerate() {
+                shares.entry(*id).or_default().after.add(place, now.bytes);
+            }
+            if *after == now.replicas {
                 continue;
-            };
-            *replicas = &one.replicas;
-            let (topic, index) = partition.name.clone();
+            }
+            let added = moves::without(after, &now.replicas);
+            let bytes = now.bytes * added.len() as u64;
+            *sent.entry(now.replicas.first()).or_default() += bytes;
+            for id in added {
+                *fetched.entry(id).or_default() += now.bytes;
+            }
             planned.push(PlannedMove {
-                topic,
-                partition: index,
-                from: raw(&partition.replicas),
-                to: raw(&one.replicas),
-                bytes: one.bytes,
+                topic: name.0.clone(),
+                partition: name.1,
+                from: now.replicas.clone(),
+                to: after.clone(),
+                bytes,
             });
         }
-        let mut shares: BTreeMap<i32, Share> = BTreeMap::new();
-        for (partition, replicas) in located.iter().zip(after) {
-            for (place, id) in raw(&partition.replicas).into_iter().enumerate() {
-                let share = shares.entry(id).or_default();
-                share.before.add(place, partition.bytes);
-            }
-            for (place, id) in raw(replicas).into_iter().enumerate() {
-                let share = shares.entry(id).or_default();
-                share.after.add(place, partition.bytes);
-            }
-        }
+        let busiest = sent
+            .into_values()
+            .chain(fetched.into_values())
+            .max()
+            .unwrap_or(0);
+        let bytes_per_second = throttle.unwrap_or(ASSUMED_RATE).max(1);
+        let problems =
+            check::obstacles(layout, targets)
+                .into_iter()
+                .map(|((topic, partition), obstacle)| Problem {
+                    topic,
+                    partition,
+                    error: obstacle.code().name(),
+                    message: obstacle.to_string(),
+                });
         Self {
             bytes: planned.iter().map(|one| one.bytes).sum(),
+            estimated_seconds: busiest.div_ceil(bytes_per_second),
+            bytes_per_second,
             moves: planned,
             brokers: shares
                 .into_iter()
                 .map(|(id, share)| Share { id, ..share })
                 .collect(),
+            problems: problems.collect(),
         }
+    }
+
+    fn summary(&self) -> String {
+        let time = match self.estimated_seconds {
+            seconds @ ..120 => format!("{seconds} s"),
+            seconds @ 120..7200 => format!("{} min", seconds / 60),
+            seconds => format!("{} h", seconds / 3600),
+        };
+        let (count, copied, rate) = (
+            self.moves.len(),
+            bytes(self.bytes),
+            bytes(self.bytes_per_second),
+        );
+        format!(
+            "{count} partitions change, {copied} are copied: about {time} at {rate} a second for each broker"
+        )
     }
 }
 
@@ -220,74 +321,59 @@ impl Report for Plan {
             ]);
         }
         moves.write(out)?;
-        let count = self.moves.len();
-        writeln!(
-            out,
-            "\n{count} partitions change, {} are copied",
-            bytes(self.bytes)
-        )
-    }
-}
-
-/// What comes of a topic that is to have more or fewer replicas.
-#[derive(Debug, Default)]
-pub(in crate::cli) struct Resized {
-    /// Whether any of its partitions lacks some or has too many.
-    pub(in crate::cli) has_moves: bool,
-    pub(in crate::cli) refusal: Refusal,
-}
-
-/// Gives each partition of topics so many replicas, or says with `dry_run` whether that can be. What comes of it, by topic.
-pub(in crate::cli) async fn with_factor(
-    client: &mut Client,
-    topics: &[String],
-    factor: u16,
-    dry_run: bool,
-) -> Result<BTreeMap<String, Resized>> {
-    let located = layout::partitions(client, topics).await?;
-    let plan = make(client, &located, &[], (Some(factor), Extent::Needed)).await?;
-    let mut resized: BTreeMap<_, Resized> = BTreeMap::new();
-    for topic in topics {
-        resized.entry(topic.clone()).or_default().has_moves =
-            plan.moves.iter().any(|one| one.topic == *topic);
-    }
-    if !dry_run {
-        let moves = plan.moves.into_iter();
-        let wanted: Vec<_> = moves
-            .map(|one| ((one.topic, one.partition), Some(one.to)))
-            .collect();
-        for ((topic, _), refusal) in moves::alter(client, &wanted).await? {
-            let first = &mut resized.entry(topic).or_default().refusal;
-            *first = first.take().or(refusal);
+        writeln!(out, "\n{}", self.summary())?;
+        if !self.problems.is_empty() {
+            writeln!(out, "\n`ottla reassign apply` would refuse this plan:")?;
         }
+        for Problem {
+            topic,
+            partition,
+            message,
+            ..
+        } in &self.problems
+        {
+            writeln!(out, "  {topic}-{partition}: {message}")?;
+        }
+        Ok(())
     }
-    Ok(resized)
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::layout::Broker;
     use super::*;
-
-    fn ids(raw: &[i32]) -> Vec<BrokerId> {
-        raw.iter()
-            .filter_map(|id| BrokerId::from_wire(*id))
-            .collect()
-    }
 
     #[test]
     fn a_plan_says_what_each_broker_has_before_and_after() {
-        let located = [("a", [1, 2]), ("b", [1, 3])].map(|(topic, replicas)| Located {
-            name: (topic.to_owned(), 0),
-            replicas: ids(&replicas),
-            bytes: 2048,
+        let partitions = [("a", [1, 2]), ("b", [1, 3])].map(|(topic, replicas)| {
+            (
+                (topic.to_owned(), 0),
+                Located {
+                    replicas: replicas.into(),
+                    ongoing: None,
+                    bytes: 2048,
+                },
+            )
         });
-        let moves = [balance::Move {
-            partition: 1,
-            replicas: ids(&[3, 2]),
-            bytes: 2048,
-        }];
+        let broker = |id| {
+            (
+                id,
+                Broker {
+                    is_fenced: id == 2,
+                    ..Broker::default()
+                },
+            )
+        };
+        let layout = Layout {
+            partitions: partitions.into(),
+            brokers: (1..=3).map(broker).collect(),
+            ..Layout::default()
+        };
+        let targets = [Target::new("b".to_owned(), 0, vec![3, 2])];
         let mut out = Vec::new();
-        Plan::of(&located, &moves).write_table(&mut out).unwrap();
+        Plan::of(&layout, &targets, Some(1024))
+            .write_table(&mut out)
+            .unwrap();
         let expected = "\
 BROKER  REPLICAS  LEADERS  BYTES
 1       2->1      2->1     4.0KiB->2.0KiB
@@ -297,7 +383,10 @@ BROKER  REPLICAS  LEADERS  BYTES
 TOPIC  PARTITION  FROM  TO   COPIED
 b      0          1,3   3,2  2.0KiB
 
-1 partitions change, 2.0 KiB are copied
+1 partitions change, 2.0 KiB are copied: about 2 s at 1.0 KiB a second for each broker
+
+`ottla reassign apply` would refuse this plan:
+  b-0: broker 2 is fenced: start it first
 ";
         assert_eq!(String::from_utf8(out).unwrap(), expected);
     }

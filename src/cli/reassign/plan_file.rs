@@ -8,6 +8,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
+use super::moves::Name;
 use crate::cli::output::{Stdout, classify};
 
 /// What `--generate` prints before the plan; people keep the whole output.
@@ -22,7 +23,10 @@ const ANY: &str = "any";
 pub(super) struct PlanFile {
     #[serde(default = "version")]
     version: i32,
-    pub(super) partitions: Vec<Target>,
+    /// The cluster that it was made for. Kafka's tool neither writes nor reads it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cluster_id: Option<String>,
+    partitions: Vec<Target>,
 }
 
 /// Where one partition shall be.
@@ -51,6 +55,10 @@ impl Target {
         }
     }
 
+    pub(super) fn name(&self) -> Name {
+        (self.topic.clone(), self.partition)
+    }
+
     /// The brokers whose directory somebody chose, with its path.
     pub(super) fn directories(&self) -> impl Iterator<Item = (i32, &str)> {
         let replicas = self.replicas.iter().copied();
@@ -60,11 +68,22 @@ impl Target {
 }
 
 impl PlanFile {
-    pub(super) fn new(partitions: Vec<Target>) -> Self {
+    pub(super) fn new(cluster_id: Option<String>, partitions: Vec<Target>) -> Self {
         Self {
             version: VERSION,
+            cluster_id,
             partitions,
         }
+    }
+
+    /// Its partitions, unless it was made for another cluster.
+    pub(super) fn targets_for(self, cluster_id: &str) -> Result<Vec<Target>> {
+        if let Some(other) = self.cluster_id.filter(|id| id != cluster_id) {
+            bail!(
+                "the plan was made for cluster {other}, and this is {cluster_id}: check --bootstrap, or take \"cluster_id\" out of the file"
+            );
+        }
+        Ok(self.partitions)
     }
 
     /// Reads a file, or the standard input for `-`.
@@ -131,7 +150,7 @@ mod tests {
     use super::*;
 
     fn plan() -> PlanFile {
-        PlanFile::new(vec![Target::new("orders".to_owned(), 3, vec![2, 1])])
+        PlanFile::new(None, vec![Target::new("orders".to_owned(), 3, vec![2, 1])])
     }
 
     #[test]

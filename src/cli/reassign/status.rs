@@ -8,12 +8,15 @@ use anyhow::Result;
 use serde::Serialize;
 use tokio::time::sleep;
 
+use super::directories::{self, DirectoryMove};
 use super::moves::{self, Name};
 use super::throttle;
+use crate::balance::Standing;
 use crate::cli::Reporting;
+use crate::cli::broker::assignments;
 use crate::cli::client::{Client, Topics};
+use crate::cli::log_dirs;
 use crate::cli::output::{CLEAR, OutputFormat, Report, Stdout, Table, classify, joined, print};
-use crate::cli::sizes::sizes;
 use crate::cli::value::{bytes, cell_bytes};
 
 /// Between two looks.
@@ -31,6 +34,7 @@ pub(in crate::cli) struct Options {
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Status {
     moves: Vec<Move>,
+    directory_moves: Vec<DirectoryMove>,
     /// What the slowest broker may send and fetch for moves in a second; null: as much as it can
     throttle_bytes: Option<u64>,
 }
@@ -48,6 +52,8 @@ struct Move {
     total_bytes: u64,
     /// Brokers that are not there and have the only records, so nothing can be copied.
     waits_for: Vec<i32>,
+    /// What the move achieves. Who began it, the log of the controller says.
+    reason: String,
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
@@ -85,30 +91,33 @@ pub(super) async fn run(options: Options) -> Result<()> {
 
 impl Status {
     /// The moves that are going on, or those of some partitions.
-    pub(super) async fn ask(client: &mut Client, of: Option<&[Name]>) -> Result<Self> {
+    pub(super) async fn ask(client: &mut Client, of: Option<&BTreeSet<Name>>) -> Result<Self> {
         let mut ongoing = moves::ongoing(client).await?;
         if let Some(names) = of {
             ongoing.retain(|name, _| names.contains(name));
         }
         let throttle_bytes = throttle::rate(client).await?;
-        if ongoing.is_empty() {
-            return Ok(Self {
-                moves: Vec::new(),
-                throttle_bytes,
-            });
-        }
-        let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-        for (topic, partition) in ongoing.keys() {
-            topics.entry(topic.clone()).or_default().push(*partition);
-        }
-        let names: Vec<_> = topics.keys().cloned().collect();
-        let asked = Topics::Named {
-            names: &names,
-            may_create: false,
-        };
-        let metadata = client.metadata(asked).await?;
+        let metadata = client.metadata(Topics::All).await?;
         let brokers: Vec<_> = metadata.brokers.keys().copied().collect();
-        let sizes = sizes(client, &brokers, Some(&topics)).await;
+        let dirs = log_dirs::ask(client, &brokers, of.map(moves::by_topic).as_ref()).await;
+        let sizes = log_dirs::sizes(&dirs);
+        let cluster = client.cluster().await?;
+        let mut standing = Standing {
+            leaving: assignments::leaving(client, &cluster).await?,
+            ..Standing::default()
+        };
+        for id in metadata
+            .partitions()
+            .flat_map(|partition| &partition.replicas)
+        {
+            *standing.replicas.entry(*id).or_default() += 1;
+        }
+        for id in ongoing.values().flat_map(|ongoing| &ongoing.adding) {
+            standing
+                .replicas
+                .entry(*id)
+                .and_modify(|count| *count = count.saturating_sub(1));
+        }
         let none = BTreeMap::new();
         let moves = ongoing.into_iter().map(|(name, ongoing)| {
             let sizes = sizes.get(&name).unwrap_or(&none);
@@ -118,6 +127,9 @@ impl Status {
             let partition = topic.and_then(|topic| topic.partitions.get(&name.1));
             let leaderless = partition.filter(|partition| partition.leader.is_none());
             Move {
+                reason: standing
+                    .purpose(&ongoing.origin(), &ongoing.target())
+                    .unwrap_or_else(|| "chosen by hand, or for even disk use".to_owned()),
                 replicas: ongoing.target(),
                 copied_bytes: copied.sum(),
                 total_bytes: whole * ongoing.adding.len() as u64,
@@ -130,12 +142,17 @@ impl Status {
         });
         Ok(Self {
             moves: moves.collect(),
+            directory_moves: directories::ongoing(&dirs),
             throttle_bytes,
         })
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.moves.is_empty()
+        self.moves.is_empty() && !self.has_directory_moves()
+    }
+
+    pub(super) fn has_directory_moves(&self) -> bool {
+        !self.directory_moves.is_empty()
     }
 
     pub(super) fn line(&self) -> String {
@@ -148,13 +165,16 @@ impl Status {
                 ),
             };
         }
-        let sum = |of: fn(&Move) -> u64| bytes(self.moves.iter().map(of).sum());
-        let mut parts = vec![format!(
-            "{} partitions move: {} of {} are copied",
-            self.moves.len(),
-            sum(|one| one.copied_bytes),
-            sum(|one| one.total_bytes)
-        )];
+        let remote = self
+            .moves
+            .iter()
+            .map(|one| (one.copied_bytes, one.total_bytes));
+        let local = self
+            .directory_moves
+            .iter()
+            .map(|one| (one.copied_bytes, one.total_bytes));
+        let mut parts = Vec::from_iter(progress("partitions move", remote));
+        parts.extend(progress("replicas move to other directories", local));
         parts.extend(rate.map(|rate| format!("at {rate} a second at most")));
         let waiting = self.moves.iter().filter(|one| !one.waits_for.is_empty());
         let brokers: BTreeSet<_> = waiting.clone().flat_map(|one| &one.waits_for).collect();
@@ -169,10 +189,29 @@ impl Status {
     }
 }
 
+/// Sums up moves, given the copied and the total bytes of each.
+fn progress(what: &str, moves: impl ExactSizeIterator<Item = (u64, u64)>) -> Option<String> {
+    let count = moves.len();
+    let (copied, total) = moves.reduce(|sum, one| (sum.0 + one.0, sum.1 + one.1))?;
+    Some(format!(
+        "{count} {what}: {} of {} are copied",
+        bytes(copied),
+        bytes(total)
+    ))
+}
+
 impl Report for Status {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        if !self.is_empty() {
-            let headers = ["TOPIC", "PARTITION", "TO", "ADDING", "REMOVING", "COPIED"];
+        if !self.moves.is_empty() {
+            let headers = [
+                "TOPIC",
+                "PARTITION",
+                "TO",
+                "ADDING",
+                "REMOVING",
+                "COPIED",
+                "REASON",
+            ];
             let mut table = Table::new(&headers);
             for one in &self.moves {
                 let copied = [one.copied_bytes, one.total_bytes].map(cell_bytes);
@@ -183,6 +222,25 @@ impl Report for Status {
                     &joined(&one.adding),
                     &joined(&one.removing),
                     &copied.join("/"),
+                    &one.reason,
+                ]);
+            }
+            table.write(out)?;
+            writeln!(out)?;
+        }
+        if self.has_directory_moves() {
+            let mut table = Table::new(&["TOPIC", "PARTITION", "BROKER", "FROM", "TO", "COPIED"]);
+            for one in &self.directory_moves {
+                let copied = [one.copied_bytes, one.total_bytes]
+                    .map(cell_bytes)
+                    .join("/");
+                table.row([
+                    &one.topic,
+                    &one.partition,
+                    &one.broker,
+                    &one.from,
+                    &one.to,
+                    &copied,
                 ]);
             }
             table.write(out)?;

@@ -5,13 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, bail};
 
 use super::moves::{self, Name, Ongoing};
+use super::status::Status;
 use crate::cli::client::{Client, Topics};
 use crate::cli::configs::{self, Change, Kind};
 use crate::cli::{Connect, value};
 
-const RATES: [&str; 2] = [
+/// The last one is for moves between the directories of a broker.
+const RATES: [&str; 3] = [
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
 ];
 const LEADERS: &str = "leader.replication.throttled.replicas";
 const FOLLOWERS: &str = "follower.replication.throttled.replicas";
@@ -34,22 +37,27 @@ pub(in crate::cli) struct Options {
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.connect.client();
     let Some(rate) = options.rate else {
+        // Only here: a default of all brokers is meant to outlast a move.
+        let default = change(Kind::Broker, "", RATES.map(|key| (key, None)));
+        alter(&mut client, &[default]).await?;
         return clear(&mut client).await;
     };
     let ongoing = moves::ongoing(&mut client).await?;
-    if ongoing.is_empty() {
+    let has_directories = Status::ask(&mut client, None).await?.has_directory_moves();
+    if ongoing.is_empty() && !has_directories {
         bail!("nothing moves, so there is nothing to hold back");
     }
-    set(&mut client, &ongoing, rate).await
+    set(&mut client, &ongoing, has_directories, rate).await
 }
 
-/// Has each broker send and fetch no more than `rate` bytes a second for these moves.
+/// Has each broker send and fetch no more than `rate` bytes a second for these moves, beside those that are throttled already.
 pub(super) async fn set(
     client: &mut Client,
     moves: &BTreeMap<Name, Ongoing>,
+    has_directories: bool,
     rate: u64,
 ) -> Result<()> {
-    let mut topics: BTreeMap<&str, [Vec<String>; 2]> = BTreeMap::new();
+    let mut topics: BTreeMap<&str, [BTreeSet<String>; 2]> = BTreeMap::new();
     for ((topic, partition), ongoing) in moves {
         let [leaders, followers] = topics.entry(topic).or_default();
         for id in &ongoing.replicas {
@@ -58,15 +66,33 @@ pub(super) async fn set(
             } else {
                 &mut *leaders
             };
-            side.push(format!("{partition}:{id}"));
+            side.insert(format!("{partition}:{id}"));
         }
     }
+    let names: Vec<_> = topics.keys().map(ToString::to_string).collect();
+    for (side, key) in [LEADERS, FOLLOWERS].into_iter().enumerate() {
+        for (topic, list) in configs::described(client, Kind::Topic, &names, &[key]).await? {
+            if let Some(replicas) = topics
+                .get_mut(topic.as_str())
+                .and_then(|sides| sides.get_mut(side))
+            {
+                replicas.extend(list.split_terminator(',').map(str::to_owned));
+            }
+        }
+    }
+    let text = |replicas: BTreeSet<String>| {
+        if replicas.contains(ALL) {
+            ALL.to_owned()
+        } else {
+            Vec::from_iter(replicas).join(",")
+        }
+    };
     let topics = topics.into_iter().map(|(topic, [leaders, followers])| {
         let lists = [(LEADERS, leaders), (FOLLOWERS, followers)];
-        let configs = lists.map(|(key, replicas)| (key, Some(replicas.join(","))));
+        let configs = lists.map(|(key, replicas)| (key, Some(text(replicas))));
         change(Kind::Topic, topic, configs)
     });
-    limit(client, topics.collect(), rate).await
+    limit(client, topics.collect(), has_directories, rate).await
 }
 
 /// The same for whatever moves of these topics.
@@ -79,12 +105,18 @@ pub(in crate::cli) async fn set_for(
         let configs = [LEADERS, FOLLOWERS].map(|key| (key, Some(ALL.to_owned())));
         change(Kind::Topic, topic, configs)
     });
-    limit(client, topics.collect(), rate).await
+    limit(client, topics.collect(), false, rate).await
 }
 
-async fn limit(client: &mut Client, mut changes: Vec<Change<'_>>, rate: u64) -> Result<()> {
+async fn limit(
+    client: &mut Client,
+    mut changes: Vec<Change<'_>>,
+    has_directories: bool,
+    rate: u64,
+) -> Result<()> {
+    let keys = RATES.into_iter().take(2 + usize::from(has_directories));
     for broker in client.cluster().await?.brokers {
-        let configs = RATES.map(|key| (key, Some(rate.to_string())));
+        let configs = keys.clone().map(|key| (key, Some(rate.to_string())));
         changes.push(change(Kind::Broker, &broker.id.to_string(), configs));
     }
     alter(client, &changes).await
@@ -96,7 +128,7 @@ pub(super) async fn rate(client: &mut Client) -> Result<Option<u64>> {
     let brokers: Vec<_> = brokers.iter().map(|one| one.id.to_string()).collect();
     let found = configs::described(client, Kind::Broker, &brokers, &RATES).await?;
     let rates = found.iter().filter_map(|(_, value)| value.parse().ok());
-    // The default is no limit.
+    // The largest number is no limit.
     Ok(rates.filter(|rate| *rate < i64::MAX as u64).min())
 }
 
@@ -107,29 +139,37 @@ pub(super) async fn clear(client: &mut Client) -> Result<()> {
     let lists = configs::described(client, Kind::Topic, &topics, &[LEADERS, FOLLOWERS]).await?;
     let listed = lists.into_iter().filter(|(_, list)| !list.is_empty());
     let listed: BTreeSet<_> = listed.map(|(topic, _)| topic).collect();
-    let unset = |keys: [&'static str; 2]| keys.map(|key| (key, None));
+    let unset = |key| (key, None);
     let topics = listed.iter();
-    let topics = topics.map(|topic| change(Kind::Topic, topic, unset([LEADERS, FOLLOWERS])));
+    let topics = topics.map(|topic| change(Kind::Topic, topic, [LEADERS, FOLLOWERS].map(unset)));
     let mut changes: Vec<_> = topics.collect();
     for broker in client.cluster().await?.brokers {
-        changes.push(change(Kind::Broker, &broker.id.to_string(), unset(RATES)));
+        changes.push(change(
+            Kind::Broker,
+            &broker.id.to_string(),
+            RATES.map(unset),
+        ));
     }
     alter(client, &changes).await
 }
 
 /// The same if nothing moves any more.
 pub(in crate::cli) async fn clear_if_idle(client: &mut Client) -> Result<()> {
-    if moves::ongoing(client).await?.is_empty() && rate(client).await?.is_some() {
+    if rate(client).await?.is_some() && Status::ask(client, None).await?.is_empty() {
         clear(client).await?;
     }
     Ok(())
 }
 
-fn change(kind: Kind, name: &str, configs: [(&'static str, Option<String>); 2]) -> Change<'static> {
+fn change(
+    kind: Kind,
+    name: &str,
+    configs: impl IntoIterator<Item = (&'static str, Option<String>)>,
+) -> Change<'static> {
     Change {
         kind,
         name: name.to_owned(),
-        configs: configs.into(),
+        configs: configs.into_iter().collect(),
     }
 }
 

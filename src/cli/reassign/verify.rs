@@ -1,17 +1,19 @@
 //! `ottla reassign verify`: how far a plan is carried out. Once it is, throttles go.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 
+use super::apply::Refusals;
 use super::directories::{self, Progress};
 use super::moves;
 use super::outcomes::Outcomes;
-use super::plan_file::PlanFile;
+use super::plan_file::{PlanFile, Target};
 use super::throttle;
-use crate::cli::Reporting;
-use crate::cli::client::Topics;
+use crate::cli::client::{Client, Topics};
 use crate::cli::output::print;
+use crate::cli::{Reporting, log_dirs};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Options {
@@ -25,28 +27,8 @@ pub(in crate::cli) struct Options {
 pub(super) async fn run(options: Options) -> Result<()> {
     let plan = PlanFile::read(&options.plan)?;
     let mut client = options.reporting.connect.client();
-    let ongoing = moves::ongoing(&mut client).await?;
-    let metadata = client.metadata(Topics::All).await?;
-    let directories = directories::progress(&client, &plan.partitions).await?;
-    let mut outcomes = Outcomes::default();
-    for target in plan.partitions {
-        let name = (target.topic, target.partition);
-        let topic = metadata.topics.get(&name.0);
-        let found = topic.and_then(|topic| topic.partitions.get(&name.1));
-        let status = match (ongoing.get(&name), found) {
-            (Some(moving), _) if moving.target() == target.replicas => "moving",
-            (None, Some(found)) if found.replicas == target.replicas => {
-                match directories.get(&name).copied().unwrap_or_default() {
-                    Progress::Done => "done",
-                    Progress::Moving => "moving",
-                    Progress::Elsewhere => "elsewhere",
-                }
-            }
-            (_, Some(_)) => "elsewhere",
-            (_, None) => "absent",
-        };
-        outcomes.add(name, target.replicas, status, None);
-    }
+    let targets = plan.targets_for(&client.cluster().await?.id)?;
+    let outcomes = outcomes(&mut client, &targets, Refusals::new()).await?;
     print(&outcomes, options.reporting.format())?;
     let (all, done) = (outcomes.partitions.len(), outcomes.count(&["done"]));
     if done < all {
@@ -56,4 +38,42 @@ pub(super) async fn run(options: Options) -> Result<()> {
         );
     }
     throttle::clear_if_idle(&mut client).await
+}
+
+/// How far each partition is, or why it was refused.
+pub(super) async fn outcomes(
+    client: &mut Client,
+    targets: &[Target],
+    mut refusals: Refusals,
+) -> Result<Outcomes> {
+    let ongoing = moves::ongoing(client).await?;
+    let metadata = client.metadata(Topics::All).await?;
+    let brokers: BTreeSet<_> = targets
+        .iter()
+        .flat_map(Target::directories)
+        .map(|(id, _)| id)
+        .collect();
+    let dirs = log_dirs::ask(client, &Vec::from_iter(brokers), None).await;
+    let mut outcomes = Outcomes::default();
+    for target in targets {
+        let name = target.name();
+        let topic = metadata.topics.get(&name.0);
+        let found = topic.and_then(|topic| topic.partitions.get(&name.1));
+        let status = match (ongoing.get(&name), found) {
+            (Some(moving), _) if moving.target() == target.replicas => "moving",
+            (None, Some(found)) if found.replicas == target.replicas => {
+                match directories::progress(&dirs, target) {
+                    Progress::Done => "done",
+                    Progress::Moving => "moving",
+                    Progress::Unknown => "unknown",
+                    Progress::Elsewhere => "elsewhere",
+                }
+            }
+            (_, Some(_)) => "elsewhere",
+            (_, None) => "absent",
+        };
+        let refusal = refusals.remove(&name);
+        outcomes.add(name, target.replicas.clone(), status, refusal);
+    }
+    Ok(outcomes)
 }

@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 
 use crate::cli::Reporting;
 use crate::cli::client::Client;
-use crate::cli::reassign::with_factor;
+use crate::cli::reassign::{Moving, with_factor};
 use crate::cli::value::KeyValue;
 use crate::wire::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 use crate::wire::messages::incremental_alter_configs::{
@@ -37,6 +37,8 @@ pub(in crate::cli) struct Options {
     /// How many replicas each partition shall have; `ottla reassign status` shows how far they are
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
+    #[command(flatten)]
+    moving: Moving,
     /// Only check whether it would work
     #[arg(long)]
     dry_run: bool,
@@ -70,12 +72,16 @@ pub(super) async fn run(options: Options) -> Result<()> {
         grow(&mut client, &options, count, &mut outcomes).await?;
     }
     if let Some(factor) = options.replication_factor {
-        let asked = with_factor(&mut client, &options.topics, factor, options.dry_run);
-        for (topic, resized) in asked.await? {
-            match resized.refusal {
+        let asked = with_factor(
+            &mut client,
+            (&options.topics, factor),
+            &options.moving,
+            options.dry_run,
+        );
+        for (topic, (state, refusal)) in asked.await? {
+            match refusal {
                 Some((code, message)) => outcomes.failed(topic, code, Some(&message)),
-                None if resized.has_moves => outcomes.done(topic, options.done("moving")),
-                None => outcomes.done(topic, options.done("unchanged")),
+                None => outcomes.done(topic, options.done(state)),
             }
         }
     }

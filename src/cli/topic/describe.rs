@@ -10,8 +10,8 @@ use super::eligible::{Eligible, EligibleLeaders, eligible_leaders};
 use super::settings::{Setting, min_insync_replicas, settings};
 use crate::cli::Reporting;
 use crate::cli::client::{At, Client, Isolation, Metadata, Partition, Topics};
+use crate::cli::log_dirs::{self, Sizes};
 use crate::cli::output::{Report, Table, joined, optional, print};
-use crate::cli::sizes::{Sizes, sizes};
 use crate::cli::value::cell_bytes;
 use crate::wire::Uuid;
 use crate::wire::error_code::ErrorCode;
@@ -119,7 +119,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
     });
     let brokers: Vec<_> = metadata.brokers.keys().copied().collect();
     let known = Known {
-        sizes: sizes(&client, &brokers, Some(&partitions.collect())).await,
+        sizes: log_dirs::sizes(
+            &log_dirs::ask(&client, &brokers, Some(&partitions.collect())).await,
+        ),
         eligible: eligible_leaders(&mut client, &names).await?,
         ends: ends(&mut client, &names, &metadata).await,
         metadata,

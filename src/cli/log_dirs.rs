@@ -1,0 +1,110 @@
+//! The data directories of brokers and the logs in them, as the brokers say. The metadata has no sizes and no paths.
+
+use std::collections::BTreeMap;
+
+use tokio::task::JoinSet;
+
+use super::client::Client;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::describe_log_dirs::{
+    DescribableLogDirTopic, DescribeLogDirsRequest, DescribeLogDirsResult,
+};
+
+/// Bytes by topic and partition, and by broker.
+pub(super) type Sizes = BTreeMap<(String, i32), BTreeMap<i32, u64>>;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct LogDir {
+    pub(super) broker: i32,
+    pub(super) path: String,
+    pub(super) error: ErrorCode,
+    /// `None` if the broker does not know.
+    pub(super) free_bytes: Option<u64>,
+    pub(super) total_bytes: Option<u64>,
+    /// Bytes by topic and partition.
+    pub(super) logs: BTreeMap<(String, i32), u64>,
+    /// The same for unfinished copies of logs that move here from another directory of the broker.
+    pub(super) futures: BTreeMap<(String, i32), u64>,
+}
+
+/// Asks these brokers about some topics' partitions, or about all. A broker that does not answer has no directories.
+pub(super) async fn ask(
+    client: &Client,
+    brokers: &[i32],
+    topics: Option<&BTreeMap<String, Vec<i32>>>,
+) -> Vec<LogDir> {
+    let mut asking = JoinSet::new();
+    for broker in brokers.iter().copied() {
+        let Ok(link) = client.broker(broker) else {
+            continue;
+        };
+        let wanted = topics.map(|topics| {
+            let topics = topics
+                .iter()
+                .map(|(topic, partitions)| DescribableLogDirTopic {
+                    topic: topic.clone().into(),
+                    partitions: partitions.clone(),
+                });
+            topics.collect()
+        });
+        asking.spawn(async move {
+            let request = DescribeLogDirsRequest { topics: wanted };
+            let answer = link.call(&request).await.ok()?;
+            let results = answer.decode().ok()?.results;
+            Some(
+                results
+                    .iter()
+                    .map(|result| LogDir::of(broker, result))
+                    .collect::<Vec<_>>(),
+            )
+        });
+    }
+    let mut dirs: Vec<_> = asking
+        .join_all()
+        .await
+        .into_iter()
+        .flatten()
+        .flatten()
+        .collect();
+    dirs.sort_by_key(|dir| dir.broker);
+    dirs
+}
+
+pub(super) fn sizes(dirs: &[LogDir]) -> Sizes {
+    let mut sizes = Sizes::new();
+    for dir in dirs {
+        for (name, bytes) in &dir.logs {
+            *sizes
+                .entry(name.clone())
+                .or_default()
+                .entry(dir.broker)
+                .or_default() += bytes;
+        }
+    }
+    sizes
+}
+
+impl LogDir {
+    fn of(broker: i32, result: &DescribeLogDirsResult<'_>) -> Self {
+        let mut dir = Self {
+            broker,
+            path: result.log_dir.to_string(),
+            error: result.error_code,
+            free_bytes: result.usable_bytes.try_into().ok(),
+            total_bytes: result.total_bytes.try_into().ok(),
+            ..Self::default()
+        };
+        for topic in &result.topics {
+            for log in &topic.partitions {
+                let logs = if log.is_future_key {
+                    &mut dir.futures
+                } else {
+                    &mut dir.logs
+                };
+                let name = (topic.name.to_string(), log.partition_index);
+                logs.insert(name, log.partition_size.try_into().unwrap_or(0));
+            }
+        }
+        dir
+    }
+}
