@@ -228,6 +228,7 @@ impl World<'_> {
                 "unclean.leader.election.enable",
                 shape.is_unclean_allowed.to_string(),
             ),
+            config("follower.replication.throttled.replicas", "*".to_owned()),
             // Segments that are full after a while, so that there are several.
             config("segment.ms", "300".to_owned()),
             config("file.delete.delay.ms", "50".to_owned()),

@@ -15,6 +15,7 @@ pub(super) const KINDS: &[&str] = &[
     "move ended",
     "move to another target",
     "move cancelled",
+    "fetch held back by a throttle",
     "replicas changed without a copy",
     "log cleaned",
     "election",

@@ -47,11 +47,18 @@ pub(super) enum Fetched {
 }
 
 impl Fetched {
+    /// Bytes of its records.
+    pub(super) fn bytes(&self) -> u64 {
+        let Self::Answered(data) = self else { return 0 };
+        data.records
+            .as_ref()
+            .and_then(Records::as_slice)
+            .map_or(0, |records| records.len() as u64)
+    }
+
     pub(super) fn is_worth_sending(&self) -> bool {
         let is_empty = |data: &PartitionData<'_>| {
-            let records = data.records.as_ref().and_then(Records::as_slice);
-            let has_records = records.is_some_and(|records| !records.is_empty());
-            !has_records && data.diverging_epoch == EpochEndOffset::default()
+            self.bytes() == 0 && data.diverging_epoch == EpochEndOffset::default()
         };
         !matches!(self, Self::Answered(data) if is_empty(data))
     }

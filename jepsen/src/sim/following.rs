@@ -2,6 +2,7 @@
 
 use ottla::broker::handler::fetch::Follower;
 use ottla::replica::ReplicaKey;
+use ottla::throttle::{Side, Throttle};
 
 use super::fetch::{self, Fetched};
 use super::network::{Body, Message};
@@ -12,7 +13,21 @@ const FETCH_TIMEOUT: u64 = 150;
 const FETCH_WAIT: u64 = 25;
 
 impl World<'_> {
+    /// The node's throttle, if it is for this replica now.
+    fn throttle(&mut self, node: usize, key: ReplicaKey) -> Option<&Throttle> {
+        let rate = self.plan.shape.throttle.filter(|_| !self.is_healed)?;
+        let (process, me) = (self.process(node)?, broker(node));
+        process.throttle.set(Some(rate));
+        let (image, side) = (process.publisher.image(), (Side::Follower, me, me));
+        Some(&process.throttle)
+            .filter(|throttle| throttle.covers(&image, (key.topic, key.partition), side))
+    }
+
     pub(super) fn fetch(&mut self, node: usize, key: ReplicaKey) {
+        let now = self.mono();
+        let held_for = self
+            .throttle(node, key)
+            .and_then(|throttle| throttle.closed_for(now));
         let number = self.number();
         let boot = self.nodes.get(node).map_or(0, |node| node.boot);
         let me = broker(node);
@@ -24,6 +39,12 @@ impl World<'_> {
             return;
         };
         if followed.out.is_some() {
+            return;
+        }
+        if let Some(wait) = held_for {
+            self.counts.add("fetch held back by a throttle");
+            let wait = u64::try_from(wait.as_millis()).unwrap_or(FETCH_TIMEOUT);
+            self.schedule_on(node, wait, Event::Fetch(key));
             return;
         }
         let Some((position_now, ask)) = fetch::ask(followed) else {
@@ -98,6 +119,10 @@ impl World<'_> {
         let Some((_, asked)) = followed.out.take_if(|(out, _)| *out == number) else {
             return;
         };
+        let now = self.mono();
+        if let Some(throttle) = self.throttle(node, key) {
+            throttle.passed(now, answer.bytes());
+        }
         let is_refused = matches!(answer, Fetched::Refused);
         if matches!(answer, Fetched::OutOfRange { start, .. } if start > asked.offset) {
             self.counts.add("log begun anew behind its leader");

@@ -20,6 +20,7 @@ use ottla::replica::following::FetchOrder;
 use ottla::replica::isr_change::IsrProposal;
 use ottla::replica::replicas::Outbound;
 use ottla::replica::{Replica, ReplicaKey, ReplicaMap, Replicas, following, isr_change};
+use ottla::throttle::Throttle;
 use ottla_storage::log_dir::{LogDir, LogDirOptions, Tuning};
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::{Clock, DirectoryId};
@@ -98,6 +99,7 @@ pub(super) struct Process {
     pub(super) epoch: Option<BrokerEpoch>,
     /// The data plane runs: its replicas follow the metadata.
     pub(super) is_serving: bool,
+    pub(super) throttle: Throttle,
     /// The call to the controller that is out, by number.
     pub(super) call: Option<u64>,
     pub(super) isr_waiting: BTreeMap<ReplicaKey, IsrProposal>,
@@ -217,6 +219,7 @@ impl Node {
             registration,
             epoch: None,
             is_serving: false,
+            throttle: Throttle::default(),
             call: None,
             isr_waiting: BTreeMap::new(),
             isr_call: None,

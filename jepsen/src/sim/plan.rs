@@ -38,6 +38,8 @@ pub(super) struct Shape {
     pub(super) has_spare_directories: bool,
     /// There is a compacted topic.
     pub(super) has_table: bool,
+    /// Bytes a second that a node fetches for replicas that are not in sync, until all is healed.
+    pub(super) throttle: Option<u64>,
 }
 
 /// One thing that happens from outside.
@@ -171,6 +173,7 @@ impl Shape {
             probes: rng.chance(70),
             has_spare_directories: rng.chance(30),
             has_table: rng.chance(50),
+            throttle: rng.chance(20).then(|| 100 + rng.below(4_000)),
         }
     }
 }
