@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, IoSlice, Write as _};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -42,6 +42,9 @@ const NAMES: &str = "names.log";
 const KEPT: &str = "kept";
 /// There while a live directory is made from the durable one.
 const REBUILDING: &str = "rebuilding";
+
+/// A smaller file without blocks may have its bytes in its inode, or only in memory so far.
+const HOLE_BYTES_MIN: u64 = 32 << 20;
 
 /// The disk: one live and one durable directory.
 #[derive(Debug)]
@@ -187,7 +190,7 @@ impl LossyDisk {
             } else {
                 fs::hard_link(entry.path(), &path)?;
                 let id = self.state().tree.file(&names)?;
-                fs::copy(&path, self.inodes.join(id.to_string()))?;
+                copy(&path, &self.inodes.join(id.to_string()))?;
             }
         }
         let names = self.names_to(to)?;
@@ -295,6 +298,15 @@ pub(crate) fn remove_dir(dir: &Path) -> io::Result<()> {
     }
 }
 
+/// Copies a file. A large one that is a single hole, as the ballast is, stays so: writing it out would be most of a restart.
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    let found = fs::metadata(from)?;
+    if found.blocks() == 0 && found.len() >= HOLE_BYTES_MIN {
+        return fs::File::create(to)?.set_len(found.len());
+    }
+    fs::copy(from, to).map(drop)
+}
+
 /// Makes `live` hold the durable entries of directory `id`, all the way down.
 fn rebuild(tree: &Tree, id: InodeId, live: &Path, inodes: &Path) -> io::Result<()> {
     for (name, child) in tree.durable_entries(id) {
@@ -304,8 +316,8 @@ fn rebuild(tree: &Tree, id: InodeId, live: &Path, inodes: &Path) -> io::Result<(
             rebuild(tree, child, &path, inodes)?;
             continue;
         }
-        match fs::copy(inodes.join(child.to_string()), &path) {
-            Ok(_) => {}
+        match copy(&inodes.join(child.to_string()), &path) {
+            Ok(()) => {}
             // The name was synced, the file never was: it is there and empty.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 fs::File::create(&path)?;

@@ -35,7 +35,7 @@ fault_binary() {
     printf '%s\n' "$root/target/release/ottla-fault"
 }
 
-# The figures of a run from its report: result, operations, acknowledged, unclear, changes of leader, deaths at work, truncations, recovery.
+# The figures of a run from its report: result, operations, acknowledged, unclear, changes of leader, deaths at work of all, truncations, recovery.
 run_figures() {
     [ -f "$1" ] || { echo not-run; return; }
     python3 - "$1" <<'END'
@@ -43,7 +43,7 @@ import json, sys
 report = json.load(open(sys.argv[1]))
 counts, met = report["verdict"]["counts"], report["met"]
 recovered = f"{report['recovered_ms']}ms" if report["recovered_ms"] is not None else "never"
-deaths = met.get("deaths with a produce under way", 0)
+deaths = f"{met.get('deaths with work under way', 0)}/{met.get('deaths', 0)}"
 print(report["result"], counts["operations"], counts["acknowledged"], counts["ambiguous"], met.get("leader changes", 0), deaths,
       met.get("truncations", 0), recovered)
 END

@@ -48,7 +48,7 @@ const READER_COUNT: u64 = 2;
 const HABITS: [(Habit, usize); 3] = [
     (Habit::Use, 4),
     (Habit::Recreate, 4),
-    (Habit::WriteSeldom, 20),
+    (Habit::WriteSeldom, 10),
 ];
 /// Between two tries to write to a key.
 const TRY_EVERY: Duration = Duration::from_millis(50);

@@ -248,6 +248,7 @@ pub const ALL: &[Scenario] = &[
         about: "a leader's request to drop a follower from the in-sync set is held up; the leader may die meanwhile",
         faults: &[Fault::Calls, Fault::Cut, Fault::Kill],
         must_meet: &[met::LOST_CALL],
+        weight: 2,
         draw: late_shrink,
         ..DEFAULT
     },
