@@ -296,6 +296,7 @@ pub fn set_strays_aside(here: Here<'_>, image: &MetadataImage) {
                 continue;
             }
             if !state.is_dirty && elsewhere.as_ref() == Some(&state) {
+                tracing::info!(log = %key, dir = %dir.path().display(), "removing the twin that a move has left");
                 // If this fails, the directory is offline and says so.
                 dir.delete(key, None, Duration::ZERO, Box::new(drop));
                 continue;

@@ -141,12 +141,23 @@ impl Directories {
     }
 
     /// The directory that holds the log, if any does. Where several do, a disk was away for a while: the metadata know
-    /// which of them went on.
+    /// which of them went on. If they hold the replica for lost, it is the one that has got furthest.
     fn holding(&self, key: ReplicaKey, assigned: DirectoryId) -> Option<&Arc<LogDir>> {
         let key = log_key(key);
-        let mut holding = self.dirs.iter().filter(|dir| dir.log(key).is_some());
-        let first = holding.clone().next();
-        holding.find(|dir| dir.id() == assigned).or(first)
+        let holding = self
+            .dirs
+            .iter()
+            .rev()
+            .filter_map(|dir| Some((dir, dir.log(key)?)));
+        let best = holding.max_by_key(|(dir, log)| {
+            (
+                dir.id() == assigned,
+                log.last_epoch,
+                log.log_end,
+                log.is_dirty,
+            )
+        });
+        best.map(|(dir, _)| dir)
     }
 
     /// Whether the log has more than its active segment, as far as the journal knows.

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use ottla_storage::log::PartitionLog;
@@ -132,6 +133,16 @@ impl<C: Fn() -> bool> Mover<C> {
         if from.id() == to.id() {
             return Ok(Course::Over);
         }
+        if from.failure().is_some() || to.failure().is_some() {
+            return Err(MoveError::Offline);
+        }
+        if to.log(log_key(wanted.key)).is_some() {
+            // An earlier move was cut short and left it there.
+            if replica.assigned_directory() == from.id() {
+                to.set_aside(log_key(wanted.key), None, Box::new(drop));
+            }
+            return Ok(Course::Waits);
+        }
         copy.take_if(|copy| !copy.is_from(from));
         if copy.is_none() {
             copy = to.begin_future(from, log_key(wanted.key))?;
@@ -199,9 +210,8 @@ impl<C: Fn() -> bool> Mover<C> {
 
     /// Whether nothing is known that would keep writes waiting for long.
     fn may_switch(&self, replica: &Replica, from: &LogDir, to: &LogDir) -> bool {
-        let hangs = |dir: &LogDir| self.replicas.homes().hangs(dir.id());
-        !hangs(from)
-            && !hangs(to)
+        self.works(from)
+            && self.works(to)
             && replica.assigned_directory() == from.id()
             && (self.has_controller)()
     }
@@ -230,21 +240,47 @@ impl<C: Fn() -> bool> Mover<C> {
             let found = self.replicas.find(key.topic, key.partition);
             found.is_none_or(|found| !std::ptr::eq(&raw const *found, replica))
         };
-        while replica.assigned_directory() != to.id() && !is_deleted() {
-            if !self.is_served(replica) && !is_deleted() {
-                // Both directories keep the log, and at the next start the metadata says which one counts.
+        loop {
+            // On either way out both directories keep the log, and at the next start the metadata says which one counts.
+            if to.failure().is_some() {
+                replica.opened(Err(OpenFailure::Offline));
+                return Err(MoveError::Offline);
+            }
+            // In this order: a replica leaves the map before it refuses requests.
+            let is_served = self.is_served(replica);
+            if replica.assigned_directory() == to.id() || is_deleted() {
+                break;
+            }
+            if !is_served {
                 replica.opened(Err(OpenFailure::Unavailable));
                 return Ok(());
             }
             self.moves().wait(LOOK_EVERY);
         }
         let log = log_key(key);
-        if let Some(Err(error)) = wait_for(|done| from.delete(log, None, Duration::ZERO, done)) {
-            tracing::warn!(%log, %error, "the old log of a replica that has moved stays until the next start");
-        }
+        self.remove_old(from, key);
         tracing::info!(%log, from = %from.path().display(), to = %to.path().display(), "a replica has moved to another directory");
         replica.opened(self.reopen(replica, to));
         Ok(())
+    }
+
+    /// Removes the log that has moved. A disk that is not well keeps no writes waiting: what stays there, the next start finds.
+    fn remove_old(&self, from: &LogDir, key: ReplicaKey) {
+        let (alive, ended) = mpsc::sync_channel::<()>(0);
+        from.delete(
+            log_key(key),
+            None,
+            Duration::ZERO,
+            Box::new(move |_| drop(alive)),
+        );
+        while ended.recv_timeout(WAIT_MAX) == Err(RecvTimeoutError::Timeout)
+            && self.works(from)
+            && !from.is_disk_full()
+        {}
+    }
+
+    fn works(&self, dir: &LogDir) -> bool {
+        dir.failure().is_none() && !self.replicas.homes().hangs(dir.id())
     }
 
     /// Opens the log as soon as that is possible.

@@ -302,3 +302,23 @@ fn a_move_that_does_not_fit_is_given_up_and_fills_no_disk() {
     drop(replica);
     pair.stop();
 }
+
+/// The copy's own calls went on working, so it took the log's place, and the only good log was removed.
+#[test]
+fn a_directory_that_fails_during_the_copy_does_not_get_the_log() {
+    let pair = Pair::on([SimDisk::new(), SimDisk::new()]);
+    let replica = pair.lead(pair.id(0));
+    produce(&replica, 600_000).recv().unwrap().unwrap();
+    let moves = pair.replicas.directory_moves();
+    moves.set_rate(Some(0));
+    pair.replicas.move_to_directory(key(), pair.id(1)).unwrap();
+    until("something to be copied", || {
+        moves.futures()[&key()].size_bytes > 0
+    });
+    pair.dirs[1].give_up(LONG);
+    moves.set_rate(None);
+    until("the end of the move", || pair.confirm());
+    assert!(pair.holds(0) && !pair.holds(1));
+    produce(&replica, 10).recv().unwrap().unwrap();
+    moves.stop();
+}

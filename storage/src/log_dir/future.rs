@@ -387,6 +387,9 @@ impl FutureLog {
 
     fn take_name(&self, state: LogState, view: &LogView) -> Result<(), MoveError> {
         let to = &self.to;
+        if to.is_offline() {
+            return Err(MoveError::Offline);
+        }
         // The same log may have been here before: its end would be taken for this one's.
         let synced = to.journal.sync_removals();
         synced.map_err(|error| judged(to, Fault::Sync(error)))?;
