@@ -204,7 +204,7 @@ impl<'a> Loads<'a> {
             let smaller = self.size(taken);
             let (copied, closed) = (size + smaller, 2 * size.checked_sub(smaller)?);
             let left = gap.abs_diff(closed);
-            (left < gap && copied <= 4 * closed).then_some((left, copied, *given, taken))
+            (left < gap && copied <= 4 * (gap - left)).then_some((left, copied, *given, taken))
         });
         pairs.min().map(|(_, _, given, taken)| (given, taken))
     }

@@ -233,3 +233,18 @@ proptest! {
         prop_assert_eq!(plan(&places, &settled, Extent::Even).unwrap(), []);
     }
 }
+
+/// The exchange only turns the gap round. With live sizes the controller would copy the large log to and fro for ever.
+#[test]
+fn a_large_log_is_not_copied_for_a_small_gain() {
+    let id = |id| BrokerId::from_wire(id).unwrap();
+    let places = [1, 2].map(|one| (id(one), Place::default())).into();
+    let partitions =
+        [(1, 100 << 30), (1, 11 << 20), (2, 12 << 20), (2, 10 << 20)].map(|(on, bytes)| Movable {
+            topic: 0,
+            replicas: vec![id(on)],
+            bytes,
+            factor: 1,
+        });
+    assert_eq!(plan(&places, &partitions, Extent::Even), Ok(Vec::new()));
+}
