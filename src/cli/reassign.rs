@@ -4,6 +4,7 @@
 //! - The controller carries moves out by itself. Every command here asks, prints and ends; none has to live on.
 
 mod apply;
+mod auto;
 mod cancel;
 mod check;
 mod directories;
@@ -40,6 +41,8 @@ pub(super) enum Command {
     Cancel(cancel::Options),
     /// Hold the moves that are going on to a rate, or to none
     Throttle(throttle::Options),
+    /// Have the controller keep replicas, their bytes and leaders even by itself, or not
+    Auto(auto::Options),
 }
 
 /// How far the moves are that are going on, in a line.
@@ -54,6 +57,7 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::Status(options) => status::run(options).await,
         Command::Verify(options) => verify::run(options).await,
         Command::Cancel(options) => cancel::run(options).await,
+        Command::Auto(options) => auto::run(options).await,
         Command::Throttle(options) => throttle::run(options).await,
     }
 }

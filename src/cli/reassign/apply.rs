@@ -113,8 +113,15 @@ impl Moving {
             .iter()
             .flat_map(|one| one.directories().map(|(id, path)| (one.name(), id, path)));
         let mut refusals = directories::choose(client, chosen).await?;
+        let changes = |one: &&Target| {
+            layout
+                .partitions
+                .get(&one.name())
+                .is_none_or(|now| now.replicas != one.replicas)
+        };
         let wanted = targets
             .iter()
+            .filter(changes)
             .filter(|one| !refusals.contains_key(&one.name()));
         let wanted: Vec<_> = wanted
             .map(|one| (one.name(), Some(one.replicas.clone())))

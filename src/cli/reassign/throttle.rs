@@ -38,8 +38,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.connect.client();
     let Some(rate) = options.rate else {
         // Only here: a default of all brokers is meant to outlast a move.
-        let default = change(Kind::Broker, "", RATES.map(|key| (key, None)));
-        alter(&mut client, &[default]).await?;
+        set_default(&mut client, None).await?;
         return clear(&mut client).await;
     };
     let ongoing = moves::ongoing(&mut client).await?;
@@ -106,6 +105,13 @@ pub(in crate::cli) async fn set_for(
         change(Kind::Topic, topic, configs)
     });
     limit(client, topics.collect(), false, rate).await
+}
+
+/// Sets the rate of all brokers that have none of their own, also of those that join later.
+pub(super) async fn set_default(client: &mut Client, rate: Option<u64>) -> Result<()> {
+    let [leader, follower, _] = RATES;
+    let configs = [leader, follower].map(|key| (key, rate.map(|rate| rate.to_string())));
+    alter(client, &[change(Kind::Broker, "", configs)]).await
 }
 
 async fn limit(

@@ -1,0 +1,39 @@
+//! `ottla reassign auto`: sets `balance.enable` for the cluster.
+
+use anyhow::Result;
+
+use super::throttle;
+use crate::cli::configs::{self, Change, Kind};
+use crate::cli::{Connect, say, value};
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Options {
+    /// Whether the controller balances
+    #[arg(value_parser = ["on", "off"])]
+    state: String,
+    /// What each broker may copy for moves in a second from now on, such as 50MiB; `ottla reassign throttle --off` lifts it
+    #[arg(long, value_name = "SIZE", value_parser = value::rate)]
+    throttle: Option<u64>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let mut client = options.connect.client();
+    if options.throttle.is_some() {
+        throttle::set_default(&mut client, options.throttle).await?;
+    }
+    let is_on = options.state == "on";
+    let change = Change {
+        kind: Kind::Broker,
+        name: String::new(),
+        configs: vec![("balance.enable", Some(is_on.to_string()))],
+    };
+    configs::alter(&mut client, &[change], false, "balance.enable").await?;
+    say(if is_on {
+        "the controller balances the brokers: `ottla reassign status` shows its moves"
+    } else {
+        "the controller does not balance; moves that have begun go on"
+    });
+    Ok(())
+}
