@@ -198,7 +198,11 @@ impl Audit {
             .flat_map(|topic| &topic.partitions)
         {
             match (told.error_code, asked.get(&told.partition_index)) {
-                (ErrorCode::None, _) => self.shared.meet(met::REPLICA_CHECKED),
+                (ErrorCode::None, Some((1.., _)))
+                    if self.follows_or_is_alone(node, told.partition_index) =>
+                {
+                    self.shared.meet(met::REPLICA_CHECKED);
+                }
                 (ErrorCode::OffsetOutOfRange, Some(&(end, eligible_since))) => {
                     let suspect = Suspect {
                         lacked: end - 1,
@@ -214,6 +218,16 @@ impl Audit {
             }
         }
         Ok(())
+    }
+
+    /// Only such answers count as checks: that a leader has its own records says little.
+    fn follows_or_is_alone(&self, node: BrokerId, partition: i32) -> bool {
+        let leader = self
+            .shared
+            .view
+            .borrow()
+            .leader(Key(partition.unsigned_abs().into()));
+        leader != Some(node.get()) || self.shared.addresses.len() == 1
     }
 
     async fn check_epochs(
@@ -248,7 +262,11 @@ impl Audit {
             .iter()
             .flat_map(|topic| &topic.partitions)
         {
-            if !told.error_code.is_error() && led.get(&told.partition) != Some(&told.leader_epoch) {
+            if told.error_code.is_error() {
+                continue;
+            }
+            self.shared.meet(met::EPOCH_CHECKED);
+            if led.get(&told.partition) != Some(&told.leader_epoch) {
                 self.shared.problem(format!(
                     "node {node} leads partition {} and does not know where its epoch ends",
                     told.partition

@@ -39,10 +39,8 @@ pub(super) struct ClusterOptions {
     pub(super) guard: PathBuf,
     pub(super) nodes: usize,
     pub(super) network: NetworkKind,
-    /// `ottla-fault` of the same build as `program`: nodes run on disks that lose what was not synced.
+    /// `ottla-fault` of the same build as `program`: nodes run on disks that lose what was not synced, behind a [`relay`].
     pub(super) lossy: Option<PathBuf>,
-    /// Whether a [`relay`] stands before each quorum listener. It needs `lossy`.
-    pub(super) has_relays: bool,
     /// The library that has wall clocks jump.
     pub(super) faketime: Option<PathBuf>,
     /// `KEY=VALUE` settings.
@@ -147,9 +145,7 @@ impl Cluster {
             if !node.has_lost_power {
                 command.arg("--keep-cache");
             }
-            if self.options.has_relays
-                && let Some(at) = self.network.addresses().get(&id)
-            {
+            if let Some(at) = self.network.addresses().get(&id) {
                 command.arg("--relay").arg(at.own.quorum.to_string());
             }
             command.arg("--");
@@ -282,7 +278,7 @@ impl Cluster {
     /// Tells a node's relay what to do. That of its next process knows nothing of it.
     pub(super) fn order_relay(&self, id: i32, order: relay::Order) {
         let child = self.nodes.get(&id).and_then(|node| node.child.as_ref());
-        if self.options.has_relays
+        if self.options.lossy.is_some()
             && let Some(mut stdin) = child.and_then(|child| child.stdin.as_ref())
         {
             // It may just have ended.
@@ -500,11 +496,11 @@ fn arguments(options: &ClusterOptions, network: &Network, id: i32) -> Vec<String
     }
     let addresses = network.addresses();
     if let Some(at) = addresses.get(&id) {
-        if at.own == at.told && !options.has_relays {
+        if at.own == at.told && options.lossy.is_none() {
             add("--listen", at.own.clients.to_string());
         } else {
             let (clients, mut quorum) = (at.own.clients, at.own.quorum);
-            if options.has_relays {
+            if options.lossy.is_some() {
                 quorum = relay::behind(quorum);
             }
             let listeners = format!("listeners=PLAINTEXT://{clients},CONTROLLER://{quorum}");

@@ -11,7 +11,8 @@ use super::scenario::{REGISTERED, TRUNCATES, met};
 use crate::{lossy, relay};
 
 /// What a line says, and what that tells of the run.
-const EVENTS: [(&str, &str); 9] = [
+const EVENTS: [(&str, &str); 10] = [
+    ("removing the twin", met::TWIN),
     ("has moved to another directory", met::DIRECTORY_MOVE),
     (TRUNCATES, met::TRUNCATION),
     ("isr_shrunk=", met::ISR_SHRINK),

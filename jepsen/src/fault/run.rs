@@ -219,7 +219,10 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
         None => None,
     };
     if is_whole.is_some() {
-        check_quiet(&shared, &cluster).await?;
+        // Only lossy nodes have a relay that sees calls.
+        if setup.lossy.is_some() {
+            check_quiet(&shared, &cluster).await?;
+        }
         compare_replicas(&shared, &cluster, replication, &beside.keyed).await?;
     } else if shared.problems.borrow().is_empty() {
         shared.problem(not_whole());
@@ -420,7 +423,6 @@ fn cluster_options(options: &Options, setup: &Setup) -> ClusterOptions {
         nodes: options.nodes,
         network: setup.network,
         lossy: setup.lossy.clone(),
-        has_relays: setup.has_relays(),
         faketime: setup.faketime.clone(),
         config: config.chain(options.config.iter().cloned()).collect(),
         dir: options.out.clone(),

@@ -51,6 +51,10 @@ pub mod met {
     pub const HALF_DONE: &str = "files left half done";
     /// A full disk refused a write.
     pub const NO_SPACE: &str = "writes without space";
+    /// A node died while two of its directories had the whole log of a replica.
+    pub const TWIN: &str = "logs left in two directories";
+    /// A leader was asked where its epoch ends.
+    pub const EPOCH_CHECKED: &str = "leader epochs checked";
     /// An entry of the metadata log was checked.
     pub const ENTRY_CHECKED: &str = "metadata entries checked";
     /// A replica that may lead showed that it has all that is committed.
@@ -340,8 +344,14 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "directory-moves",
         about: "replicas move to another directory of their node, which dies in the middle of it",
-        faults: &[Fault::Move, Fault::Disk, Fault::Kill, Fault::Power],
-        must_meet: &[met::DIRECTORY_MOVE, met::HALF_DONE],
+        faults: &[
+            Fault::Move,
+            Fault::Pause,
+            Fault::Disk,
+            Fault::Kill,
+            Fault::Power,
+        ],
+        must_meet: &[met::DIRECTORY_MOVE, met::HALF_DONE, met::TWIN],
         draw: directory_moves,
         ..DEFAULT
     },
@@ -795,18 +805,21 @@ fn directory_moves(draft: &mut Draft<'_>) {
     draft.step(Step::AwaitWhole);
     let role = important(draft);
     draft.step(Step::Order([role, Role::Any]));
-    // While a log is copied, and around the moment in which both directories have it.
-    for (directory, (text, steps)) in [("-future", 60), ("partition-journal", 12)]
-        .into_iter()
-        .enumerate()
-    {
-        let fault = Disk::HangAt(text, draft.rng.below(steps));
-        draft
-            .step(Step::Disk(A, fault))
-            .step(Step::MoveToDirectory(A, directory));
-        die_half_way(draft);
-        draft.wait(300, 900);
-    }
+    // Without a quorum the switch stops where both directories have the log.
+    draft
+        .step(Step::Pause(OTHERS))
+        .step(Step::MoveToDirectory(A, 0))
+        .wait(100, 250);
+    draft
+        .step(Step::Kill(A))
+        .step(Step::Resume(OTHERS))
+        .step(Step::Start(A));
+    draft.step(Step::AwaitWhole);
+    let fault = Disk::HangAt("-future", draft.rng.below(60));
+    draft
+        .step(Step::Disk(A, fault))
+        .step(Step::MoveToDirectory(A, 1));
+    die_half_way(draft);
     draft.step(Step::AwaitWhole);
 }
 

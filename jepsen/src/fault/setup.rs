@@ -76,7 +76,7 @@ impl Setup {
             );
             (scenarios, must_meet(&faults, options.nodes))
         };
-        must_meet.extend([met::ENTRY_CHECKED, met::REPLICA_CHECKED]);
+        must_meet.extend([met::ENTRY_CHECKED, met::REPLICA_CHECKED, met::EPOCH_CHECKED]);
         Ok(Self {
             scenarios,
             must_meet,
@@ -85,13 +85,6 @@ impl Setup {
             faketime,
             missing,
         })
-    }
-
-    /// Whether single calls to the controller are lost or repeated.
-    pub(super) fn has_relays(&self) -> bool {
-        self.scenarios
-            .iter()
-            .any(|scenario| scenario.faults.contains(&Fault::Calls))
     }
 
     /// Whether producers are answered only after syncs.

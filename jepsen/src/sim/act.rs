@@ -262,6 +262,11 @@ impl World<'_> {
         else {
             return;
         };
+        self.oracle.targets.extend(
+            replicas
+                .iter()
+                .map(|ids| (key, ids.iter().copied().collect())),
+        );
         let wanted = Reassignment {
             topic: topic.name().to_string(),
             partition: key.partition.get(),

@@ -5,6 +5,7 @@
 //! - `divergence`: below their high watermarks the logs of a partition's replicas are the same.
 //! - `log matching`: two logs that have a batch of the same leader epoch and offset are the same up to it.
 //! - `decision`: what [`decisions`](crate::decisions) asks of each record of the metadata log.
+//! - `move`: the replicas that count are those from before a move, or a target that somebody asked for.
 //! - `orderly stop`: a node that stopped in order knows afterwards what was committed.
 //! - `refused`: a batch whose producer was told that it is not written is in no log, nor ever will be.
 //! - `compaction`, `producer`: a compacted log has the latest record of each key, and knows its producer's last batch.
@@ -33,7 +34,8 @@ use super::log_content::{Batch, batches, raw};
 use super::mark::{Content, Left, Mark};
 use super::node::{Node, broker, position};
 use super::rules::{
-    check_members, check_minimum, check_order, check_recovered, count_move, eligible, standing,
+    check_members, check_minimum, check_move, check_order, check_recovered, count_move, eligible,
+    standing,
 };
 use super::table::Writer;
 use crate::decisions::state;
@@ -70,6 +72,8 @@ pub(super) struct Oracle {
     known_at_stop: BTreeMap<(usize, ReplicaKey), u64>,
     /// Replicas that the metadata has taken from a node, which may not know it yet.
     moved_away: BTreeSet<(usize, ReplicaKey)>,
+    /// Where each partition was ever asked to move.
+    pub(super) targets: BTreeSet<(ReplicaKey, BTreeSet<i32>)>,
     /// The highest offset below which records were asked to be deleted.
     deleted_below: BTreeMap<ReplicaKey, u64>,
     /// The compacted topic, whose logs need not be the same, and what they must hold.
@@ -622,6 +626,7 @@ impl Oracle {
                     .filter(|id| !change.new.has_replica(**id));
                 self.moved_away.extend(lost.map(|id| (position(*id), key)));
                 count_move(old, &change.new, counts);
+                check_move(old, &change.new, |ids| self.targets.contains(&(key, ids)))?;
                 self.check_change(key, (old, &change.new), &may_lack, alive, counts)?;
             }
         }

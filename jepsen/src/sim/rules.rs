@@ -46,6 +46,29 @@ pub(super) fn check_minimum(
     Ok(())
 }
 
+/// A move ends at its target or where it began, and nowhere in between.
+pub(super) fn check_move(
+    old: &PartitionImage,
+    new: &PartitionImage,
+    is_target: impl Fn(BTreeSet<i32>) -> bool,
+) -> Result<(), Violation> {
+    let settled = |partition: &PartitionImage| -> BTreeSet<i32> {
+        partition
+            .replicas
+            .iter()
+            .filter(|id| partition.is_settled(**id))
+            .map(|id| id.get())
+            .collect()
+    };
+    if settled(new) == settled(old) || is_target(settled(new)) {
+        return Ok(());
+    }
+    Err(Violation::new(
+        "move",
+        format!("nobody asked for this: {} -> {}", state(old), state(new)),
+    ))
+}
+
 /// Counts what became of a move to other brokers.
 pub(super) fn count_move(old: &PartitionImage, new: &PartitionImage, counts: &mut Counts) {
     let ids = |partition: &PartitionImage| -> BTreeSet<BrokerId> {
