@@ -22,7 +22,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use ottla::metadata::{
-    BrokerId, MetadataDelta, MetadataImage, PartitionImage, RecoveryState, TopicId,
+    BrokerId, ImageVersion, MetadataDelta, MetadataImage, PartitionImage, RecoveryState, TopicId,
 };
 use ottla::replica::view::View;
 use ottla::replica::{Replica, ReplicaKey, Replicas};
@@ -70,8 +70,8 @@ pub(super) struct Oracle {
     left: BTreeMap<(usize, ReplicaKey), Left>,
     /// How far a log was known to be committed when its node last stopped in order.
     known_at_stop: BTreeMap<(usize, ReplicaKey), u64>,
-    /// Replicas that the metadata has taken from a node, which may not know it yet.
-    moved_away: BTreeSet<(usize, ReplicaKey)>,
+    /// Replicas that the metadata has taken from a node, and in which version: the node may not know it yet.
+    moved_away: BTreeMap<(usize, ReplicaKey), ImageVersion>,
     /// Where each partition was ever asked to move.
     pub(super) targets: BTreeSet<(ReplicaKey, BTreeSet<i32>)>,
     /// The highest offset below which records were asked to be deleted.
@@ -171,7 +171,7 @@ impl Oracle {
             return Ok(());
         };
         let replicas = process.all_replicas();
-        self.forget_moved(node, &replicas);
+        self.forget_moved(node, process.applied(), &replicas);
         for (key, replica) in replicas {
             if Some(key.topic) == self.table {
                 continue;
@@ -576,11 +576,18 @@ impl Oracle {
     }
 
     /// A replica that was moved away is gone, and one that comes later begins anew.
-    fn forget_moved(&mut self, node: usize, held: &BTreeMap<ReplicaKey, Arc<Replica>>) {
-        let moved = self.moved_away.iter().copied();
+    fn forget_moved(
+        &mut self,
+        node: usize,
+        applied: ImageVersion,
+        held: &BTreeMap<ReplicaKey, Arc<Replica>>,
+    ) {
+        let moved = self.moved_away.keys().copied();
         let gone = moved.filter(|(at, key)| *at == node && !held.contains_key(key));
         for gone in gone.collect::<Vec<_>>() {
-            self.moved_away.remove(&gone);
+            // A process that is behind may open the log once more.
+            self.moved_away
+                .retain(|moved, version| *moved != gone || *version > applied);
             self.left.remove(&gone);
             self.known_at_stop.remove(&gone);
             self.marks.retain(|(at, _, key), _| (*at, *key) != gone);
@@ -624,7 +631,8 @@ impl Oracle {
                     .replicas
                     .iter()
                     .filter(|id| !change.new.has_replica(**id));
-                self.moved_away.extend(lost.map(|id| (position(*id), key)));
+                self.moved_away
+                    .extend(lost.map(|id| ((position(*id), key), after.version())));
                 count_move(old, &change.new, counts);
                 check_move(old, &change.new, |ids| self.targets.contains(&(key, ids)))?;
                 self.check_change(key, (old, &change.new), &may_lack, alive, counts)?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use ottla::controller::decide::first_records;
 use ottla::controller::driver::group::Decided;
 use ottla::controller::machine::Applied;
+use ottla::controller::{Command, Outcome};
 use ottla::metadata::record::{Entry, Record};
 use ottla::metadata::{BrokerEpoch, BrokerId, MetadataImage};
 
@@ -12,6 +13,7 @@ use super::check::Violation;
 use super::controller::{Controller, InFlight, Next};
 use super::node::position;
 use super::quorum::Proposal;
+use super::rules::check_seen;
 use super::world::{Event, World};
 
 const BALANCE_EVERY: Duration = Duration::from_millis(700);
@@ -240,13 +242,18 @@ impl World<'_> {
         let mut answers = Vec::new();
         for (asked, decision) in group.asked.into_iter().zip(group.decisions) {
             match decision {
-                Decided::Last(outcome) => answers.push((asked.by, outcome.ok())),
+                Decided::Last(outcome) => answers.push((asked, outcome.ok())),
                 Decided::Step => unfinished.push(asked),
             }
         }
         controller.put_back(unfinished);
-        for (by, outcome) in answers {
-            self.answer(node, by, outcome);
+        for (asked, outcome) in answers {
+            if let (Command::AlterPartition(change), Some(Outcome::AlterPartition(Ok(altered)))) =
+                (&asked.command, &outcome)
+            {
+                check_seen(&self.quorum.image(), change, altered)?;
+            }
+            self.answer(node, asked.by, outcome);
         }
         Ok(())
     }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ottla::metadata::{BrokerId, MetadataImage, PartitionImage};
+use ottla::controller::command::{AlterPartition, AlteredPartitions};
+use ottla::metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex};
 use ottla::replica::ReplicaKey;
 use ottla::replica::view::View;
 use ottla_storage::{LeaderEpoch, LogView};
@@ -42,6 +43,45 @@ pub(super) fn check_minimum(
             partition.isr.len()
         );
         return Err(broken("R3", node, key, &text));
+    }
+    Ok(())
+}
+
+/// KIP-903: the members of an in-sync set that was just accepted are the processes that the leader has seen.
+pub(super) fn check_seen(
+    image: &MetadataImage,
+    change: &AlterPartition,
+    altered: &AlteredPartitions,
+) -> Result<(), Violation> {
+    for ((topic, asked), (_, answered)) in change.topics.iter().zip(altered) {
+        for (asked, (index, answer)) in asked.iter().zip(answered) {
+            let found = image
+                .topics()
+                .by_id(*topic)
+                .zip(PartitionIndex::from_wire(*index));
+            let now = found.and_then(|(topic, index)| topic.partition(index));
+            let Some(now) = now.filter(|now| {
+                answer
+                    .as_ref()
+                    .is_ok_and(|then| then.partition_epoch == now.partition_epoch)
+            }) else {
+                continue;
+            };
+            let mut members = now.isr.iter().filter_map(|id| image.brokers().find(*id));
+            let unseen = members.find(|member| {
+                ![member.epoch.get(), -1]
+                    .iter()
+                    .any(|epoch| asked.isr.contains(&(member.id.get(), *epoch)))
+            });
+            if let Some(member) = unseen {
+                let text = format!(
+                    "broker {} was let in for what an earlier process had: {}",
+                    member.id,
+                    state(now)
+                );
+                return Err(Violation::new("R4", text));
+            }
+        }
     }
     Ok(())
 }
