@@ -47,7 +47,12 @@ pub(super) enum Command {
 
 /// How far the moves are that are going on, in a line.
 pub(super) async fn progress(client: &mut Client) -> Result<String> {
-    Ok(status::Status::ask(client, None).await?.line())
+    let status = status::Status::ask(client, None).await?;
+    Ok(if status.is_empty() {
+        "waiting for the controller".to_owned()
+    } else {
+        status.line()
+    })
 }
 
 pub(super) async fn run(command: Command) -> Result<()> {

@@ -40,6 +40,7 @@ fn the_controller_is_decommissioned_and_comes_back_when_it_is_let_in() {
     let refused = lab.commands[at(leaving)].start();
     let refused = refused.map(|_| ()).unwrap_err().to_string();
     assert!(refused.contains("ottla broker recommission"), "{refused}");
+    lab.done(&format!("broker decommission {leaving} --yes"), "");
     lab.done(&format!("broker recommission {leaving}"), "");
     lab.start_all();
     lab.until_live(&[1, 2, 3]);

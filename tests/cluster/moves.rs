@@ -144,6 +144,10 @@ fn a_plan_with_one_bad_partition_changes_nothing() {
     let foreign = json!({"cluster_id": "another", "partitions": [good]});
     assert!(!lab.run("reassign apply -", &foreign.to_string()).1);
     assert!(!lab.run("topic alter t --replication-factor 1", "").1);
+    assert!(
+        !lab.run("topic alter t --replication-factor 9 --partitions 3", "")
+            .1
+    );
     assert_eq!(lab.done("reassign status", ""), "nothing moves\n");
     assert_eq!(lab.whole("t").unwrap(), before);
 }

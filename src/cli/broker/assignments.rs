@@ -37,6 +37,12 @@ pub(in crate::cli) async fn leaving(
         .collect())
 }
 
+/// Also true of a broker that has left.
+pub(super) async fn is_decommissioned(client: &mut Client, id: i32) -> Result<bool> {
+    let set = configs::described(client, Kind::Broker, &[id.to_string()], &[ASSIGNMENTS]).await?;
+    Ok(set.iter().any(|(_, given)| given == "none"))
+}
+
 /// Says what brokers are given to do; `None` is everything.
 pub(super) async fn set(client: &mut Client, brokers: &[i32], value: Option<&str>) -> Result<()> {
     let changes = brokers.iter().map(|broker| Change {

@@ -40,6 +40,16 @@ pub(in crate::cli) struct Options {
 pub(super) async fn run(options: Options) -> Result<()> {
     let id = options.broker;
     let mut client = options.connect.client();
+    if !is_registered(&mut client, id).await?
+        && assignments::is_decommissioned(&mut client, id).await?
+    {
+        say(&format!("broker {id} has left the cluster already"));
+        return if options.throttle.is_some() {
+            unthrottle(&mut client).await
+        } else {
+            Ok(())
+        };
+    }
     let (topics, summary) = plan_without(&mut client, id, options.throttle, options.force).await?;
     if !options.yes {
         confirm::ask(

@@ -8,9 +8,9 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::assignments;
-use crate::cli::Reporting;
-use crate::cli::client::{Client, Topics};
-use crate::cli::output::{Report, Table, print};
+use crate::cli::client::{Metadata, Partition, Topics};
+use crate::cli::output::{Report, Table, joined, print};
+use crate::cli::{Reporting, say};
 
 /// Between two looks at who leads.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -49,33 +49,62 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client();
     assignments::set(&mut client, &options.brokers, Some("replicas")).await?;
     let until = Instant::now() + options.reporting.connect.timeout;
-    let drained = loop {
-        let left = left(&mut client, &options.brokers).await?;
-        if left.iter().all(|one| one.leaders == 0) || Instant::now() >= until {
-            break Drained { brokers: left };
+    let is_drained = |id: &i32| options.brokers.contains(id);
+    let is_led_there = |one: &Partition| one.leader.as_ref().is_some_and(is_drained);
+    let metadata = loop {
+        let metadata = client.metadata(Topics::All).await?;
+        let can_go = |one: &Partition| is_led_there(one) && !one.replicas.iter().all(is_drained);
+        if !metadata.partitions().any(can_go) || Instant::now() >= until {
+            break metadata;
         }
         sleep(PAUSE).await;
     };
-    print(&drained, options.reporting.format())
+    for (name, topic) in &metadata.topics {
+        let staying = topic.partitions.iter().filter(|(_, one)| is_led_there(one));
+        let staying: Vec<_> = staying.map(|(index, _)| *index).collect();
+        if !staying.is_empty() {
+            say(&format!(
+                "{name}, partitions {}: no other replica is in sync to take over",
+                joined(&staying)
+            ));
+        }
+    }
+    print(
+        &Drained::of(&metadata, &options.brokers),
+        options.reporting.format(),
+    )
 }
 
 pub(super) async fn back(options: Back) -> Result<()> {
     let mut client = options.reporting.connect.client();
     assignments::set(&mut client, &options.brokers, None).await?;
-    let brokers = left(&mut client, &options.brokers).await?;
-    print(&Drained { brokers }, options.reporting.format())
+    let metadata = client.metadata(Topics::All).await?;
+    for id in options
+        .brokers
+        .iter()
+        .filter(|id| !metadata.brokers.contains_key(id))
+    {
+        say(&format!("broker {id} may join again: start its node"));
+    }
+    print(
+        &Drained::of(&metadata, &options.brokers),
+        options.reporting.format(),
+    )
 }
 
-async fn left(client: &mut Client, brokers: &[i32]) -> Result<Vec<Left>> {
-    let metadata = client.metadata(Topics::All).await?;
-    let brokers = brokers.iter().map(|id| Left {
-        id: *id,
-        leaders: metadata
-            .partitions()
-            .filter(|one| one.leader == Some(*id))
-            .count(),
-    });
-    Ok(brokers.collect())
+impl Drained {
+    fn of(metadata: &Metadata, brokers: &[i32]) -> Self {
+        let brokers = brokers.iter().map(|id| Left {
+            id: *id,
+            leaders: metadata
+                .partitions()
+                .filter(|one| one.leader == Some(*id))
+                .count(),
+        });
+        Self {
+            brokers: brokers.collect(),
+        }
+    }
 }
 
 impl Report for Drained {

@@ -29,7 +29,7 @@ pub(in crate::cli) struct Options {
 }
 
 // How replicas are moved.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(in crate::cli) struct Moving {
     /// What each broker may copy for moves in a second, such as 50MiB; replicas in sync are not held back
     #[arg(long, value_name = "SIZE", value_parser = value::rate)]
@@ -39,7 +39,7 @@ pub(in crate::cli) struct Moving {
     pub(super) wait: bool,
     /// Move also to brokers that are fenced or lack room, and to fewer replicas than min.insync.replicas
     #[arg(long)]
-    force: bool,
+    pub(in crate::cli) force: bool,
 }
 
 /// Kafka's code and the reason, by partition.
@@ -106,7 +106,10 @@ impl Moving {
                 (!ongoing.adding.is_empty()).then(|| (target.name(), ongoing))
             });
             let has_directories = targets.iter().any(|one| one.directories().next().is_some());
-            throttle::set(client, &copies.collect(), has_directories, rate).await?;
+            let copies: BTreeMap<_, _> = copies.collect();
+            if has_directories || !copies.is_empty() {
+                throttle::set(client, &copies, has_directories, rate).await?;
+            }
         }
         // Before the replicas are given out, so that new ones are made in the right place.
         let chosen = targets

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 
+use super::check::Obstacle;
 use super::directories;
 use super::layout::{Layout, Located};
 use super::moves::{self, Name};
@@ -56,10 +57,30 @@ pub(super) async fn run(options: Options) -> Result<()> {
         .partitions
         .iter()
         .filter(|(name, now)| now.ongoing.is_some() && is_meant(name));
-    let wanted: Vec<_> = moving.map(|(name, _)| (name.clone(), None)).collect();
+    let mut wanted = Vec::new();
+    for (name, now) in moving {
+        let is_leaving = |id: &i32| {
+            layout
+                .brokers
+                .get(id)
+                .is_some_and(|broker| broker.is_decommissioned)
+        };
+        // The controller would begin it again at once.
+        match now
+            .settled()
+            .into_iter()
+            .find(is_leaving)
+            .map(Obstacle::Decommissioned)
+        {
+            Some(obstacle) => {
+                refusals.insert(name.clone(), (obstacle.code(), obstacle.to_string()));
+            }
+            None => wanted.push((name.clone(), None)),
+        }
+        cancelled.insert(name.clone());
+    }
     for (name, refusal) in moves::alter(&mut client, &wanted).await? {
-        refusals.extend(refusal.map(|refusal| (name.clone(), refusal)));
-        cancelled.insert(name);
+        refusals.extend(refusal.map(|refusal| (name, refusal)));
     }
     let mut outcomes = Outcomes::default();
     for name in planned.as_ref().unwrap_or(&cancelled) {
@@ -79,7 +100,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
         say("nothing moves");
     }
     print(&outcomes, options.reporting.format())?;
-    throttle::clear_if_idle(&mut client).await?;
+    let silent = directories::silent(&layout.dirs, layout.brokers.keys().copied());
+    directories::warn_of(&silent);
+    if silent.is_empty() || !cancelled.is_empty() {
+        throttle::clear_if_idle(&mut client).await?;
+    }
     let (all, failed) = (outcomes.partitions.len(), outcomes.count(&["failed"]));
     if failed > 0 {
         bail!("{failed} of {all} moves could not be taken back");

@@ -10,6 +10,7 @@ use super::moves::{Name, by_topic};
 use super::plan_file::Target;
 use crate::cli::client::{Client, ClientError};
 use crate::cli::log_dirs::LogDir;
+use crate::cli::say;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
@@ -86,6 +87,21 @@ pub(super) async fn choose<'a>(
 pub(super) fn find<'a>(dirs: &'a [LogDir], broker: i32, path: &str) -> Option<&'a LogDir> {
     dirs.iter()
         .find(|dir| dir.broker == broker && Path::new(&dir.path) == Path::new(path))
+}
+
+/// Those of these brokers that have not answered.
+pub(super) fn silent(dirs: &[LogDir], brokers: impl Iterator<Item = i32>) -> Vec<i32> {
+    brokers
+        .filter(|id| dirs.iter().all(|dir| dir.broker != *id))
+        .collect()
+}
+
+pub(super) fn warn_of(silent: &[i32]) {
+    for id in silent {
+        say(&format!(
+            "broker {id} does not answer: if it was moving replicas between its directories, it goes on when it is back"
+        ));
+    }
 }
 
 pub(super) fn ongoing(dirs: &[LogDir]) -> Vec<DirectoryMove> {

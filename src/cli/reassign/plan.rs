@@ -135,12 +135,15 @@ pub(in crate::cli) async fn without(
     let Some(broker) = layout.brokers.get_mut(&id) else {
         bail!("there is no broker {id}: `ottla broker list` shows them");
     };
-    broker.is_decommissioned = true;
+    let has_begun = std::mem::replace(&mut broker.is_decommissioned, true);
     let its = layout
         .partitions
         .iter()
         .filter(|(_, now)| now.replicas.contains(&id) || now.settled().contains(&id));
     let topics = its.map(|((topic, _), _)| topic.clone()).collect();
+    if has_begun {
+        return Ok((topics, super::progress(client).await?));
+    }
     if is_forced {
         layout.dirs.clear();
     }

@@ -135,6 +135,10 @@ impl PlanFile {
     /// Writes a new file; one that is there is somebody's way back.
     pub(super) fn write(&self, path: &Path) -> Result<()> {
         let name = path.display();
+        ensure!(
+            !path.exists(),
+            "{name} exists, and may be somebody's way back: remove it, or choose another name"
+        );
         let file = fs::File::create_new(path).with_context(|| format!("create {name}"))?;
         let mut file = io::BufWriter::new(file);
         serde_json::to_writer(&mut file, self)

@@ -35,6 +35,8 @@ pub(in crate::cli) struct Options {
 pub(super) struct Status {
     moves: Vec<Move>,
     directory_moves: Vec<DirectoryMove>,
+    /// Brokers that do not answer: their sizes and their moves between directories are missing.
+    silent_brokers: Vec<i32>,
     /// What the slowest broker may send and fetch for moves in a second; null: as much as it can
     throttle_bytes: Option<u64>,
 }
@@ -53,7 +55,7 @@ struct Move {
     /// Brokers that are not there and have the only records, so nothing can be copied.
     waits_for: Vec<i32>,
     /// What the move achieves. Who began it, the log of the controller says.
-    reason: String,
+    purpose: String,
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
@@ -64,6 +66,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     loop {
         let status = Status::ask(&mut client, None).await?;
         if !options.watch {
+            directories::warn_of(&status.silent_brokers);
             return print(&status, format);
         }
         let line = status.line();
@@ -127,7 +130,7 @@ impl Status {
             let partition = topic.and_then(|topic| topic.partitions.get(&name.1));
             let leaderless = partition.filter(|partition| partition.leader.is_none());
             Move {
-                reason: standing
+                purpose: standing
                     .purpose(&ongoing.origin(), &ongoing.target())
                     .unwrap_or_else(|| "chosen by hand, or for even disk use".to_owned()),
                 replicas: ongoing.target(),
@@ -143,6 +146,10 @@ impl Status {
         Ok(Self {
             moves: moves.collect(),
             directory_moves: directories::ongoing(&dirs),
+            silent_brokers: directories::silent(
+                &dirs,
+                cluster.brokers.iter().map(|broker| broker.id),
+            ),
             throttle_bytes,
         })
     }
@@ -185,6 +192,13 @@ impl Status {
                 "{count} wait for broker {brokers}, which is not there and has their only records"
             ));
         }
+        for id in self
+            .silent_brokers
+            .iter()
+            .filter(|id| self.moves.iter().any(|one| one.replicas.contains(id)))
+        {
+            parts.push(format!("moves to broker {id} can't end until it is back"));
+        }
         parts.join("; ")
     }
 }
@@ -210,7 +224,7 @@ impl Report for Status {
                 "ADDING",
                 "REMOVING",
                 "COPIED",
-                "REASON",
+                "PURPOSE",
             ];
             let mut table = Table::new(&headers);
             for one in &self.moves {
@@ -222,7 +236,7 @@ impl Report for Status {
                     &joined(&one.adding),
                     &joined(&one.removing),
                     &copied.join("/"),
-                    &one.reason,
+                    &one.purpose,
                 ]);
             }
             table.write(out)?;

@@ -8,7 +8,7 @@ use super::moves::{self, Name, Ongoing};
 use super::status::Status;
 use crate::cli::client::{Client, Topics};
 use crate::cli::configs::{self, Change, Kind};
-use crate::cli::{Connect, value};
+use crate::cli::{Connect, say, value};
 
 /// The last one is for moves between the directories of a broker.
 const RATES: [&str; 3] = [
@@ -39,14 +39,21 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let Some(rate) = options.rate else {
         // Only here: a default of all brokers is meant to outlast a move.
         set_default(&mut client, None).await?;
-        return clear(&mut client).await;
+        clear(&mut client).await?;
+        say("moves are not held back");
+        return Ok(());
     };
     let ongoing = moves::ongoing(&mut client).await?;
     let has_directories = Status::ask(&mut client, None).await?.has_directory_moves();
     if ongoing.is_empty() && !has_directories {
         bail!("nothing moves, so there is nothing to hold back");
     }
-    set(&mut client, &ongoing, has_directories, rate).await
+    set(&mut client, &ongoing, has_directories, rate).await?;
+    say(&format!(
+        "each broker copies {} a second at most",
+        value::bytes(rate)
+    ));
+    Ok(())
 }
 
 /// Has each broker send and fetch no more than `rate` bytes a second for these moves, beside those that are throttled already.

@@ -65,6 +65,22 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
     let mut client = options.reporting.connect.client();
     let mut outcomes = Outcomes::default();
+    // Replicas come last, so that new partitions get theirs, too. What speaks against them is known before anything changes.
+    if let Some(factor) = options.replication_factor
+        && (!changes.is_empty() || options.partitions.is_some())
+    {
+        let mut moving = options.moving.clone();
+        moving.force |= changes
+            .iter()
+            .any(|change| change.name == "min.insync.replicas");
+        for (topic, (_, refusal)) in
+            with_factor(&mut client, (&options.topics, factor), &moving, true).await?
+        {
+            if let Some((_, reason)) = refusal {
+                bail!("nothing was changed: topic {topic}, {reason}");
+            }
+        }
+    }
     if !changes.is_empty() {
         alter_configs(&mut client, &options, &changes, &mut outcomes).await?;
     }

@@ -254,6 +254,7 @@ impl Consequences {
             Why::Asked => "the broker can't vouch for itself",
             Why::Stop => "the broker stops",
             Why::Restart => "another process of the broker",
+            Why::Leader if self.moved.count > 0 => "the new replicas of a move have caught up",
             Why::Leader if self.grown.count == 0 => "a follower does not keep up",
             Why::Leader if self.shrunk.count == 0 => "a follower has caught up",
             Why::Leader => "one follower does not keep up, another one has caught up",
