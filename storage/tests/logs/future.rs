@@ -119,7 +119,10 @@ fn a_log_that_is_in_use_moves_whole() {
         assert_eq!((log.log_start(), log.log_end()), bounds, "seed {seed}");
         assert_eq!(log.flushed_end(), bounds.1);
         assert_eq!(contents(&log), records, "seed {seed}");
-        assert_eq!(log.producers().encode(), producers, "seed {seed}");
+        // A log whose records are all deleted forgets its producers whenever it is opened, in its old directory too.
+        if bounds.0 < bounds.1 {
+            assert_eq!(log.producers().encode(), producers, "seed {seed}");
+        }
         assert_eq!(log.view().last_epoch(), view.last_epoch());
         assert_eq!(two.to.dir.futures().unwrap(), []);
         assert_eq!(two.from.dir.log(key(0)), None);
