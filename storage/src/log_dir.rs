@@ -218,7 +218,8 @@ impl Catalog {
     fn claim(self: &Arc<Self>, key: LogKey) -> Option<Claim> {
         let catalog = Arc::clone(self);
         let is_free = self.claimed().insert(key);
-        is_free.then_some(Claim { catalog, key })
+        // Made only if it is free: one that is dropped would end the other job's claim.
+        is_free.then(|| Claim { catalog, key })
     }
 
     fn keys_where(&self, is_wanted: impl Fn(&LogStatus) -> bool) -> Vec<LogKey> {
