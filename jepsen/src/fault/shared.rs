@@ -71,7 +71,7 @@ pub(super) struct Shared {
     pub(super) are_avoided_asked: Cell<bool>,
     /// The latest leader epoch that was told of each topic with one partition.
     pub(super) leader_epochs: RefCell<BTreeMap<Uuid, i32>>,
-    /// Whether all replicas of all topics are in sync, by the node that said so, and when.
+    /// Whether all replicas of all topics are in sync and the quorum has its voters, by the node that said so, and when.
     whole: RefCell<BTreeMap<SocketAddr, (Duration, bool)>>,
     ends: RefCell<BTreeMap<Key, u64>>,
 }
@@ -232,6 +232,8 @@ impl Shared {
         replication: usize,
         within: Duration,
     ) -> Option<Duration> {
+        // What a node said before the last fault may be the word of a process that is gone.
+        self.whole.take();
         let began = clock::uptime();
         let mut since = None;
         loop {
@@ -317,7 +319,6 @@ impl Shared {
             }
         }
         let are_whole = topics.into_iter().all(is_whole);
-        self.whole.borrow_mut().insert(address, (now, are_whole));
         let request = DescribeQuorumRequest {
             topics: vec![RequestedTopicData {
                 topic_name: QUORUM_TOPIC.into(),
@@ -327,7 +328,14 @@ impl Shared {
         let answer = connection.call(&request, REFRESH_WITHIN).await?;
         let response = answer.decode()?;
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-        if let Some(told) = partitions.next() {
+        let quorum = partitions.next();
+        // A new disk has its replicas before it has its vote. Another disk that is lost meanwhile ends the quorum.
+        let has_voters =
+            quorum.is_some_and(|told| told.current_voters.len() >= self.addresses.len().min(3));
+        self.whole
+            .borrow_mut()
+            .insert(address, (now, are_whole && has_voters));
+        if let Some(told) = quorum {
             let mut view = self.view.borrow_mut();
             if view.learn_controller(told.leader_id, told.leader_epoch) {
                 self.meet(met::CONTROLLER_CHANGE);
