@@ -9,7 +9,7 @@ use crate::LogId;
 fn a_claim_that_is_refused_leaves_the_one_that_stands() {
     let catalog = Arc::new(Catalog::default());
     let key = LogKey {
-        log: LogId::new(uuid::Uuid::from_u128(7)),
+        log: LogId::new(Uuid::from_u128(7)),
         partition: 0,
     };
     let scan = catalog.claim(key).unwrap();
