@@ -23,7 +23,7 @@ class Load:
         #: Nodes that are about to stop, or gone: others are asked.
         self.away = set()
         self.producers, self.consumers, self.threads = [], [], []
-        self.controller = Controller(self)
+        self.controller = None
 
     def create(self, replicas):
         for topic in self.topics:
@@ -32,6 +32,7 @@ class Load:
     def start(self):
         self.producers = [Producer(self, topic, p) for topic in self.topics for p in range(self.partitions)]
         self.consumers = [Consumer(self, one) for one in self.producers]
+        self.controller = Controller(self)
         clients = [*self.producers, *self.consumers, self.controller]
         self.threads = [threading.Thread(target=self.guarded, args=(one,)) for one in clients]
         for thread in self.threads:
