@@ -332,6 +332,14 @@ impl<'a> PartitionUpdate<'a> {
             let last = self.old.leader.or_else(|| self.old.isr.first().copied());
             self.last_known_elr = last.into_iter().collect();
         }
+        // A cancelled move may have removed the last leader and its log. Added again, it would be elected with an empty one.
+        if self
+            .last_known_elr
+            .iter()
+            .any(|id| !self.replicas.contains(id))
+        {
+            self.last_known_elr = self.elr.first().copied().into_iter().collect();
+        }
     }
 
     fn elect(&mut self) {
