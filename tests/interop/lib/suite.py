@@ -63,6 +63,7 @@ class Run:
         self.online = self.tools.online + group_tools.GroupTools(self.suite).online
         self.replica_cells = [("node", "equal replicas", self.equal_replicas)] if options.nodes > 1 else []
         self.failure = None
+        self.metadata = None
 
     def all(self):
         started = self.broker.start()
@@ -76,6 +77,7 @@ class Run:
         with ThreadPoolExecutor(int(os.environ.get("JOBS", "2"))) as pool:
             for job in [pool.submit(job) for job in jobs]:
                 job.result()
+        self.metadata = self.suite.franz.ask("metadata")
         self.stop_clients()
         code = self.broker.stop()
         self.tool_cells([("node", "stop on SIGTERM", lambda: cells.check(code in (0, 143), f"exit code {code}"))])
@@ -90,12 +92,16 @@ class Run:
         self.tool_cells([("node", "no unknown error", self.no_unknown_error)])
 
     def equal_replicas(self):
-        """What a clean stop leaves of each partition is the same on each node, byte for byte."""
-        first, *others = [segments.contents(node.data) for node in self.broker.nodes]
-        cells.check(first, "nothing is stored")
-        for other in others:
-            wrong = sorted(name for name in first | other if first.get(name) != other.get(name))
-            cells.check(not wrong, f"the replicas differ of {wrong}")
+        """After a clean stop each partition is the same on all its replicas, byte for byte, and no other node has it."""
+        stored = {node.number: segments.contents(node.data) for node in self.broker.nodes}
+        names = {name for logs in stored.values() for name in logs}
+        cells.check(names, "nothing is stored")
+        assigned = {f"{topic}-{index}": replicas for topic in self.metadata["topics"]
+                    for index, _, replicas, _ in cells.partitions(self.metadata, topic)}
+        for name in sorted(names):
+            copies = {number: logs[name] for number, logs in stored.items() if name in logs}
+            cells.same(sorted(assigned.get(name, stored)), sorted(copies), f"the nodes that hold {name}")
+            cells.check(len(set(copies.values())) == 1, f"the replicas of {name} differ")
 
     def no_unknown_error(self):
         """ottla writes a line for each UNKNOWN_SERVER_ERROR that it answers, which is a bug."""

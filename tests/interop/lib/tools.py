@@ -243,7 +243,8 @@ class Tools:
     def cancel_reassignment(self):
         """A move that is held back by its throttle is listed, and taken back."""
         topic = "tool-cancelled"
-        self.run("kafka-topics", "--create", "--topic", topic, "--partitions", "1", "--replication-factor", "1")
+        self.run("kafka-topics", "--create", "--topic", topic, "--partitions", "1", "--replication-factor", "1",
+                 "--config", "retention.ms=-1")
         home = self.assigned(topic)[0]
         other = next((id for id in sorted(cells.addresses(self.suite.franz.ask("metadata"))) if id not in home), None)
         if other is None:
