@@ -412,6 +412,40 @@ fn a_follower_that_can_not_cut_its_log_yet_cuts_it_later() {
     }
 }
 
+/// A new leader had deleted its records up to where a follower's diverged ones ended. No epoch was left to show that, so the
+/// follower kept them, and their producers' state.
+#[test]
+fn a_follower_drops_what_its_leader_can_not_compare() {
+    // The leader's epoch at the second answer, what the first one said was committed, and the last epoch that is left.
+    for (epoch, committed, left) in [(4_u16, 0_u32, None), (4, 1, Some(3)), (3, 0, Some(3))] {
+        let mut world = World::opened(&[]);
+        let mut records = batch(1, 10);
+        records[12..16].copy_from_slice(&3_i32.to_be_bytes());
+        for (epoch, at, records, committed) in
+            [(3, 0_u32, records, committed), (epoch, 1, Vec::new(), 1)]
+        {
+            world.leader_epoch = epoch;
+            world.follow_metadata(key(), BrokerId::from_wire(2));
+            world.replica().leader_said(FromLeader {
+                leader_epoch: LeaderEpoch::from(epoch),
+                offset: Offset::from(at),
+                answer: following::Answer::Records {
+                    records: records.into(),
+                    state: following::LeaderState {
+                        high_watermark: Offset::from(committed),
+                        log_start: Offset::from(at),
+                    },
+                },
+            });
+        }
+        let View::Followed(followed) = &*world.replica().view_owned() else {
+            panic!("not followed")
+        };
+        assert_eq!(followed.log.log_start().get(), 1);
+        assert_eq!(followed.log.last_epoch().map(LeaderEpoch::get), left);
+    }
+}
+
 /// The same for a follower: its leader has nothing for it yet.
 #[test]
 fn a_follower_makes_its_log_for_the_first_record() {

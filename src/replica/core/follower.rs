@@ -88,6 +88,20 @@ impl Follower {
         }
     }
 
+    /// Whether this log must start anew before it takes records of a leader whose log starts at `leader_start`.
+    ///
+    /// That leader has deleted the epochs that would show a divergence. Moving the log start would only hide such records: their
+    /// producers' state would stay, and a crash could bring them back.
+    pub(crate) fn must_restart(
+        &self,
+        leader_start: Offset,
+        last_epoch: Option<LeaderEpoch>,
+    ) -> bool {
+        leader_start == self.bounds.end
+            && self.high_watermark < self.bounds.end
+            && last_epoch < Some(self.following.leader_epoch)
+    }
+
     /// The leader's log parted from this one.
     pub(crate) fn diverged(
         &self,

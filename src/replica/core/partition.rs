@@ -84,6 +84,13 @@ impl Partition {
         }
     }
 
+    pub(crate) fn follower(&self) -> Option<&Follower> {
+        match &self.role {
+            Role::Follower(follower) => Some(follower),
+            Role::Leader(_) | Role::Unassigned | Role::Ended(_) => None,
+        }
+    }
+
     /// How far it knows the partition to be committed, if it plays a part in it.
     pub(crate) fn high_watermark(&self) -> Option<Offset> {
         match &self.role {

@@ -11,7 +11,6 @@ use ottla_storage::log::{FollowerAppendError, PrepareError, TruncateError, Write
 use ottla_storage::time::MonoMillis;
 
 use super::super::core::effect::{self, Cut};
-use super::super::core::partition::Standing;
 use super::super::following::{Answer, FromLeader};
 use super::log::{Disposal, Log, bounds};
 use super::{Driver, LogBounds};
@@ -19,7 +18,7 @@ use crate::telemetry::replication::Counter;
 
 impl Driver {
     pub(super) fn hear_leader(&mut self, now: MonoMillis, from: FromLeader) {
-        let Standing::Follows { following, .. } = self.core.standing() else {
+        let Some(follower) = self.core.follower() else {
             return;
         };
         let log = match &mut self.log {
@@ -28,12 +27,16 @@ impl Driver {
             _ => return,
         };
         let leader_epoch = from.leader_epoch;
-        let is_current = following.leader_epoch == leader_epoch && log.log_end() == from.offset;
+        let is_current =
+            follower.following().leader_epoch == leader_epoch && log.log_end() == from.offset;
         if !is_current || !log.is_ready() {
             return;
         }
         let event = match from.answer {
             Answer::Records { records, state } => {
+                if follower.must_restart(state.log_start, log.view().last_epoch()) {
+                    return self.restart(now, state.log_start);
+                }
                 let mut result = Ok(());
                 if !records.is_empty() {
                     let appended = log.append_as_follower(&records, self.clock.wall());

@@ -23,6 +23,8 @@ pub struct PartitionRead {
     pub range: Option<FileRange>,
     /// Another replica that the consumer should read from.
     pub nearby: Option<BrokerId>,
+    /// The follower has to hear of the log start, also if its fetch session has told it before.
+    must_tell_start: bool,
 }
 
 /// What a partition shows to readers, whether this broker leads it or follows.
@@ -107,7 +109,8 @@ impl PartitionRead {
             has_records: self.range.as_ref().is_some_and(|range| !range.is_empty()),
             has_error: self.error_code.is_error(),
             must_be_named: self.diverging_epoch != EpochEndOffset::default()
-                || self.nearby.is_some(),
+                || self.nearby.is_some()
+                || self.must_tell_start,
         }
     }
 
@@ -120,6 +123,7 @@ impl PartitionRead {
             diverging_epoch: EpochEndOffset::default(),
             range: None,
             nearby: None,
+            must_tell_start: false,
         }
     }
 
@@ -132,6 +136,7 @@ impl PartitionRead {
             diverging_epoch: EpochEndOffset::default(),
             range: None,
             nearby: None,
+            must_tell_start: false,
         }
     }
 }
@@ -238,6 +243,7 @@ fn read_moment(
             ..read
         });
     }
+    read.must_tell_start = reader.is_follower && is_unverifiable(moment, ask);
     let limits = ReadLimits {
         bytes_max: u64::try_from(ask.max_bytes)
             .unwrap_or(0)
@@ -300,7 +306,7 @@ pub fn progress_of(
     let is_same_log = divergence(&led.log, offset, ask.last_fetched_epoch)
         .ok()?
         .is_none();
-    (is_within && is_same_log).then(|| FollowerFetch {
+    (is_within && is_same_log && !is_unverifiable(&led.into(), ask)).then(|| FollowerFetch {
         follower: follower.id,
         broker_epoch: follower.epoch,
         is_eligible,
@@ -310,6 +316,14 @@ pub fn progress_of(
         log_start: Offset::from_wire(ask.log_start_offset).unwrap_or_default(),
         leader_end: led.log.log_end(),
     })
+}
+
+/// Whether a follower's records are from earlier leaders and end where this log starts. The epochs to compare them with are
+/// deleted, so they may have diverged: the follower counts once it has dropped them.
+fn is_unverifiable(moment: &Moment<'_>, ask: &PartitionAsk) -> bool {
+    ask.fetch_offset == moment.log.log_start().get()
+        && (0..ask.fetch_offset).contains(&ask.log_start_offset)
+        && ask.last_fetched_epoch < moment.leader_epoch.get()
 }
 
 /// Where the reader's log parts from this one, if it does: it asks with the epoch of what it has.
