@@ -619,7 +619,14 @@ impl Oracle {
             };
             // One that was fenced may be let in again in the same entry.
             let eligible = eligible(old).iter().copied();
-            eligible.filter(|id| !fenced.contains(id)).find(lives)
+            // One that was being added may be removed by a cancel, and added anew, in the same entry.
+            let is_one = old.partition_epoch.next() == Some(new.partition_epoch);
+            let is_added_anew = |id: &BrokerId| {
+                !is_one && old.adding_replicas.contains(id) && new.adding_replicas.contains(id)
+            };
+            eligible
+                .filter(|id| !fenced.contains(id) && !is_added_anew(id))
+                .find(lives)
         };
         for ((topic, index), change) in &delta.partitions {
             let key = ReplicaKey {
