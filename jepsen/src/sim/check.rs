@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use ottla::metadata::record::Entry;
 use ottla::metadata::{
     BrokerId, ImageVersion, MetadataDelta, MetadataImage, PartitionImage, RecoveryState, TopicId,
 };
@@ -35,7 +36,7 @@ use super::mark::{Content, Left, Mark};
 use super::node::{Node, broker, position};
 use super::rules::{
     check_members, check_minimum, check_move, check_order, check_recovered, count_move, eligible,
-    standing,
+    is_removed_in, standing,
 };
 use super::table::Writer;
 use crate::decisions::state;
@@ -600,14 +601,14 @@ impl Oracle {
         &mut self,
         before: &MetadataImage,
         scene: &Scene<'_>,
-        fenced: &BTreeSet<BrokerId>,
+        (entry, fenced): (&Entry, &BTreeSet<BrokerId>),
         may_lack: impl Fn(BrokerId) -> bool,
         counts: &mut Counts,
     ) -> Result<(), Violation> {
         let after = scene.truth;
         let delta = MetadataDelta::between(before, after);
         // Who might have led cleanly, before and after.
-        let alive = |(old, new): (&PartitionImage, &PartitionImage)| {
+        let alive = |key, (old, new): (&PartitionImage, &PartitionImage)| {
             let both = |id: &BrokerId| before.brokers().find(*id).zip(after.brokers().find(*id));
             let lives = |id: &BrokerId| {
                 both(id).is_some_and(|(was, is)| {
@@ -619,14 +620,8 @@ impl Oracle {
             };
             // One that was fenced may be let in again in the same entry.
             let eligible = eligible(old).iter().copied();
-            // One that was being added may be removed by a cancel, and added anew, in the same entry.
-            let is_one = old.partition_epoch.next() == Some(new.partition_epoch);
-            let is_added_anew = |id: &BrokerId| {
-                !is_one && old.adding_replicas.contains(id) && new.adding_replicas.contains(id)
-            };
-            eligible
-                .filter(|id| !fenced.contains(id) && !is_added_anew(id))
-                .find(lives)
+            let kept = eligible.filter(|id| !is_removed_in(entry, key, *id));
+            kept.filter(|id| !fenced.contains(id)).find(lives)
         };
         for ((topic, index), change) in &delta.partitions {
             let key = ReplicaKey {
@@ -642,7 +637,13 @@ impl Oracle {
                     .extend(lost.map(|id| ((position(*id), key), after.version())));
                 count_move(old, &change.new, counts);
                 check_move(old, &change.new, |ids| self.targets.contains(&(key, ids)))?;
-                self.check_change(key, (old, &change.new), &may_lack, alive, counts)?;
+                self.check_change(
+                    key,
+                    (old, &change.new),
+                    &may_lack,
+                    |both| alive(key, both),
+                    counts,
+                )?;
             }
         }
         for topic in after.topics().iter() {

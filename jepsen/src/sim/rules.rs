@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla::controller::command::{AlterPartition, AlteredPartitions};
+use ottla::metadata::record::{Entry, Record};
 use ottla::metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex};
 use ottla::replica::ReplicaKey;
 use ottla::replica::view::View;
@@ -268,4 +269,18 @@ pub(super) fn check_members(
         return Err(bad("a fenced broker is in sync"));
     }
     Ok(())
+}
+
+/// Whether a record of the entry takes this replica away. If a later one adds it again, that is a new and empty replica.
+pub(super) fn is_removed_in(entry: &Entry, key: ReplicaKey, id: BrokerId) -> bool {
+    entry.records.iter().any(|record| {
+        let Record::PartitionChange(change) = record else {
+            return false;
+        };
+        (change.topic, change.partition) == (key.topic.to_bytes(), key.partition.get())
+            && change
+                .replicas
+                .as_ref()
+                .is_some_and(|ids| !ids.contains(&id.get()))
+    })
 }

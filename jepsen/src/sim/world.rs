@@ -546,8 +546,13 @@ impl<'p> World<'p> {
             truth: &after,
             min_insync: minimum(&self.plan.shape),
         };
-        self.oracle
-            .check_entry(&before, &scene, &fenced, may_lack, &mut self.counts)?;
+        self.oracle.check_entry(
+            &before,
+            &scene,
+            (&entry, &fenced),
+            may_lack,
+            &mut self.counts,
+        )?;
         self.forget_degraded();
         for node in 0..self.nodes.len() {
             let slowness = self.nodes.get(node).map_or(0, |node| node.slowness);
