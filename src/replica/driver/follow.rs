@@ -138,7 +138,11 @@ impl Driver {
         counter: &Counter,
         why: &str,
     ) {
-        let Some(replica) = self.replica.upgrade().filter(|_| from != to) else {
+        let Some(replica) = self
+            .replica
+            .upgrade()
+            .filter(|_| from != to || !gone.is_empty())
+        else {
             return;
         };
         counter.add(1);
