@@ -249,6 +249,7 @@ trait Steps {
     fn pass(&mut self, count: usize) -> Option<()>;
 
     /// Steps over bytes behind their length; whether they are not null.
+    #[inline]
     fn pass_nullable(&mut self) -> Option<bool> {
         match self.int()? {
             -1 => Some(false),
@@ -258,18 +259,22 @@ trait Steps {
 }
 
 impl Steps for Cursor<'_> {
+    #[inline]
     fn byte(&mut self) -> Option<u8> {
         self.array().map(|[byte]| byte)
     }
 
+    #[inline]
     fn int(&mut self) -> Option<i32> {
         read_i32(self)
     }
 
+    #[inline]
     fn long(&mut self) -> Option<i64> {
         read_i64(self)
     }
 
+    #[inline]
     fn pass(&mut self, count: usize) -> Option<()> {
         self.bytes(count).map(drop)
     }
@@ -323,6 +328,7 @@ struct Fields {
 }
 
 impl Fields {
+    #[inline]
     fn read(steps: &mut impl Steps) -> Option<Self> {
         let _attributes = steps.byte()?;
         let fields = Self {
@@ -339,6 +345,7 @@ impl Fields {
         Some(fields)
     }
 
+    #[inline]
     fn outline(&self, header: &BatchHeader, index: u32) -> Result<Outline, RecordError> {
         let delta = self.offset_delta;
         let is_within = u64::try_from(delta)

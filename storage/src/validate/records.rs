@@ -96,6 +96,7 @@ impl Default for Verdict {
 }
 
 impl Verdict {
+    #[inline]
     fn add(&mut self, record: &Outline, policy: &Policy, now: WallMillis) {
         self.max_timestamp = self.max_timestamp.max(record.timestamp);
         if let Some(reason) = reject(record, policy, now) {
@@ -117,6 +118,7 @@ impl Verdict {
     }
 }
 
+#[inline]
 fn reject(record: &Outline, policy: &Policy, now: WallMillis) -> Option<RejectReason> {
     let delta = record.offset_delta;
     if u32::try_from(delta) != Ok(record.index) {
@@ -132,6 +134,7 @@ fn reject(record: &Outline, policy: &Policy, now: WallMillis) -> Option<RejectRe
 
 /// Under `LogAppendTime` the client's clock does not matter; a record without a time has none to
 /// be wrong.
+#[inline]
 pub(super) fn is_time_in_range(timestamp: WallMillis, policy: &Policy, now: WallMillis) -> bool {
     let rules = &policy.timestamps;
     if rules.kind == TimestampType::LogAppendTime || timestamp == WallMillis::NONE {
