@@ -91,9 +91,6 @@ pub trait File: Debug + Send + Sync {
 
     /// The descriptor, for `sendfile`; `None` if the file lives in memory.
     fn fd(&self) -> Option<BorrowedFd<'_>>;
-
-    /// A hint to start writing back `len` bytes at `position`; promises nothing.
-    fn start_writeback(&self, position: u64, len: u64) -> io::Result<()>;
 }
 
 /// A file system. Paths are used as given; callers keep to one directory tree.

@@ -121,8 +121,4 @@ impl File for SimFile {
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         None
     }
-
-    fn start_writeback(&self, _position: u64, _len: u64) -> io::Result<()> {
-        Ok(())
-    }
 }

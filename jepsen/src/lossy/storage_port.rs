@@ -64,10 +64,6 @@ impl File for LossyFile {
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         Some(Self::fd(self))
     }
-
-    fn start_writeback(&self, _position: u64, _len: u64) -> io::Result<()> {
-        Ok(())
-    }
 }
 
 impl Fs for LossyDisk {

@@ -98,10 +98,6 @@ impl File for WatchedFile {
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.inner.fd()
     }
-
-    fn start_writeback(&self, position: u64, len: u64) -> io::Result<()> {
-        self.inner.start_writeback(position, len)
-    }
 }
 
 impl Fs for WatchedFs {

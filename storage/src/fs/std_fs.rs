@@ -86,11 +86,6 @@ impl File for StdFile {
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         Some(self.0.as_fd())
     }
-
-    fn start_writeback(&self, _position: u64, _len: u64) -> io::Result<()> {
-        // `sync_file_range` has no safe wrapper yet, and a hint may be ignored.
-        Ok(())
-    }
 }
 
 impl Fs for StdFs {
