@@ -25,6 +25,7 @@ pub mod metrics;
 mod partitions;
 pub mod pauses;
 pub mod purgatory;
+mod recently_live;
 pub mod reply;
 mod timer;
 pub mod vouch;
@@ -47,6 +48,7 @@ use fetch_session::SessionCache;
 use metrics::Metrics;
 use pauses::Pauses;
 use purgatory::Purgatory;
+use recently_live::RecentlyLive;
 use vouch::Pulses;
 use workers::Workers;
 
@@ -91,6 +93,7 @@ pub struct Broker {
     sessions: Mutex<SessionCache>,
     workers: Workers,
     aside: Aside,
+    recently_live: RecentlyLive,
     all_topics: handler::metadata::AllTopics,
 }
 
@@ -136,6 +139,7 @@ impl Broker {
             sessions: Mutex::new(SessionCache::new(session_count)),
             workers: Workers::default(),
             aside: Aside::default(),
+            recently_live: RecentlyLive::default(),
             all_topics: handler::metadata::AllTopics::default(),
         }
     }

@@ -72,6 +72,7 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
             // The first change begins with nothing: it does not tell of topics that went since the logs were looked through.
             set_strays_aside(broker.here(), &image);
         }
+        broker.recently_live.apply(crate::clock::mono(), &delta);
         apply(broker.here(), &delta, &image);
         if is_about_broker(broker.id, &delta) {
             let live = LiveConfig::resolve(&broker.config_layers(&image, None));

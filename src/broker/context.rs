@@ -3,6 +3,7 @@
 //! A context is made for each request and is cheap to clone. It stays on its core, so a handler's
 //! future need not be `Send`.
 
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -33,6 +34,8 @@ pub struct ConnectionContext {
     pub principal: Arc<str>,
     /// Whether another broker has passed the requests on: they go no further.
     pub is_forwarded: bool,
+    /// Whether the client has named librdkafka, or a binding of it, as its software.
+    pub is_librdkafka: Cell<bool>,
 }
 
 /// The principal of a connection without authentication, in Kafka's words.

@@ -195,6 +195,7 @@ impl CoreStart for CoreServices {
                 peer,
                 principal: principal.clone(),
                 is_forwarded: false,
+                is_librdkafka: false.into(),
             };
             Dispatcher::new(self.broker.clone(), core.clone(), connection)
         })

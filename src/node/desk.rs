@@ -110,6 +110,7 @@ async fn respond(broker: Arc<Broker>, core: Rc<Core>, call: &ForwardCall<'_>) ->
         peer: call.client.parse().unwrap_or(unknown),
         principal: (*call.principal).into(),
         is_forwarded: true,
+        is_librdkafka: false.into(),
     };
     let dispatcher = Dispatcher::new(broker, core, connection);
     dispatcher.answer(call.frame.into()).await

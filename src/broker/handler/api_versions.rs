@@ -28,6 +28,11 @@ pub(crate) async fn handle<'r>(
             ..ApiVersionsResponse::default()
         };
     }
+    let is_librdkafka =
+        |name: &str| name.contains("rdkafka") || name.starts_with("confluent-kafka");
+    cx.connection
+        .is_librdkafka
+        .set(names.into_iter().any(|name| is_librdkafka(name)));
     // A client that has come to another node than it meant must learn its cluster anew (KIP-1242).
     let image = cx.broker.metadata.load();
     if let Some(cluster_id) = &request.cluster_id

@@ -19,6 +19,7 @@ use crate::broker::handler::create_topics::{create_needed, with_defaults};
 use crate::broker::handler::topic_view::{is_alive, offline_replicas, raw};
 use crate::broker::partitions::is_shown;
 use crate::broker::reply::{CloseReason, Reply};
+use crate::clock;
 use crate::controller::decide::check_name;
 use crate::metadata::{
     BrokerId, BrokerImage, ImageVersion, MetadataImage, PartitionImage, PartitionIndex, TopicId,
@@ -133,7 +134,8 @@ pub(crate) fn answer_all(cx: Context, body: Body, made: Made) -> Reply {
 pub(crate) async fn handle<'r>(cx: &Context, request: MetadataRequest<'r>) -> MetadataResponse<'r> {
     let with_topic_operations = request.include_topic_authorized_operations;
     let asked = asked_topics(cx.version, request.topics);
-    let topics = match asked {
+    let lists_dead = cx.connection.is_librdkafka.get() && matches!(asked, Asked::Some(_));
+    let topics: Vec<_> = match asked {
         Asked::All => {
             let image = cx.broker.metadata.image();
             let visible = image
@@ -152,10 +154,8 @@ pub(crate) async fn handle<'r>(cx: &Context, request: MetadataRequest<'r>) -> Me
         }
         Asked::Illegal(topics) => topics,
     };
-    let mut response = MetadataResponse {
-        topics,
-        ..about_cluster(cx)
-    };
+    let cluster = about_cluster(cx, if lists_dead { &topics } else { &[] });
+    let mut response = MetadataResponse { topics, ..cluster };
     if with_topic_operations {
         for topic in &mut response.topics {
             if let (ErrorCode::None, Some(name)) = (topic.error_code, &topic.name) {
@@ -353,16 +353,24 @@ fn partition(
     }
 }
 
-fn about_cluster(cx: &Context) -> MetadataResponse<'static> {
+/// Whether a broker died a moment ago, and held a partition of these topics that has a leader.
+fn has_just_left(cx: &Context, broker: BrokerId, named: &[MetadataResponseTopic<'_>]) -> bool {
+    let mut partitions = named.iter().flat_map(|topic| &topic.partitions);
+    cx.broker.recently_live.contains(clock::mono(), broker)
+        && partitions.any(|one| one.leader_id >= 0 && one.offline_replicas.contains(&broker.get()))
+}
+
+fn about_cluster(cx: &Context, named: &[MetadataResponseTopic<'_>]) -> MetadataResponse<'static> {
     let image = cx.broker.metadata.image();
     let listener = &cx.connection.listener;
     let is_live = |broker: &BrokerImage| is_shown(broker) && broker.endpoint(listener).is_some();
     // A client that hears of no broker at all forgets those that it knew; this one is there, fenced or not.
     let is_nobody_live = !image.brokers().iter().any(|broker| is_live(broker));
-    let shown = image
-        .brokers()
-        .iter()
-        .filter(|broker| is_live(broker) || (is_nobody_live && broker.id == cx.broker.id));
+    let shown = image.brokers().iter().filter(|broker| {
+        is_live(broker)
+            || (is_nobody_live && broker.id == cx.broker.id)
+            || has_just_left(cx, broker.id, named)
+    });
     let brokers = shown.filter_map(|broker| {
         let endpoint = broker.endpoint(listener)?;
         Some(MetadataResponseBroker {

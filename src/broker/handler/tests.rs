@@ -174,6 +174,7 @@ impl World {
                 peer: ([127, 0, 0, 1], 4242).into(),
                 principal: ANONYMOUS.into(),
                 is_forwarded: false,
+                is_librdkafka: false.into(),
             }),
             api,
             version,

@@ -243,6 +243,56 @@ fn fenced_brokers_are_not_handed_to_clients() {
     });
 }
 
+/// librdkafka waited another second when the old leader was missing from the answer that named the new one.
+#[test]
+fn librdkafka_hears_of_a_dead_broker_for_a_moment() {
+    use crate::controller::command::CreateTopics;
+    use crate::wire::messages::api_versions::ApiVersionsRequest;
+    with_world(&[], |world| async move {
+        let broker = &world.broker;
+        let applied = async || {
+            let version = broker.metadata.image().version();
+            broker
+                .applied
+                .subscribe()
+                .wait_for(|at| *at >= version)
+                .await
+                .unwrap();
+        };
+        fake::join(&broker.admin.controller, registration(2)).await;
+        let mut command = CreateTopics::with_defaults("t");
+        command.topics[0].replication_factor = 2;
+        broker
+            .admin
+            .controller
+            .create_topics(command)
+            .await
+            .unwrap();
+        applied().await;
+        world.change_of(2, BrokerState::Fenced).await;
+        for (software, topics, count) in [
+            ("librdkafka", Some(vec![named("t")]), 2),
+            ("confluent-kafka-go", Some(vec![named("t")]), 2),
+            ("librdkafka", Some(Vec::new()), 1),
+            ("librdkafka", None, 1),
+            ("sarama", Some(vec![named("t")]), 1),
+        ] {
+            let cx = world.context(ApiKey::Metadata, 12);
+            let hello = ApiVersionsRequest {
+                client_software_name: software.into(),
+                client_software_version: "1".into(),
+                ..ApiVersionsRequest::default()
+            };
+            api_versions::handle(&cx, hello).await;
+            let response = handle(&cx, request(topics, false)).await;
+            assert_eq!(response.brokers.len(), count, "{software}");
+        }
+        applied().await;
+        let later = crate::clock::mono().saturating_add(Duration::from_secs(3));
+        assert!(!broker.recently_live.contains(later, id(2)));
+    });
+}
+
 #[test]
 fn a_leader_without_the_clients_listener_is_told_apart() {
     with_world(&[], |world| async move {
