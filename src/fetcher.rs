@@ -1,7 +1,8 @@
 //! Fetches from the leaders what this broker's followers lack.
 //!
 //! - A follower is a Kafka consumer of its leader with a few fields more: its fetch offset acknowledges all below (R4).
-//! - One task and one connection for each leader, one fetch in flight on it: the answer is appended before the next
+//! - A partition always belongs to the same one of `num.replica.fetchers` threads.
+//! - A thread has one task and one connection for each leader, one fetch in flight on it: the answer is appended before the next
 //!   fetch says so. An order that comes meanwhile does not wait for a parked fetch: the connection is given up for it.
 //! - It decides nothing about a log: it asks from where the partition's view says, and brings back what the leader said.
 
@@ -13,7 +14,6 @@ mod session;
 pub use leader::said;
 
 use std::collections::HashMap;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -34,7 +34,7 @@ struct Settings {
     /// The listener over which brokers replicate.
     listener: String,
     metadata: Publisher,
-    broker_epoch: Box<dyn Fn() -> Option<BrokerEpoch> + Send>,
+    broker_epoch: Box<dyn Fn() -> Option<BrokerEpoch> + Send + Sync>,
     throttle: Arc<Throttle>,
     wait_max: Duration,
     request_timeout: Duration,
@@ -47,13 +47,16 @@ struct Settings {
 
 /// The running fetchers.
 #[derive(Debug)]
-pub struct Fetchers {
+pub struct Fetchers(Vec<Thread>);
+
+#[derive(Debug)]
+struct Thread {
     stop: oneshot::Sender<()>,
     thread: JoinHandle<()>,
 }
 
 impl Fetchers {
-    /// Starts the thread that carries orders out. `broker_epoch` is this broker's registration, once there is one; `throttle`
+    /// Starts the threads that carry orders out. `broker_epoch` is this broker's registration, once there is one; `throttle`
     /// is for replicas that are not in sync.
     ///
     /// # Errors
@@ -61,7 +64,10 @@ impl Fetchers {
     pub fn start(
         config: &NodeConfig,
         metadata: Publisher,
-        (broker_epoch, throttle): (Box<dyn Fn() -> Option<BrokerEpoch> + Send>, Arc<Throttle>),
+        (broker_epoch, throttle): (
+            Box<dyn Fn() -> Option<BrokerEpoch> + Send + Sync>,
+            Arc<Throttle>,
+        ),
         orders: mpsc::UnboundedReceiver<FetchOrder>,
     ) -> std::io::Result<Self> {
         let wire = |number: u32| i32::try_from(number).unwrap_or(i32::MAX);
@@ -82,12 +88,40 @@ impl Fetchers {
             partition_bytes_max: wire(replica.fetch_size_max),
             frame_bytes_max: usize::try_from(largest).unwrap_or(usize::MAX),
         };
+        let settings = Arc::new(settings);
+        let (mut threads, mut others) = (Vec::new(), Vec::new());
+        for _ in 1..replica.fetcher_count {
+            let (queue, orders) = following::queue();
+            others.push(queue);
+            threads.push(Thread::start(settings.clone(), orders, Vec::new())?);
+        }
+        threads.push(Thread::start(settings, orders, others)?);
+        Ok(Self(threads))
+    }
+
+    /// Stops fetching; what was received is with its partitions.
+    pub fn stop(self) {
+        for Thread { stop, thread } in self.0 {
+            let _ = stop.send(());
+            if thread.join().is_err() {
+                tracing::error!("a thread that fetches panicked");
+            }
+        }
+    }
+}
+
+impl Thread {
+    fn start(
+        settings: Arc<Settings>,
+        orders: mpsc::UnboundedReceiver<FetchOrder>,
+        others: Vec<FetchOrders>,
+    ) -> std::io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let (stop, stopped) = oneshot::channel();
         let run = move || {
             LocalSet::new().block_on(&runtime, async {
                 tokio::select! {
-                    () = deal(settings, orders) => {}
+                    () = deal(settings, orders, &others) => {}
                     _ = stopped => {}
                 }
             });
@@ -97,19 +131,21 @@ impl Fetchers {
             .spawn(run)?;
         Ok(Self { stop, thread })
     }
-
-    /// Stops fetching; what was received is with its partitions.
-    pub fn stop(self) {
-        let _ = self.stop.send(());
-        if self.thread.join().is_err() {
-            tracing::error!("the thread that fetches panicked");
-        }
-    }
 }
 
-/// Passes each order on to the task that fetches from its leader. Ends when all senders of orders are gone.
-async fn deal(settings: Settings, mut orders: mpsc::UnboundedReceiver<FetchOrder>) {
-    let settings = Rc::new(settings);
+/// Which of `count` threads fetches a partition. A topic's partitions take turns.
+fn thread_of(key: ReplicaKey, count: usize) -> usize {
+    let [.., first] = key.topic.to_bytes();
+    (usize::from(first) + key.partition.get().unsigned_abs() as usize) % count
+}
+
+/// Passes each order on to its thread, if that is among `others`, or else to the task that fetches from its leader. Ends when all
+/// senders of orders are gone.
+async fn deal(
+    settings: Arc<Settings>,
+    mut orders: mpsc::UnboundedReceiver<FetchOrder>,
+    others: &[FetchOrders],
+) {
     let mut leaders: HashMap<BrokerId, FetchOrders> = HashMap::new();
     let mut followed: HashMap<ReplicaKey, BrokerId> = HashMap::new();
     while let Some(order) = orders.recv().await {
@@ -119,6 +155,10 @@ async fn deal(settings: Settings, mut orders: mpsc::UnboundedReceiver<FetchOrder
             } => (replica.key(), Some(*leader)),
             FetchOrder::Stop(key) => (*key, None),
         };
+        if let Some(other) = others.get(thread_of(key, others.len() + 1)) {
+            let _ = other.send(order);
+            continue;
+        }
         let before = followed.remove(&key);
         if before.is_some()
             && before != leader

@@ -902,6 +902,15 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         doc: "How many partitions of a directory are recovered at once after an unclean stop.",
     },
     ConfigKey {
+        name: "num.replica.fetchers",
+        kind: Kind::Int,
+        default: Some("1"),
+        valid: Valid::Any,
+        update: Update::ReadOnly,
+        effect: Effect::Used,
+        doc: "Threads that fetch and append for followers, each with a connection to every leader; at least 1 and at most 64 are started.",
+    },
+    ConfigKey {
         name: "offset.metadata.max.bytes",
         kind: Kind::Int,
         default: Some("4096"),

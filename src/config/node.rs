@@ -110,6 +110,8 @@ pub struct ReplicaConfig {
     pub fetch_size_min: u32,
     /// How long a follower's fetch waits.
     pub fetch_wait_max: Duration,
+    /// Threads that fetch for followers.
+    pub fetcher_count: usize,
     /// How long a broker waits for another node's answer.
     pub request_timeout: Duration,
 }
@@ -531,6 +533,10 @@ impl Typed<'_> {
                 .number("replica.fetch.response.max.bytes")
                 .unwrap_or(u32::MAX),
             fetch_size_min: self.number("replica.fetch.min.bytes").unwrap_or(0),
+            fetcher_count: self
+                .number("num.replica.fetchers")
+                .unwrap_or(1)
+                .clamp(1, 64),
             fetch_wait_max: self.millis("replica.fetch.wait.max.ms"),
             request_timeout: self.millis("request.timeout.ms"),
         }

@@ -159,7 +159,6 @@ static UNUSED_KEYS: &[ConfigKey] = &[
     unused("metrics.sample.window.ms", Kind::Long, Some("30000")),
     unused("num.io.threads", Kind::Int, Some("8")),
     unused("num.replica.alter.log.dirs.threads", Kind::Int, None),
-    unused("num.replica.fetchers", Kind::Int, Some("1")),
     unused("offsets.load.buffer.size", Kind::Int, Some("5242880")),
     unused("offsets.topic.compression.codec", Kind::Int, Some("0")),
     unused("principal.builder.class", Kind::Class, Some("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder")),

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_storage::{LeaderEpoch, Offset};
 
 use super::Settings;
@@ -68,7 +69,7 @@ pub(super) async fn fetch(
     broker_epoch: BrokerEpoch,
     ask: &Ask,
     wait: Duration,
-) -> Result<Vec<u8>, ExchangeError> {
+) -> Result<Bytes, ExchangeError> {
     let request = fetch_request(settings, broker_epoch, ask, wait);
     let version = ApiKey::Fetch.served().max;
     let encode = |correlation_id| {

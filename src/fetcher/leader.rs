@@ -1,7 +1,6 @@
 //! The task that fetches from one leader.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +33,7 @@ const BUSY: Duration = Duration::from_millis(10);
 const UNREGISTERED: Duration = Duration::from_millis(20);
 
 struct Leader {
-    settings: Rc<Settings>,
+    settings: Arc<Settings>,
     id: BrokerId,
     orders: mpsc::UnboundedReceiver<FetchOrder>,
     partitions: Partitions,
@@ -58,7 +57,7 @@ enum Interrupted {
 
 /// Runs until nobody gives orders any more.
 pub(super) async fn run(
-    settings: Rc<Settings>,
+    settings: Arc<Settings>,
     id: BrokerId,
     orders: mpsc::UnboundedReceiver<FetchOrder>,
 ) {
@@ -149,7 +148,7 @@ impl Leader {
         let fetch = exchange::fetch(&settings, &connection, broker_epoch, &ask, wait);
         match self.unless_interrupted(fetch).await {
             Ok(frame) => {
-                if let Err(error) = self.answered(&connection, frame.into(), &asked).await {
+                if let Err(error) = self.answered(&connection, frame, &asked).await {
                     self.failed(&error).await;
                 }
             }
@@ -189,8 +188,8 @@ impl Leader {
     /// Waits for an answer, unless something new is to be fetched meanwhile: a parked fetch would hold it up.
     async fn unless_interrupted(
         &mut self,
-        answer: impl Future<Output = Result<Vec<u8>, ExchangeError>>,
-    ) -> Result<Vec<u8>, Interrupted> {
+        answer: impl Future<Output = Result<Bytes, ExchangeError>>,
+    ) -> Result<Bytes, Interrupted> {
         tokio::pin!(answer);
         loop {
             tokio::select! {

@@ -11,17 +11,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::{BufMut, Bytes, BytesMut};
 use socket2::SockRef;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
+use super::buffer::SMALL;
 use super::dial;
 use crate::wire::writer::{EncodeError, Piece, Segments};
 
 /// Bytes that a correlation id takes: no answer is shorter.
 const CORRELATION_BYTES: usize = 4;
+/// A receive buffer is used again, because fresh pages cost more than the copy into them. After this time it is given up, so that
+/// one long answer does not hold its memory for good.
+const BUFFER_LIFE: Duration = Duration::from_secs(5);
 
 /// What a connection may use and how long it waits.
 #[derive(Clone, Copy, Debug)]
@@ -93,7 +98,7 @@ struct Writer {
 #[derive(Debug)]
 struct Pending {
     correlation_id: i32,
-    answer: oneshot::Sender<Result<Vec<u8>, PeerError>>,
+    answer: oneshot::Sender<Result<Bytes, PeerError>>,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -146,7 +151,7 @@ impl PeerConnection {
         &self,
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
         within: Duration,
-    ) -> Result<Vec<u8>, PeerError> {
+    ) -> Result<Bytes, PeerError> {
         self.timed(within, async {
             let answer = self.send(encode).await?;
             // A dropped sender means that the reader ended without a word for us.
@@ -188,7 +193,7 @@ impl PeerConnection {
     async fn send(
         &self,
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
-    ) -> Result<oneshot::Receiver<Result<Vec<u8>, PeerError>>, PeerError> {
+    ) -> Result<oneshot::Receiver<Result<Bytes, PeerError>>, PeerError> {
         let not_connected = |()| PeerError::Closed(io::ErrorKind::NotConnected.into());
         let slot = Arc::clone(&self.slots).acquire_owned().await;
         let slot = slot.map_err(|_| not_connected(()))?;
@@ -243,8 +248,12 @@ async fn read_answers(
     mut waiting: mpsc::Receiver<Pending>,
     is_broken: Arc<AtomicBool>,
 ) {
+    let (mut buffer, mut made) = (BytesMut::new(), Instant::now());
     while let Some(pending) = next(&mut reader, &mut waiting, &is_broken).await {
-        let outcome = read_answer(&mut reader, size_max, pending.correlation_id).await;
+        if made.elapsed() > BUFFER_LIFE {
+            (buffer, made) = (BytesMut::new(), Instant::now());
+        }
+        let outcome = read_answer(&mut reader, &mut buffer, size_max, pending.correlation_id).await;
         let failed = outcome.is_err();
         if failed {
             is_broken.store(true, Ordering::Release);
@@ -279,23 +288,26 @@ async fn next(
 
 async fn read_answer(
     reader: &mut BufReader<OwnedReadHalf>,
+    buffer: &mut BytesMut,
     size_max: usize,
     correlation_id: i32,
-) -> Result<Vec<u8>, PeerError> {
+) -> Result<Bytes, PeerError> {
     let length = reader.read_i32().await.map_err(PeerError::Closed)?;
     let size = usize::try_from(length).ok();
     let Some(size) = size.filter(|size| (CORRELATION_BYTES..=size_max).contains(size)) else {
         return Err(PeerError::Frame { length });
     };
-    let mut frame = Vec::new();
-    let mut limited = reader.take(u64::try_from(size).unwrap_or(u64::MAX));
-    limited
-        .read_to_end(&mut frame)
-        .await
-        .map_err(PeerError::Closed)?;
-    if frame.len() < size {
-        return Err(PeerError::Closed(io::ErrorKind::UnexpectedEof.into()));
+    while buffer.len() < size {
+        let missing = size - buffer.len();
+        if !buffer.try_reclaim(missing) {
+            buffer.reserve(missing.min(buffer.len().max(SMALL)));
+        }
+        let read = reader.read_buf(&mut buffer.limit(missing)).await;
+        if read.map_err(PeerError::Closed)? == 0 {
+            return Err(PeerError::Closed(io::ErrorKind::UnexpectedEof.into()));
+        }
     }
+    let frame = buffer.split().freeze();
     let found = frame.first_chunk().copied().map_or(-1, i32::from_be_bytes);
     if found != correlation_id {
         return Err(PeerError::Correlation {

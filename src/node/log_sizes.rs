@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_raft::Raft;
 use tokio::sync::watch;
 
@@ -84,7 +85,7 @@ async fn measure(image: &MetadataImage, listener: &str) -> Result<LogSizes, Meas
     Ok(Arc::new(sizes))
 }
 
-async fn ask(endpoint: &EndpointRecord) -> Result<Vec<u8>, PeerError> {
+async fn ask(endpoint: &EndpointRecord) -> Result<Bytes, PeerError> {
     let connection = PeerConnection::open((&endpoint.host, endpoint.port), LIMITS).await?;
     let (request, version) = (DescribeLogDirsRequest { topics: None }, API.served().max);
     let encode = |correlation_id| {

@@ -12,6 +12,7 @@
 mod client;
 
 mod bootstrap;
+mod fetchers;
 mod joining;
 mod leaving;
 mod moves;

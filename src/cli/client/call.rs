@@ -4,6 +4,8 @@
 
 use std::marker::PhantomData;
 
+use bytes::Bytes;
+
 use crate::wire::api::ApiKey;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::header::decode_response_header;
@@ -152,14 +154,14 @@ pub(crate) struct Answer<R> {
     address: HostPort,
     version: i16,
     /// The answer from its header on.
-    frame: Vec<u8>,
+    frame: Bytes,
     /// An earlier try of the request may have been carried out.
     is_repeat: bool,
     request: PhantomData<fn() -> R>,
 }
 
 impl<R: Call> Answer<R> {
-    pub(super) fn new(address: HostPort, version: i16, frame: Vec<u8>) -> Self {
+    pub(super) fn new(address: HostPort, version: i16, frame: Bytes) -> Self {
         Self {
             address,
             version,

@@ -330,7 +330,7 @@ mod tests {
         response.encode(&mut writer, version);
         let frame = writer.finish().unwrap().into_bytes().unwrap().to_vec();
         let address: HostPort = "h:1".parse().unwrap();
-        Answer::new(address, version, frame)
+        Answer::new(address, version, frame.into())
     }
 
     /// A topic of the same name that was made since has another id.
