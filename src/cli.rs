@@ -5,6 +5,7 @@
 //! - The standard output carries results only; messages and progress go to the standard error.
 //! - `anyhow` ends here: no other part of the program uses it.
 
+mod bench;
 mod broker;
 mod client;
 mod cluster;
@@ -82,6 +83,9 @@ enum Command {
     /// The metadata quorum
     #[command(subcommand)]
     Quorum(quorum::Command),
+    /// Measure throughput and latency
+    #[command(subcommand)]
+    Bench(bench::Command),
     /// Look into files of a data directory, without a node
     #[command(subcommand)]
     Log(log::Command),
@@ -151,6 +155,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> Exit
         Command::Reassign(command) => block_on(reassign::run(command)),
         Command::Cluster(command) => block_on(cluster::run(command)),
         Command::Quorum(command) => block_on(quorum::run(command)),
+        Command::Bench(command) => block_on(bench::run(command)),
         Command::Log(command) => log::run(&command),
         Command::Completions(options) => completions::run(&options),
     };
@@ -230,6 +235,9 @@ mod tests {
             "cluster status",
             "cluster health",
             "quorum status",
+            "bench produce t",
+            "bench consume t",
+            "bench e2e t",
         ] {
             for flag in ["-b", "--bootstrap", "--bootstrap-server"] {
                 let words = ["ottla"].into_iter().chain(command.split(' '));

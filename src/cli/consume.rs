@@ -96,9 +96,37 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if let Some(group) = &options.group {
         return group::run(&options, group, (client, metadata), &mut printer).await;
     }
-    let cursors = cursors(&options, &mut client, partitions).await?;
+    let (start_at, level) = (options.start_at(), options.isolation);
+    let cursors = cursors(&mut client, partitions, start_at, options.exit, level).await?;
     let reader = Reader::new(client, options.isolation, metadata, cursors);
     reader.run(&mut printer).await
+}
+
+/// Which records of a topic another command wants.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Extent {
+    /// Those that it holds now.
+    Stored,
+    /// Those that are written from now on.
+    New,
+}
+
+/// A reader of all partitions of a topic.
+pub(super) async fn open(mut client: Client, topic: &str, extent: Extent) -> Result<Reader> {
+    let topics = Topics::Named {
+        names: &[topic.to_owned()],
+        may_create: false,
+    };
+    let metadata = client.first_metadata(topics).await?;
+    let indexes = metadata.existing(topic)?.partitions.keys();
+    let partitions = indexes.map(|index| (topic.to_owned(), *index)).collect();
+    let (start_at, stops_at_end) = match extent {
+        Extent::Stored => (StartAt::Start, true),
+        Extent::New => (StartAt::End, false),
+    };
+    let level = Isolation::ReadUncommitted;
+    let cursors = cursors(&mut client, partitions, start_at, stops_at_end, level).await?;
+    Ok(Reader::new(client, level, metadata, cursors))
 }
 
 impl Options {
@@ -142,14 +170,14 @@ fn partitions(options: &Options, metadata: &Metadata) -> Result<Vec<(String, i32
 
 /// Where each partition is read from, and to.
 async fn cursors(
-    options: &Options,
     client: &mut Client,
     partitions: Vec<(String, i32)>,
+    start_at: StartAt,
+    stops_at_end: bool,
+    level: Isolation,
 ) -> Result<BTreeMap<Key, Cursor>> {
-    let start_at = options.start_at();
-    let level = options.isolation;
     let needs_start = !matches!(start_at, StartAt::End | StartAt::Offset(_));
-    let needs_end = options.exit || !matches!(start_at, StartAt::Start | StartAt::Offset(_));
+    let needs_end = stops_at_end || !matches!(start_at, StartAt::Start | StartAt::Offset(_));
     let mut starts = ListedOffsets::new();
     if needs_start {
         starts = client.all_offsets(&partitions, At::Earliest, level).await?;
@@ -175,7 +203,7 @@ async fn cursors(
             end: end.unwrap_or_default(),
             at_timestamp: of(&at_times),
         });
-        let until = end.filter(|_| options.exit);
+        let until = end.filter(|_| stops_at_end);
         let (topic, partition) = key;
         cursors.insert((Arc::from(topic), partition), Cursor::new(position, until));
     }

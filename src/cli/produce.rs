@@ -3,6 +3,7 @@
 mod exchange;
 mod input;
 mod json;
+mod lines;
 mod partitioner;
 mod progress;
 mod queue;
@@ -17,10 +18,11 @@ use anyhow::{Result, bail};
 use ottla_storage::batch::Compression;
 
 use self::input::{Ends, Parsing};
-use self::partitioner::{Chooser, Partitioner};
+use self::lines::{Header, Lines};
+pub(super) use self::partitioner::Partitioner;
 use self::progress::Progress;
-use self::queue::Shape;
-use self::sender::{Sender, Sending};
+pub(super) use self::queue::Shape;
+pub(super) use self::sender::{Sender, Sending, Source};
 use super::Reporting;
 use super::output::{OutputFormat, print};
 use super::value::{Bytes, duration, escaped_bytes, size};
@@ -80,7 +82,7 @@ pub(super) struct Options {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Acks {
+pub(super) enum Acks {
     #[value(name = "0")]
     None,
     #[value(name = "1")]
@@ -90,7 +92,7 @@ enum Acks {
 }
 
 impl Acks {
-    fn code(self) -> i16 {
+    pub(super) fn code(self) -> i16 {
         match self {
             Self::None => 0,
             Self::Leader => 1,
@@ -100,7 +102,7 @@ impl Acks {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Codec {
+pub(super) enum Codec {
     None,
     Gzip,
     Snappy,
@@ -123,13 +125,16 @@ impl From<Codec> for Compression {
 pub(super) async fn run(options: Options) -> Result<()> {
     let parsing = options.parsing()?;
     let client = options.reporting.connect.client();
-    let partitioner = options.partitioner;
-    let chooser = |count| Chooser::new(partitioner, count);
-    let mut sender = Sender::start(client, options.sending(), chooser).await?;
-    let progress = Progress::of(&options.files);
-    let input = input::read(options.files.clone(), parsing.ends);
-    let outcome = sender.run(input, &parsing, &progress).await;
-    progress.finish();
+    let mut sender = Sender::start(client, options.sending()).await?;
+    let mut lines = Lines {
+        progress: Progress::of(&options.files),
+        input: input::read(options.files.clone(), parsing.ends),
+        parsing,
+        headers: options.headers(),
+        is_json: None,
+    };
+    let outcome = sender.run(&mut lines).await;
+    lines.progress.finish();
 
     let summary = sender.into_summary().finish();
     let (records, unacknowledged) = (summary.read_count(), summary.unacknowledged());
@@ -168,7 +173,7 @@ impl Options {
         })
     }
 
-    fn sending(&self) -> Sending {
+    fn headers(&self) -> Vec<Header> {
         let headers = self
             .headers
             .iter()
@@ -176,19 +181,23 @@ impl Options {
                 Some((name, value)) => (name.as_bytes().to_vec(), Some(value.as_bytes().to_vec())),
                 None => (header.as_bytes().to_vec(), None),
             });
+        headers.collect()
+    }
+
+    fn sending(&self) -> Sending {
         Sending {
             topic: self.topic.clone(),
             acks: self.acks.code(),
             // The broker can only recognise repeats of what it acknowledges as a whole.
             is_idempotent: self.acks == Acks::All && !self.no_idempotence,
             partition: self.partition,
+            partitioner: self.partitioner,
             shape: Shape {
                 size: self.batch_size,
                 linger: self.linger,
                 codec: self.compression.into(),
             },
             delivery_timeout: self.delivery_timeout,
-            headers: headers.collect(),
         }
     }
 }

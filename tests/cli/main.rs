@@ -9,6 +9,7 @@
 mod alone;
 mod away;
 mod bad_broker;
+mod bench;
 mod cluster;
 mod dev;
 mod fake;

@@ -21,6 +21,8 @@ pub(super) struct Printer {
 pub(super) enum Style {
     Format(RecordFormat),
     Json,
+    /// Nothing is printed: each record goes to this function.
+    Observed(Box<dyn FnMut(&Shown<'_>)>),
 }
 
 impl Printer {
@@ -70,9 +72,13 @@ impl Printer {
     }
 
     fn record(&mut self, record: &Shown<'_>) -> Result<()> {
-        match &self.style {
+        match &mut self.style {
             Style::Format(format) => format.write(record, &mut self.out),
             Style::Json => write_json(record, &mut self.out),
+            Style::Observed(each) => {
+                each(record);
+                Ok(())
+            }
         }
         .map_err(classify)?;
         self.left = self.left.map(|left| left.saturating_sub(1));

@@ -17,10 +17,11 @@ use tokio::task::JoinSet;
 
 use super::cursor::{Cursor, Key, Span, Wait};
 use super::fetch::{Fetched, Wanted, fetch};
+use super::format::Shown;
 use super::lookup::{self, Listed};
 use super::member::Part;
 use super::patience::Patience;
-use super::printer::{Printer, bytes_of};
+use super::printer::{Printer, Style, bytes_of};
 use super::records::next_position;
 use crate::cli::client::{At, Client, Isolation, Metadata, RETRY_BACKOFF, Said};
 use crate::cli::say;
@@ -48,7 +49,7 @@ pub(super) enum Step {
     Moved(i64),
 }
 
-pub(super) struct Reader {
+pub(crate) struct Reader {
     client: Client,
     isolation: Isolation,
     names: Vec<String>,
@@ -121,6 +122,16 @@ impl Reader {
                 _ = terminate.recv() => return Ok(()),
             }
         }
+    }
+
+    /// As `run`, but hands the records to `each`.
+    pub(crate) async fn observe(
+        self,
+        limit: Option<u64>,
+        each: impl FnMut(&Shown<'_>) + 'static,
+    ) -> Result<()> {
+        self.run(&mut Printer::new(Style::Observed(Box::new(each)), limit))
+            .await
     }
 
     /// What a new round begins with: partitions that are read to their end are left.

@@ -7,7 +7,10 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 /// A line on the standard error that vanishes at the end.
-pub(super) struct Progress(ProgressBar);
+pub(super) struct Progress {
+    bar: ProgressBar,
+    acknowledged: usize,
+}
 
 impl Progress {
     /// Hidden unless somebody watches, and while that somebody types the input.
@@ -36,20 +39,24 @@ impl Progress {
             bar.set_message("0");
             bar.enable_steady_tick(Duration::from_millis(200));
         }
-        Self(bar)
+        Self {
+            bar,
+            acknowledged: 0,
+        }
     }
 
     pub(super) fn read(&self, bytes: u64) {
-        self.0.inc(bytes);
+        self.bar.inc(bytes);
     }
 
-    pub(super) fn acknowledged(&self, records: usize) {
-        if !self.0.is_hidden() {
-            self.0.set_message(records.to_string());
+    pub(super) fn acknowledged(&mut self, records: usize) {
+        self.acknowledged += records;
+        if !self.bar.is_hidden() {
+            self.bar.set_message(self.acknowledged.to_string());
         }
     }
 
     pub(super) fn finish(&self) {
-        self.0.finish_and_clear();
+        self.bar.finish_and_clear();
     }
 }

@@ -18,11 +18,11 @@ use ottla_storage::{ProducerEpoch, ProducerId, Sequence};
 
 /// When a batch is closed, and how it is written.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Shape {
+pub(crate) struct Shape {
     /// Bytes of records at which a batch is full.
-    pub(super) size: usize,
-    pub(super) linger: Duration,
-    pub(super) codec: Compression,
+    pub(crate) size: usize,
+    pub(crate) linger: Duration,
+    pub(crate) codec: Compression,
 }
 
 /// A batch that is closed, with its bytes once it was sent.

@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::cli::output::{Report, Table, optional};
 
 #[derive(Debug, Serialize)]
-pub(super) struct Summary {
+pub(crate) struct Summary {
     topic: String,
     /// Records read from the input.
     records: usize,
@@ -77,10 +77,6 @@ impl Summary {
             .get_or_insert_with(|| format!("{records} in one batch: {reason}"));
     }
 
-    pub(super) fn acknowledged(&self) -> usize {
-        self.acknowledged
-    }
-
     pub(super) fn unacknowledged(&self) -> usize {
         self.records.saturating_sub(self.acknowledged)
     }
@@ -89,7 +85,7 @@ impl Summary {
         self.refusal.as_deref()
     }
 
-    pub(super) fn read_count(&self) -> usize {
+    pub(crate) fn read_count(&self) -> usize {
         self.records
     }
 

@@ -2,7 +2,7 @@
 //!
 //! - Each partition's batches are answered one after another (see `queue`); partitions go side by
 //!   side, all that a broker leads in one request.
-//! - Input is read only while less than [`BUFFERED_SIZE_MAX`] waits.
+//! - Input is read only while less than [`Source::BUFFERED_SIZE_MAX`] waits.
 //! - What fails for a moment is tried again until the delivery timeout. What fails for good ends the
 //!   run, unless it concerns the one batch alone.
 
@@ -13,10 +13,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use ottla_storage::batch::NewRecord;
-use ottla_storage::time::{MonoMillis, WallMillis};
+use ottla_storage::time::MonoMillis;
 use ottla_storage::{ProducerEpoch, ProducerId};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::cli::client::{Client, Link, Metadata, RETRY_BACKOFF, Topics};
@@ -24,33 +23,47 @@ use crate::clock;
 use crate::wire::error_code::ErrorCode;
 
 use super::exchange::{self, Answered, Exchange, Target};
-use super::input::{Chunk, Parsing};
-use super::json::Consumed;
-use super::partitioner::Chooser;
-use super::progress::Progress;
+use super::partitioner::{Chooser, Partitioner};
 use super::queue::{Queue, Shape};
 use super::report::{Delivery, Summary};
 use super::start::{find_topic, init_producer};
 
-/// Uncompressed bytes that may wait in memory.
-const BUFFERED_SIZE_MAX: usize = 64 * 1024 * 1024;
 /// Batches of one request, together.
 const REQUEST_SIZE_MAX: usize = 4 * 1024 * 1024;
 
-/// How records are sent.
-#[derive(Clone, Debug)]
-pub(super) struct Sending {
-    pub(super) topic: String,
-    pub(super) acks: i16,
-    pub(super) is_idempotent: bool,
-    /// All records go here, whatever their key.
-    pub(super) partition: Option<i32>,
-    pub(super) shape: Shape,
-    pub(super) delivery_timeout: Duration,
-    pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+/// Where records come from, and who hears what became of them.
+pub(crate) trait Source {
+    type Chunk;
+    /// Uncompressed bytes that may wait in memory.
+    const BUFFERED_SIZE_MAX: usize;
+
+    /// Waits for more records; `None` at the end. Must lose nothing when it is cancelled.
+    async fn next(&mut self) -> Option<Self::Chunk>;
+
+    /// Pushes a chunk's records.
+    fn feed(&mut self, chunk: Self::Chunk, sender: &mut Sender) -> Result<()>;
+
+    /// The broker has a partition's oldest outstanding records.
+    fn acknowledged(&mut self, partition: i32, records: usize);
+
+    /// The broker will never take a batch. An error ends the run.
+    fn refused(&mut self, reason: &str) -> Result<()>;
 }
 
-pub(super) struct Sender {
+/// How records are sent.
+#[derive(Clone, Debug)]
+pub(crate) struct Sending {
+    pub(crate) topic: String,
+    pub(crate) acks: i16,
+    pub(crate) is_idempotent: bool,
+    /// All records go here, whatever their key.
+    pub(crate) partition: Option<i32>,
+    pub(crate) partitioner: Partitioner,
+    pub(crate) shape: Shape,
+    pub(crate) delivery_timeout: Duration,
+}
+
+pub(crate) struct Sender {
     client: Client,
     sending: Sending,
     metadata: Metadata,
@@ -60,17 +73,11 @@ pub(super) struct Sender {
     queues: BTreeMap<i32, Queue>,
     in_flight: JoinSet<Exchange>,
     summary: Summary,
-    /// Whether the input is what `consume --json` prints; `None` before the first record.
-    is_json: Option<bool>,
 }
 
 impl Sender {
     /// Looks up the topic, which the broker may create, and registers the producer.
-    pub(super) async fn start(
-        mut client: Client,
-        sending: Sending,
-        chooser: impl FnOnce(u32) -> Chooser,
-    ) -> Result<Self> {
+    pub(crate) async fn start(mut client: Client, sending: Sending) -> Result<Self> {
         let metadata = find_topic(&mut client, &sending.topic).await?;
         let count = metadata.existing(&sending.topic)?.partition_count();
         if let Some(partition) = sending.partition
@@ -94,23 +101,17 @@ impl Sender {
             metadata,
             is_metadata_stale: false,
             producer,
-            chooser: chooser(count),
+            chooser: Chooser::new(sending.partitioner, count),
             queues: BTreeMap::new(),
             in_flight: JoinSet::new(),
             summary: Summary::new(&sending.topic),
-            is_json: None,
             sending,
         })
     }
 
     /// Sends all input, then waits for every answer. The summary counts what was acknowledged, also
     /// when this ends in an error.
-    pub(super) async fn run(
-        &mut self,
-        mut input: mpsc::Receiver<Chunk>,
-        parsing: &Parsing,
-        progress: &Progress,
-    ) -> Result<()> {
+    pub(crate) async fn run<S: Source>(&mut self, source: &mut S) -> Result<()> {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut has_input = true;
         loop {
@@ -120,24 +121,17 @@ impl Sender {
                 return Ok(());
             }
             let ready_at = self.next_ready(!has_input);
-            let may_read = has_input && self.buffered() < BUFFERED_SIZE_MAX;
+            let may_read = has_input && self.buffered() < S::BUFFERED_SIZE_MAX;
             tokio::select! {
-                chunk = input.recv(), if may_read => {
-                    match chunk {
-                        Some(chunk) => {
-                            let (lines, bytes) = chunk?;
-                            self.accept(&lines, parsing)?;
-                            progress.read(bytes);
-                        }
-                        None => has_input = false,
-                    }
-                }
+                chunk = source.next(), if may_read => match chunk {
+                    Some(chunk) => source.feed(chunk, self)?,
+                    None => has_input = false,
+                },
                 Some(done) = self.in_flight.join_next(), if !self.in_flight.is_empty() => {
                     // A panic in a task is ours: it goes on here.
                     let exchange = done
                         .unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
-                    self.settle(exchange)?;
-                    progress.acknowledged(self.summary.acknowledged());
+                    self.settle(exchange, source)?;
                 }
                 () = sleep_until(ready_at) => {}
                 _ = interrupt.recv() => {
@@ -145,71 +139,22 @@ impl Sender {
                         bail!("interrupted");
                     }
                     // What was read is still sent; a second Ctrl-C ends that too.
-                    input.close();
                     has_input = false;
                 }
             }
         }
     }
 
-    pub(super) fn into_summary(self) -> Summary {
+    pub(crate) fn into_summary(self) -> Summary {
         self.summary
     }
 
-    fn accept(&mut self, lines: &[Vec<u8>], parsing: &Parsing) -> Result<()> {
-        let (now, timestamp) = (clock::mono(), clock::wall());
-        let owned = std::mem::take(&mut self.sending.headers);
-        let headers: Vec<_> = owned
-            .iter()
-            .map(|(name, value)| (name.as_slice(), value.as_deref()))
-            .collect();
-        for line in lines {
-            if parsing.may_be_json && self.is_json(line) {
-                self.push_consumed(line, &headers, (now, timestamp))?;
-                continue;
-            }
-            let line = parsing.line(line);
-            let record = NewRecord {
-                timestamp,
-                key: line.key,
-                value: line.value,
-                headers: &headers,
-            };
-            self.push(&record, now)?;
-        }
-        self.sending.headers = owned;
-        Ok(())
+    pub(crate) fn summary(&self) -> &Summary {
+        &self.summary
     }
 
-    /// Whether the input is what `consume --json` prints; `line` is the first one if that is not known yet.
-    fn is_json(&mut self, line: &[u8]) -> bool {
-        *self
-            .is_json
-            .get_or_insert_with(|| Consumed::read(line).is_ok())
-    }
-
-    fn push_consumed(
-        &mut self,
-        line: &[u8],
-        more: &[(&[u8], Option<&[u8]>)],
-        (now, timestamp): (MonoMillis, WallMillis),
-    ) -> Result<()> {
-        let consumed = Consumed::read(line);
-        let consumed =
-            consumed.with_context(|| format!("record {}", self.summary.read_count() + 1))?;
-        let own = consumed.headers.iter();
-        let own = own.map(|(name, value)| (name.as_slice(), value.as_deref()));
-        let headers: Vec<_> = own.chain(more.iter().copied()).collect();
-        let record = NewRecord {
-            timestamp: consumed.timestamp.unwrap_or(timestamp),
-            key: consumed.key.as_deref(),
-            value: consumed.value.as_deref(),
-            headers: &headers,
-        };
-        self.push(&record, now)
-    }
-
-    fn push(&mut self, record: &NewRecord<'_>, now: MonoMillis) -> Result<()> {
+    /// Queues a record, and returns its partition.
+    pub(crate) fn push(&mut self, record: &NewRecord<'_>, now: MonoMillis) -> Result<i32> {
         let mut chosen = || self.chooser.choose(record.key, rand::random());
         let partition = match self.sending.partition {
             Some(partition) => partition,
@@ -222,10 +167,16 @@ impl Sender {
             .entry(partition)
             .or_insert_with(|| Queue::new(shape));
         let is_full = queue.push(record, now).context("a record cannot be sent")?;
-        if is_full && let Ok(partition) = u32::try_from(partition) {
-            self.chooser.batch_filled(partition, rand::random());
+        if is_full {
+            self.move_on_from(partition);
         }
-        Ok(())
+        Ok(partition)
+    }
+
+    /// Records without a key go to another partition from now on.
+    pub(crate) fn move_on_from(&mut self, partition: i32) {
+        self.chooser
+            .batch_filled(partition.unsigned_abs(), rand::random());
     }
 
     fn next_ready(&self, is_flushing: bool) -> Option<MonoMillis> {
@@ -365,7 +316,7 @@ impl Sender {
         self.in_flight.spawn(exchange::send(target, batches));
     }
 
-    fn settle(&mut self, exchange: Exchange) -> Result<()> {
+    fn settle(&mut self, exchange: Exchange, source: &mut impl Source) -> Result<()> {
         let now = clock::mono();
         match exchange.outcome {
             Err(error) if error.is_transient() => {
@@ -379,7 +330,7 @@ impl Sender {
                 let mut unanswered = exchange.partitions;
                 for answer in answers {
                     unanswered.retain(|partition| *partition != answer.partition);
-                    self.settle_one(&answer, now)?;
+                    self.settle_one(&answer, now, source)?;
                 }
                 for partition in unanswered {
                     self.retry(partition, &"the broker left it out of its answer", now)?;
@@ -389,7 +340,12 @@ impl Sender {
         }
     }
 
-    fn settle_one(&mut self, answer: &Answered, now: MonoMillis) -> Result<()> {
+    fn settle_one(
+        &mut self,
+        answer: &Answered,
+        now: MonoMillis,
+        source: &mut impl Source,
+    ) -> Result<()> {
         let partition = answer.partition;
         let Some(queue) = self.queues.get_mut(&partition) else {
             return Ok(());
@@ -399,15 +355,17 @@ impl Sender {
             None => format!("{} ({})", answer.code.message(), answer.code.name()),
         };
         match answer.code {
-            ErrorCode::None => {
-                let taken = queue.acknowledged();
-                let base = Some(answer.base_offset).filter(|offset| *offset >= 0);
-                self.delivered(partition, taken, base);
-            }
-            // An earlier try reached the log; only its answer was lost.
-            ErrorCode::DuplicateSequenceNumber => {
-                let taken = queue.acknowledged();
-                self.delivered(partition, taken, None);
+            // A duplicate: an earlier try reached the log; only its answer was lost.
+            ErrorCode::None | ErrorCode::DuplicateSequenceNumber => {
+                let has_offset = answer.code == ErrorCode::None && answer.base_offset >= 0;
+                if let Some(records) = queue.acknowledged() {
+                    self.summary.delivered(Delivery {
+                        partition,
+                        records,
+                        base_offset: has_offset.then_some(answer.base_offset),
+                    });
+                    source.acknowledged(partition, records);
+                }
             }
             ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge if queue.split() => {}
             ErrorCode::MessageTooLarge
@@ -416,21 +374,12 @@ impl Sender {
             | ErrorCode::InvalidTimestamp => {
                 let records = queue.refused().unwrap_or_default();
                 self.summary.refused(records, &text());
+                source.refused(&text())?;
             }
             code if code.is_retriable() => self.retry(partition, &text(), now)?,
             _ => bail!("partition {partition}: {}", text()),
         }
         Ok(())
-    }
-
-    fn delivered(&mut self, partition: i32, records: Option<usize>, base_offset: Option<i64>) {
-        if let Some(records) = records {
-            self.summary.delivered(Delivery {
-                partition,
-                records,
-                base_offset,
-            });
-        }
     }
 
     /// Bytes of records that wait to be sent or acknowledged.

@@ -1,0 +1,227 @@
+//! `ottla bench`: throughput and latency of a cluster, as one client sees them.
+//!
+//! With a rate, latency counts from when a record was due, not from when it could be sent: a stall shows in every record that it
+//! held up.
+
+mod load;
+mod meter;
+mod pace;
+mod payload;
+
+use std::cell::RefCell;
+use std::num::NonZeroU64;
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use tokio::sync::Notify;
+
+use self::load::Load;
+use self::meter::Meter;
+use self::pace::Pace;
+use self::payload::{Content, Payloads, STAMP_BYTES};
+use super::Reporting;
+use super::consume::{self, Extent};
+use super::output::print;
+use super::produce::{Acks, Codec, Partitioner, Sender, Sending, Shape};
+use super::value::{duration, size};
+use crate::clock;
+
+/// How long records are written when neither a count nor a duration is given.
+const DURATION: Duration = Duration::from_secs(10);
+/// Larger records and batches than this would not fit a request of Kafka's default size.
+const SIZE_MAX: usize = 64 << 20;
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum Command {
+    /// Write generated records; measure throughput and the time to each acknowledgement
+    Produce(Writing),
+    /// Read a topic from its start to its present end; measure throughput
+    Consume(Reading),
+    /// Write generated records and read them back; measure the time from producer to consumer
+    #[command(
+        mut_arg("rate", |rate| rate.default_value("1000").help("Records a second")),
+        mut_arg("linger", |linger| linger.default_value("0ms"))
+    )]
+    E2e(Writing),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Writing {
+    /// The topic to write to. The records stay in it: use one that is there for this purpose
+    #[arg(value_name = "TOPIC")]
+    topic: String,
+    /// Stop after this many records
+    #[arg(short = 'n', long, alias = "num-records", value_name = "N", value_parser = positive)]
+    records: Option<NonZeroU64>,
+    /// Stop after this time; with --rate, once all records that were due by then are written [default: 10s, unless --records is given]
+    #[arg(short, long, value_name = "TIME", value_parser = duration)]
+    duration: Option<Duration>,
+    /// Records a second [default: as many as the cluster takes]
+    #[arg(short, long, alias = "throughput", value_name = "N", value_parser = positive)]
+    rate: Option<NonZeroU64>,
+    /// The size of a record's value; several sizes take turns
+    #[arg(
+        short,
+        long,
+        alias = "record-size",
+        value_name = "SIZE,...",
+        default_value = "1KiB"
+    )]
+    #[arg(value_delimiter = ',', value_parser = bounded_size)]
+    size: Vec<usize>,
+    /// What values hold
+    #[arg(long, value_name = "KIND", default_value = "text")]
+    content: Content,
+    /// Compress batches
+    #[arg(short = 'z', long, value_name = "CODEC", default_value = "none")]
+    compression: Codec,
+    /// Which replicas must have a record before it counts: 0 none, 1 the leader, all
+    #[arg(long, value_name = "ACKS", default_value = "all")]
+    acks: Acks,
+    /// Wait this long for a batch to fill
+    #[arg(long, value_name = "TIME", default_value = "5ms", value_parser = duration)]
+    linger: Duration,
+    /// Send a batch when its records have this size
+    #[arg(long, value_name = "SIZE", default_value = "512KiB", value_parser = bounded_size)]
+    batch_size: usize,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Reading {
+    /// The topic to read
+    #[arg(value_name = "TOPIC")]
+    topic: String,
+    /// Stop after this many records
+    #[arg(short = 'n', long, alias = "num-records", value_name = "N", value_parser = positive)]
+    records: Option<NonZeroU64>,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+fn positive(text: &str) -> Result<NonZeroU64, &'static str> {
+    text.parse().map_err(|_| "expected a whole number above 0")
+}
+
+fn bounded_size(text: &str) -> Result<usize, String> {
+    let size = Some(size(text)?).filter(|size| *size <= SIZE_MAX);
+    size.ok_or_else(|| format!("expected at most {}MiB", SIZE_MAX >> 20))
+}
+
+pub(super) async fn run(command: Command) -> Result<()> {
+    match command {
+        Command::Produce(options) => produce(&options).await,
+        Command::Consume(options) => consume(&options).await,
+        Command::E2e(options) => end_to_end(&options).await,
+    }
+}
+
+async fn produce(options: &Writing) -> Result<()> {
+    let mut sender = options.sender().await?;
+    let payloads = Payloads::new(options.content, &options.size);
+    let mut meter = Meter::start()?;
+    let mut load = Load::new(options.pace(), payloads, Some(&mut meter));
+    sender.run(&mut load).await?;
+    print(&meter.finish(), options.reporting.format())
+}
+
+async fn consume(options: &Reading) -> Result<()> {
+    let client = options.reporting.connect.client();
+    let reader = consume::open(client, &options.topic, Extent::Stored).await?;
+    let meter = Rc::new(RefCell::new(Meter::start()?));
+    let counting = Rc::clone(&meter);
+    let limit = options.records.map(NonZeroU64::get);
+    let read = reader.observe(limit, move |record| {
+        let parts = record.key.into_iter().chain(record.value);
+        counting
+            .borrow_mut()
+            .count(parts.map(<[u8]>::len).sum(), None);
+    });
+    read.await?;
+    let (meter, topic) = (meter.borrow(), &options.topic);
+    if meter.records() == 0 {
+        bail!("topic {topic} has no records; `ottla bench produce {topic}` writes some");
+    }
+    print(&meter.finish(), options.reporting.format())
+}
+
+async fn end_to_end(options: &Writing) -> Result<()> {
+    if options.size.iter().any(|size| *size < STAMP_BYTES) {
+        bail!(
+            "--size must be at least {STAMP_BYTES}: each record carries the time at which it was due"
+        );
+    }
+    let mut sender = options.sender().await?;
+    let connect = &options.reporting.connect;
+    let reader = consume::open(connect.client(), &options.topic, Extent::New).await?;
+    let payloads = Payloads::new(options.content, &options.size);
+    let run = payloads.run();
+    let meter = Rc::new(RefCell::new(Meter::start()?));
+    let arrived = Rc::new(Notify::new());
+    let read = reader.observe(None, {
+        let (meter, arrived) = (Rc::clone(&meter), Rc::clone(&arrived));
+        move |record| {
+            let value = record.value.unwrap_or_default();
+            if let Some(due) = run.due(value) {
+                let latency = clock::uptime().saturating_sub(due);
+                meter.borrow_mut().count(value.len(), Some(latency));
+                arrived.notify_one();
+            }
+        }
+    });
+    let write = async {
+        sender
+            .run(&mut Load::new(options.pace(), payloads, None))
+            .await?;
+        let written = sender.summary().read_count() as u64;
+        let missing = || written.saturating_sub(meter.borrow().records());
+        while missing() > 0 {
+            if tokio::time::timeout(connect.timeout, arrived.notified())
+                .await
+                .is_err()
+            {
+                bail!(
+                    "{} of {written} records did not come back within --timeout",
+                    missing()
+                );
+            }
+        }
+        Ok(())
+    };
+    tokio::select! {
+        written = write => written?,
+        interrupted = read => interrupted?,
+    }
+    print(&meter.borrow().finish(), options.reporting.format())
+}
+
+impl Writing {
+    async fn sender(&self) -> Result<Sender> {
+        let sending = Sending {
+            topic: self.topic.clone(),
+            acks: self.acks.code(),
+            is_idempotent: self.acks == Acks::All,
+            partition: None,
+            partitioner: Partitioner::Murmur2,
+            shape: Shape {
+                size: self.batch_size,
+                linger: self.linger,
+                codec: self.compression.into(),
+            },
+            delivery_timeout: self.reporting.connect.timeout,
+        };
+        Sender::start(self.reporting.connect.client(), sending).await
+    }
+
+    fn pace(&self) -> Pace {
+        let unlimited = self.records.map_or(DURATION, |_| Duration::MAX);
+        Pace {
+            start: clock::uptime(),
+            rate: self.rate,
+            records: self.records.map_or(u64::MAX, NonZeroU64::get),
+            duration: self.duration.unwrap_or(unlimited),
+        }
+    }
+}
