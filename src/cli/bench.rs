@@ -20,11 +20,12 @@ use self::load::Load;
 use self::meter::Meter;
 use self::pace::Pace;
 use self::payload::{Content, Payloads, STAMP_BYTES};
-use super::Reporting;
+use super::client::Topics;
 use super::consume::{self, Extent};
 use super::output::print;
 use super::produce::{Acks, Codec, Partitioner, Sender, Sending, Shape};
 use super::value::{duration, size};
+use super::{Reporting, say};
 use crate::clock;
 
 /// How long records are written when neither a count nor a duration is given.
@@ -55,7 +56,7 @@ pub(super) struct Writing {
     #[arg(short = 'n', long, alias = "num-records", value_name = "N", value_parser = positive)]
     records: Option<NonZeroU64>,
     /// Stop after this time; with --rate, once all records that were due by then are written [default: 10s, unless --records is given]
-    #[arg(short, long, value_name = "TIME", value_parser = duration)]
+    #[arg(short, long, value_name = "TIME", value_parser = with_unit)]
     duration: Option<Duration>,
     /// Records a second [default: as many as the cluster takes]
     #[arg(short, long, alias = "throughput", value_name = "N", value_parser = positive)]
@@ -77,7 +78,12 @@ pub(super) struct Writing {
     #[arg(short = 'z', long, value_name = "CODEC", default_value = "none")]
     compression: Codec,
     /// Which replicas must have a record before it counts: 0 none, 1 the leader, all
-    #[arg(long, value_name = "ACKS", default_value = "all")]
+    #[arg(
+        long,
+        value_name = "ACKS",
+        default_value = "all",
+        allow_hyphen_values = true
+    )]
     acks: Acks,
     /// Wait this long for a batch to fill
     #[arg(long, value_name = "TIME", default_value = "5ms", value_parser = duration)]
@@ -105,6 +111,14 @@ fn positive(text: &str) -> Result<NonZeroU64, &'static str> {
     text.parse().map_err(|_| "expected a whole number above 0")
 }
 
+/// Elsewhere a bare number is milliseconds, which nobody means here.
+fn with_unit(text: &str) -> Result<Duration, String> {
+    match text.parse::<u64>() {
+        Ok(number) => Err(format!("expected a unit, as in {number}s")),
+        Err(_) => duration(text),
+    }
+}
+
 fn bounded_size(text: &str) -> Result<usize, String> {
     let size = Some(size(text)?).filter(|size| *size <= SIZE_MAX);
     size.ok_or_else(|| format!("expected at most {}MiB", SIZE_MAX >> 20))
@@ -123,8 +137,13 @@ async fn produce(options: &Writing) -> Result<()> {
     let payloads = Payloads::new(options.content, &options.size);
     let mut meter = Meter::start()?;
     let mut load = Load::new(options.pace(), payloads, Some(&mut meter));
-    sender.run(&mut load).await?;
-    print(&meter.finish(), options.reporting.format())
+    let outcome = tokio::select! {
+        biased;
+        _ = tokio::signal::ctrl_c() => Ok(()),
+        written = sender.run(&mut load) => written,
+    };
+    let printed = options.report(&meter, &sender);
+    outcome.and(printed)
 }
 
 async fn consume(options: &Reading) -> Result<()> {
@@ -190,15 +209,23 @@ async fn end_to_end(options: &Writing) -> Result<()> {
         }
         Ok(())
     };
-    tokio::select! {
-        written = write => written?,
-        interrupted = read => interrupted?,
-    }
-    print(&meter.borrow().finish(), options.reporting.format())
+    let outcome = tokio::select! {
+        written = write => written,
+        interrupted = read => interrupted,
+    };
+    let printed = options.report(&meter.borrow(), &sender);
+    outcome.and(printed)
 }
 
 impl Writing {
     async fn sender(&self) -> Result<Sender> {
+        // A topic that a typo creates has neither the partitions nor the replicas that were to be measured.
+        let mut client = self.reporting.connect.client();
+        let topics = Topics::Named {
+            names: std::slice::from_ref(&self.topic),
+            may_create: false,
+        };
+        client.first_metadata(topics).await?.existing(&self.topic)?;
         let sending = Sending {
             topic: self.topic.clone(),
             acks: self.acks.code(),
@@ -212,7 +239,22 @@ impl Writing {
             },
             delivery_timeout: self.reporting.connect.timeout,
         };
-        Sender::start(self.reporting.connect.client(), sending).await
+        Sender::start(client, sending).await
+    }
+
+    /// Prints what was measured, also of a run that ended early.
+    fn report(&self, meter: &Meter, sender: &Sender) -> Result<()> {
+        let measured = meter.finish();
+        if meter.records() == 0 {
+            bail!("the run ended before its first record was measured");
+        }
+        let open = (sender.summary().read_count() as u64).saturating_sub(meter.records());
+        if open > 0 {
+            say(&format!(
+                "warning: {open} records were still on their way, and are not in these figures"
+            ));
+        }
+        print(&measured, self.reporting.format())
     }
 
     fn pace(&self) -> Pace {

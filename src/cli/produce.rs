@@ -51,7 +51,12 @@ pub(super) struct Options {
     #[arg(short = 'Z', long)]
     null_on_empty: bool,
     /// Which replicas must have a record before it counts: 0 none, 1 the leader, all
-    #[arg(long, value_name = "ACKS", default_value = "all")]
+    #[arg(
+        long,
+        value_name = "ACKS",
+        default_value = "all",
+        allow_hyphen_values = true
+    )]
     acks: Acks,
     /// The partition for all records
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]

@@ -40,6 +40,8 @@ fn what_can_not_be_measured_is_an_error() {
     lab.run("topic create t", "");
     for (line, words) in [
         ("bench consume t", "has no records"),
+        ("bench produce typo", "typo"),
+        ("bench produce t -d 0s --acks -1", "before its first record"),
         ("bench e2e t --size 15", "at least 16"),
         ("bench produce t --size 2MiB", "MESSAGE_TOO_LARGE"),
     ] {

@@ -17,10 +17,10 @@ impl Pace {
     /// When record `index` is due; `None` if the run is over before it.
     pub(super) fn due(&self, index: u64, now: Duration) -> Option<Duration> {
         let due = self.rate.map_or(now, |rate| {
-            let nanos = u128::from(index) * 1_000_000_000 / u128::from(rate.get());
+            let nanos = (u128::from(index) + 1) * 1_000_000_000 / u128::from(rate.get());
             self.start + Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
         });
-        let is_in_time = due.saturating_sub(self.start) < self.duration;
+        let is_in_time = due.saturating_sub(self.start) <= self.duration;
         (index < self.records && is_in_time).then_some(due)
     }
 }
@@ -38,9 +38,9 @@ mod tests {
             records: 50,
             duration: ms(1000),
         };
-        assert_eq!(pace.due(3, ms(100)), Some(ms(400)));
-        assert_eq!(pace.due(3, ms(900)), Some(ms(400)));
-        assert_eq!(pace.due(3, ms(1100)), Some(ms(400)));
+        assert_eq!(pace.due(3, ms(100)), Some(ms(500)));
+        assert_eq!(pace.due(3, ms(900)), Some(ms(500)));
+        assert_eq!(pace.due(3, ms(1100)), Some(ms(500)));
         assert_eq!(pace.due(10, ms(100)), None);
         let unlimited = Pace { rate: None, ..pace };
         assert_eq!(unlimited.due(49, ms(900)), Some(ms(900)));

@@ -328,9 +328,9 @@ mod tests {
         let mut writer = Writer::new();
         encode_response_header(&mut writer, ApiKey::OffsetFetch, version, 1);
         response.encode(&mut writer, version);
-        let frame = writer.finish().unwrap().into_bytes().unwrap().to_vec();
+        let frame = writer.finish().unwrap().into_bytes().unwrap();
         let address: HostPort = "h:1".parse().unwrap();
-        Answer::new(address, version, frame.into())
+        Answer::new(address, version, frame)
     }
 
     /// A topic of the same name that was made since has another id.
