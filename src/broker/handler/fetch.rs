@@ -7,7 +7,8 @@
 //! - Records are named as ranges of files and never pass through this process's memory here.
 //! - A fetch that waits reads everything anew when it is woken: what it was told to expect is a hint.
 //! - As in Kafka, a partition that nobody knows, or that the client may not read, does not keep it from waiting for the
-//!   others; every other fault is told at once.
+//!   others; every other fault is told at once. A follower is told that at once too: it may have heard of a new topic first, and
+//!   producers wait for it.
 //! - A consumer that names its rack is sent to a replica there and reads from it what is committed, if the broker's
 //!   `replica.selector.class` says so (KIP-392).
 //! - A request's partitions are served in their order until the bytes are spent; a session rotates
@@ -284,7 +285,7 @@ impl Admitted {
                 .filter(|_| !is_followed && sends_nearby)
                 .and_then(|topic| partitions::find_nearby(cx, image, topic, key.partition, rack));
             is_behind |= matches!(leader, Err(Missing::NotApplied));
-            let is_unknown = matches!(leader, Err(Missing::Unknown(_)));
+            let is_unknown = follower.is_none() && matches!(leader, Err(Missing::Unknown(_)));
             let standing = match (follower, &topic) {
                 (Some(follower), Ok(topic)) => standing(image, topic, key.partition, follower, ask),
                 _ => Ok(false),

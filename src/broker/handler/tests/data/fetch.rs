@@ -251,6 +251,26 @@ fn what_nobody_knows_does_not_end_the_wait_for_the_others() {
     });
 }
 
+/// A follower heard of a new topic before its leader did. Its fetch waited for the other partitions, and the topic's first
+/// producers with it.
+#[test]
+fn a_follower_hears_at_once_that_a_topic_is_unknown() {
+    with_world(&[], |world| async move {
+        world.create("t", 1).await;
+        let client = world.client();
+        produce(&world, &client, 9, &batch_of(1, 100)).await;
+        let mut ask = request(&world, vec![partition(0, 1)]);
+        (ask.replica_id, ask.max_wait_ms) = (1, 600_000);
+        is_waiting(&mut pin!(ended(client.start(&ask, 13)))).await;
+        ask.topics.push(FetchTopic {
+            topic_id: Uuid::from_u128(99),
+            partitions: vec![partition(0, 0)],
+            ..FetchTopic::default()
+        });
+        assert!(matches!(client.start(&ask, 13), Reply::Ready(_)));
+    });
+}
+
 /// Polls a waiting request for a while; it must not end.
 async fn is_waiting(waiting: &mut (impl Future<Output = Ended> + Unpin)) {
     let some_time = Duration::from_millis(30);
