@@ -19,7 +19,7 @@ use crate::broker::reply::FileSlice;
 /// From here on `sendfile` is the cheaper way.
 const SENDFILE_MIN: u32 = 64 << 10;
 /// What one call moves at most, so that one reader who catches up does not hold the core.
-const CHUNK_MAX: u32 = 512 << 10;
+const CHUNK_MAX: u32 = 1 << 20;
 
 /// Whether the slice is sent by `sendfile`.
 pub(crate) fn is_sendable(slice: &FileSlice) -> bool {
