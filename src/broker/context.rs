@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use ottla_storage::time::MonoMillis;
 
 use super::Broker;
 use super::admin::NoAnswer;
@@ -34,8 +35,17 @@ pub struct ConnectionContext {
     pub principal: Arc<str>,
     /// Whether another broker has passed the requests on: they go no further.
     pub is_forwarded: bool,
+    /// What the connection's earlier requests have shown.
+    pub learned: Learned,
+}
+
+/// What handlers remember of a connection.
+#[derive(Clone, Debug, Default)]
+pub struct Learned {
     /// Whether the client has named librdkafka, or a binding of it, as its software.
-    pub is_librdkafka: Cell<bool>,
+    pub(crate) is_librdkafka: Cell<bool>,
+    /// Until when its fetches are expected to need the disk.
+    pub(crate) cold_until: Cell<Option<MonoMillis>>,
 }
 
 /// The principal of a connection without authentication, in Kafka's words.

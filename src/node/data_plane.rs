@@ -17,7 +17,7 @@ use tokio::sync::{oneshot, watch};
 use super::StartError;
 use super::cleaner::Cleaner;
 use super::memory::usable_bytes;
-use crate::broker::context::{ANONYMOUS, ConnectionContext};
+use crate::broker::context::{ANONYMOUS, ConnectionContext, Learned};
 use crate::broker::core::Core;
 use crate::broker::dispatch::Dispatcher;
 use crate::broker::{Broker, apply};
@@ -195,7 +195,7 @@ impl CoreStart for CoreServices {
                 peer,
                 principal: principal.clone(),
                 is_forwarded: false,
-                is_librdkafka: false.into(),
+                learned: Learned::default(),
             };
             Dispatcher::new(self.broker.clone(), core.clone(), connection)
         })

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use crate::broker::Broker;
-use crate::broker::context::ConnectionContext;
+use crate::broker::context::{ConnectionContext, Learned};
 use crate::broker::controller_service::{ControllerService, encode};
 use crate::broker::core::Core;
 use crate::broker::dispatch::{Dispatcher, is_for_controller};
@@ -110,7 +110,7 @@ async fn respond(broker: Arc<Broker>, core: Rc<Core>, call: &ForwardCall<'_>) ->
         peer: call.client.parse().unwrap_or(unknown),
         principal: (*call.principal).into(),
         is_forwarded: true,
-        is_librdkafka: false.into(),
+        learned: Learned::default(),
     };
     let dispatcher = Dispatcher::new(broker, core, connection);
     dispatcher.answer(call.frame.into()).await

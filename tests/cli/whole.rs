@@ -126,6 +126,21 @@ pub(crate) fn numbers(range: std::ops::Range<u32>) -> String {
     lines.concat()
 }
 
+/// Such fetches are loaded by another thread before they are answered.
+#[test]
+fn records_that_have_left_the_page_cache_are_read_whole() {
+    let lab = Lab::start();
+    lab.run("topic create t -p 1", "");
+    lab.run("bench produce t -n 400 -s 64KiB --content random", "");
+    let segment = fs::File::open(lab.data().join("t-0/00000000000000000000.log")).unwrap();
+    segment.sync_all().unwrap();
+    rustix::fs::fadvise(&segment, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+    assert_eq!(
+        lab.run("consume t -o start -e -f %o\\n", ""),
+        numbers(0..400)
+    );
+}
+
 #[test]
 fn topics_are_created_listed_described_changed_and_deleted() {
     let lab = Lab::start();

@@ -31,6 +31,7 @@ pub(crate) async fn handle<'r>(
     let is_librdkafka =
         |name: &str| name.contains("rdkafka") || name.starts_with("confluent-kafka");
     cx.connection
+        .learned
         .is_librdkafka
         .set(names.into_iter().any(|name| is_librdkafka(name)));
     // A client that has come to another node than it meant must learn its cluster anew (KIP-1242).

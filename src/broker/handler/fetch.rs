@@ -14,6 +14,7 @@
 //! - A request's partitions are served in their order until the bytes are spent; a session rotates
 //!   them, so none starves.
 
+mod cold;
 mod park;
 pub mod read;
 
@@ -55,7 +56,7 @@ const NEARBY_SINCE: i16 = 11;
 const TOPIC_IDS_SINCE: i16 = 13;
 
 /// What the request asks, without its bytes.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Fetch {
     max_wait: Duration,
     min_bytes: u64,
@@ -79,7 +80,7 @@ pub struct Follower {
 }
 
 /// One partition to be read.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Target {
     key: PartitionKey,
     ask: PartitionAsk,
@@ -99,7 +100,7 @@ struct Target {
 }
 
 /// A fetch that was let in, with its partitions in the order of service.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Admitted {
     fetch: Fetch,
     /// The session that it goes on with, and the epoch under which it came.
@@ -150,10 +151,25 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
     })
 }
 
-/// Answers at once if there is enough, or waits for it.
+/// Reads at once, or when the records have come from the disk.
 fn serve(cx: Context, admitted: Admitted) -> Reply {
     read::note_progress(&admitted);
-    let reading = read::read(&admitted);
+    if !cold::is_expected(&cx) {
+        let reading = read::read(&admitted);
+        if !cold::is_cold(&reading) {
+            return answer_or_park(cx, admitted, reading);
+        }
+        cold::expect_more(&cx);
+    }
+    Reply::waiting(async move {
+        cold::load(&cx, admitted.clone()).await;
+        let reading = read::read(&admitted);
+        answer_or_park(cx, admitted, reading)
+    })
+}
+
+/// Answers at once if there is enough, or waits for it.
+fn answer_or_park(cx: Context, admitted: Admitted, reading: Reading) -> Reply {
     if reading.is_due(&admitted.fetch) {
         return answer(&cx, &admitted, reading);
     }

@@ -134,7 +134,7 @@ pub(crate) fn answer_all(cx: Context, body: Body, made: Made) -> Reply {
 pub(crate) async fn handle<'r>(cx: &Context, request: MetadataRequest<'r>) -> MetadataResponse<'r> {
     let with_topic_operations = request.include_topic_authorized_operations;
     let asked = asked_topics(cx.version, request.topics);
-    let lists_dead = cx.connection.is_librdkafka.get() && matches!(asked, Asked::Some(_));
+    let lists_dead = cx.connection.learned.is_librdkafka.get() && matches!(asked, Asked::Some(_));
     let topics: Vec<_> = match asked {
         Asked::All => {
             let image = cx.broker.metadata.image();

@@ -21,7 +21,7 @@ use tokio::task::LocalSet;
 
 use super::*;
 use crate::broker::admin::Admin;
-use crate::broker::context::{ANONYMOUS, ConnectionContext};
+use crate::broker::context::{ANONYMOUS, ConnectionContext, Learned};
 use crate::broker::controller_channel::{
     Carried, Carry, CarryClass, CarryError, ControllerChannel,
 };
@@ -174,7 +174,7 @@ impl World {
                 peer: ([127, 0, 0, 1], 4242).into(),
                 principal: ANONYMOUS.into(),
                 is_forwarded: false,
-                is_librdkafka: false.into(),
+                learned: Learned::default(),
             }),
             api,
             version,

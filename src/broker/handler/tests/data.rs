@@ -59,7 +59,7 @@ impl World {
             peer: ([127, 0, 0, 1], 4242).into(),
             principal: ANONYMOUS.into(),
             is_forwarded: false,
-            is_librdkafka: false.into(),
+            learned: Learned::default(),
         };
         let dispatcher = Dispatcher::new(self.broker.clone(), self.core.clone(), connection);
         Client { dispatcher }

@@ -1,0 +1,96 @@
+//! Fetches of records that are not in the page cache: another thread waits for the disk, so that the core serves on.
+//!
+//! Only the log can say where a fetch's records lie, and asking it reads batch headers. So a connection's first cold fetch costs the
+//! core those few reads; its later ones are loaded before the core looks.
+
+use std::io::IoSliceMut;
+use std::time::Duration;
+
+use ottla_storage::FileRange;
+use ottla_storage::fs::File;
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
+use tokio::sync::{Semaphore, oneshot};
+
+use super::Admitted;
+use super::read::{self, Reading};
+use crate::broker::context::Context;
+use crate::clock;
+
+/// How long after a cold fetch the next ones of its connection are expected to be cold.
+const EXPECTED_FOR: Duration = Duration::from_secs(2);
+/// After this time the core reads for itself: a disk that hangs is noticed by the core that it stops (see `vouch`).
+const PATIENCE: Duration = Duration::from_secs(1);
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// Threads that wait for disks at once.
+static LOADERS: Semaphore = Semaphore::const_new(64);
+
+pub(super) fn is_expected(cx: &Context) -> bool {
+    cx.connection
+        .learned
+        .cold_until
+        .get()
+        .is_some_and(|until| until > clock::mono())
+}
+
+pub(super) fn expect_more(cx: &Context) {
+    let until = clock::mono().saturating_add(EXPECTED_FOR);
+    cx.connection.learned.cold_until.set(Some(until));
+}
+
+/// Whether sending would wait for a disk. Looks at one page of each range, and only for readers that are behind.
+pub(super) fn is_cold(reading: &Reading) -> bool {
+    ranges(reading)
+        .filter(|range| range.has_more())
+        .any(|range| {
+            let Some(fd) = range.file().and_then(File::fd) else {
+                return false;
+            };
+            let middle = range.position() + range.len() / 2;
+            preadv2(
+                fd,
+                &mut [IoSliceMut::new(&mut [0])],
+                middle,
+                ReadWriteFlags::NOWAIT,
+            ) == Err(Errno::AGAIN)
+        })
+}
+
+/// Brings what the fetch would get now into the page cache, if a thread is to be had.
+pub(super) async fn load(cx: &Context, admitted: Admitted) {
+    let Ok(permit) = LOADERS.try_acquire() else {
+        return;
+    };
+    let (done, loaded) = oneshot::channel();
+    // Not the runtime's pool: a stop would wait for its threads, and it panics when the system refuses one.
+    let _ = std::thread::Builder::new()
+        .name("cold-read".to_owned())
+        .spawn(move || {
+            let reading = read::read(&admitted);
+            let was_cold = is_cold(&reading);
+            ranges(&reading).for_each(read_through);
+            drop(permit);
+            let _ = done.send(was_cold);
+        });
+    if tokio::time::timeout(PATIENCE, loaded).await == Ok(Ok(true)) {
+        expect_more(cx);
+    }
+}
+
+fn read_through(range: &FileRange) {
+    let Some(file) = range.file() else { return };
+    let mut chunk = vec![0; CHUNK_BYTES];
+    for skip in (0..range.len()).step_by(CHUNK_BYTES) {
+        // Whoever sends the range meets the error again.
+        if file.read_at(&mut chunk, range.position() + skip).is_err() {
+            return;
+        }
+    }
+}
+
+fn ranges(reading: &Reading) -> impl Iterator<Item = &FileRange> {
+    reading
+        .partitions
+        .iter()
+        .filter_map(|read| read.range.as_ref())
+}
