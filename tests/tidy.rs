@@ -264,7 +264,7 @@ fn pure_files_do_no_io_and_read_no_clock() {
 
 #[test]
 fn every_source_file_opens_with_its_purpose() {
-    let found: Vec<_> = sources(&["src", "storage", "raft", "jepsen", "tests"])
+    let found: Vec<_> = sources(&["src", "storage", "raft", "jepsen", "tests", "benches"])
         .into_iter()
         .filter(|(_, text)| {
             let first = text.lines().find(|line| !line.starts_with("// @generated"));
@@ -306,7 +306,7 @@ fn every_invariant_is_cited_by_a_test() {
         "ARCHITECTURE.md states its invariants as `- **S1** ...`"
     );
     let mut cited = BTreeSet::new();
-    for (path, text) in sources(&["src", "storage", "raft", "jepsen", "tests"]) {
+    for (path, text) in sources(&["src", "storage", "raft", "jepsen", "tests", "benches"]) {
         let tests = if is_test_file(&path) || path.contains("tests/") {
             text.as_str()
         } else {
@@ -415,7 +415,7 @@ fn sources_hold_no_markers_and_only_ascii() {
         concat!("todo", "!("),
     ];
     let mut found = Vec::new();
-    for (path, text) in sources(&["src", "storage", "raft", "jepsen", "tests"]) {
+    for (path, text) in sources(&["src", "storage", "raft", "jepsen", "tests", "benches"]) {
         for (index, line) in text.lines().enumerate() {
             if markers.iter().any(|marker| line.contains(marker)) {
                 found.push(format!("{path}:{}: {}", index + 1, line.trim()));

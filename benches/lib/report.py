@@ -1,0 +1,77 @@
+"""A benchmark's result: tables and targets as text, and the same with plots as one HTML file."""
+
+import html
+import io
+import json
+import statistics
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any, NoReturn
+
+from . import REPORTS, machine
+
+COLOURS = {"ottla": "#0072b2", "kafka": "#d55e00", "nats": "#009e73", "bare": "#777777"}
+STYLE = """body { font: 15px system-ui, sans-serif; margin: 2em auto; max-width: 84em; padding: 0 1em; background: white; color: #222 }
+div { overflow-x: auto } table { border-collapse: collapse } svg { max-width: 100%; height: auto }
+th, td { padding: .2em .7em; border-bottom: 1px solid #ddd; text-align: left; white-space: nowrap }"""
+
+
+def short(value: float) -> str:
+    """Three digits."""
+    value = float(f"{value:.3g}")
+    return f"{value / 1e6:g}M" if value >= 1e6 else f"{value / 1e3:g}k" if value >= 1e4 else f"{value:g}"
+
+
+def spread(values: Sequence[float]) -> str:
+    """Median (minimum-maximum)."""
+    if len(values) < 2:
+        return "".join(map(short, values))
+    return f"{short(statistics.median(values))} ({short(min(values))}-{short(max(values))})"
+
+
+def print_table(rows: Sequence[Sequence[str]]) -> None:
+    widths = [max(map(len, column)) for column in zip(*rows)]
+    for row in rows:
+        print("  ".join(cell.ljust(width) for cell, width in zip(row, widths)).rstrip())
+
+
+class Report:
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.parts: list[str] = []
+        self.targets: list[list[str]] = []
+
+    def table(self, title: str, head: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+        print(f"\n{title}")
+        print_table([head, *rows])
+        tagged = [("th", head), *(("td", row) for row in rows)]
+        lines = ["<tr>" + "".join(f"<{tag}>{html.escape(cell)}" for cell in row) for tag, row in tagged]
+        self.parts.append(f"<h2>{html.escape(title)}</h2><div><table>{''.join(lines)}</table></div>")
+
+    @contextmanager
+    def plots(self, title: str, count: int, height: float = 3.2) -> Iterator[Any]:
+        """Matplotlib's axes, side by side."""
+        from matplotlib.figure import Figure  # Not there before `setup` has run.
+
+        figure, svg = Figure(figsize=(13, height), layout="constrained"), io.StringIO()
+        yield figure.subplots(1, count, squeeze=False)[0]
+        figure.savefig(svg, format="svg")
+        self.parts.append(f"<h2>{html.escape(title)}</h2><svg{svg.getvalue().partition('<svg')[2]}")
+
+    def at_most(self, what: str, value: float, bound: float) -> None:
+        self.targets.append([what, short(value), f"<= {bound:g}", "met" if value <= bound else "MISSED"])
+
+    def at_least(self, what: str, value: float, bound: float) -> None:
+        self.targets.append([what, short(value), f">= {bound:g}", "met" if value >= bound else "MISSED"])
+
+    def finish(self, figures: object) -> NoReturn:
+        """Writes the page, and the figures as JSON. Exits with 1 if a target is missed."""
+        if self.targets:
+            self.table("Targets", ["what", "measured", "target", ""], self.targets)
+        REPORTS.mkdir(parents=True, exist_ok=True)
+        page = REPORTS / f"{self.name}.html"
+        page.with_suffix(".json").write_text(json.dumps(figures))
+        page.write_text(f"<!doctype html><meta charset=utf-8><title>ottla: {self.name}</title><style>{STYLE}</style>"
+                        f"<h1>ottla: {self.name}</h1><p>{html.escape(machine.describe())}</p>{''.join(self.parts)}", encoding="utf-8")
+        print(f"\n{machine.describe()}; report: {page}")
+        raise SystemExit(any(target[-1] == "MISSED" for target in self.targets))

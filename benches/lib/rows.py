@@ -1,0 +1,176 @@
+"""The rows of the comparison: what one server goes through, from its start to its end."""
+
+import os
+import re
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from functools import partial
+
+from . import clients, machine
+from .clients import Work, ready_topic
+from .servers import Broker, Kafka, Nats, Server
+
+RATE, CPU, CPU_EACH, CALLS = "messages/s", "CPU s/GB", "CPU s/M messages", "system calls/message"
+#: With the cost of writing out what the server has left dirty. ottla syncs in threads of its own; others leave it to the kernel's.
+CPU_SYNCED = "CPU s/GB with writeback"
+#: System calls are counted in a run of their own with this share of the work, because strace slows the server down.
+TRACED_SHARE = 0.03
+
+
+@dataclass
+class Results:
+    #: Every value taken, by row, measure and server.
+    values: dict[str, dict[str, dict[str, list[float]]]] = field(default_factory=dict)
+    #: Every latency in milliseconds, by row and server.
+    latencies: dict[str, dict[str, list[float]]] = field(default_factory=dict)
+
+    def of(self, row: str, measure: str, server: str) -> list[float]:
+        return self.values.get(row, {}).get(measure, {}).get(server, [])
+
+
+@dataclass
+class Turn:
+    server: Server
+    results: Results
+    #: Only rows in which this pattern is found.
+    pattern: str
+    #: Multiplies the work of each row.
+    scale: float
+
+    def run(self) -> None:
+        server, is_alone = self.server, self.server.nodes == 1
+        if is_alone and self.wants("start"):
+            # The second start, so that formatting Kafka's directory does not count.
+            server.stop()
+            self.note("start", "ms to the first answer", server.start() * 1000)
+        time.sleep(1)
+        self.note("memory", "MiB idle", server.memory())
+        if isinstance(server, Kafka):
+            self.warm_up()
+        if isinstance(server, Broker | Nats):
+            self.stock_client("1 KiB", 1024, 1_000_000)
+            if is_alone:
+                self.stock_client("100 B", 100, 3_000_000)
+        if isinstance(server, Broker):
+            self.stock_client("1 KiB, 100 partitions", 1024, 1_000_000, partitions=100)
+        if not isinstance(server, Nats):
+            self.replayed_rows()
+        if isinstance(server, Broker | Nats):
+            self.latency("end to end", 1000 if is_alone else 200, 10)
+        self.note("memory", "MiB at most", server.memory("VmHWM"))
+
+    def warm_up(self) -> None:
+        """Lets the JVM compile the paths of large and of small requests."""
+        topic = ready_topic(self.server)
+        clients.produce(self.server, topic, 100, 2_000_000)
+        clients.consume(self.server, topic, 2_000_000)
+        for codec in ("lz4", "zstd"):
+            clients.replay(self.server, topic, codec=codec, requests=200)
+        clients.replay(self.server, topic, records=1, requests=20_000, seconds=10 * self.scale)
+        clients.latencies(self.server, ready_topic(self.server), 2000 // self.server.nodes, 10 * self.scale)
+
+    def stock_client(self, what: str, size: int, count: int, partitions: int = 1) -> None:
+        server = self.server
+        reads = server.nodes == 1 and partitions == 1 and self.wants(f"consume {what}")
+        if not reads and not self.wants(f"produce {what}"):
+            return
+        # NATS takes several times as long for a message.
+        count = int(count * self.scale / server.nodes / (4 if isinstance(server, Nats) else 1))
+        topic = ready_topic(server, partitions)
+        self.throughput(f"produce {what}", size, count, partial(clients.produce, server, topic, size))
+        if reads:
+            self.throughput(f"consume {what}", size, count, partial(clients.consume, server, topic), writes=False)
+        if server.nodes == 1 and partitions == 1 and isinstance(server, Broker) and self.wants(f"Java produce {what}"):
+            self.throughput(f"Java produce {what}", size, count, partial(clients.produce_with_java, server, topic, size), traces=False)
+
+    def replayed_rows(self) -> None:
+        self.replay("replay 1 KiB", repeats=3)
+        self.replay("replay 1 KiB, 100 partitions", partitions=100, repeats=3 if self.server.nodes == 1 else 1)
+        if self.server.nodes > 1:
+            return
+        self.replay("replay 1 KiB, 100 partitions, 16 KiB batches", partitions=100, records=16, batches=50)
+        if isinstance(self.server, Broker):
+            self.replay("replay 1 KiB, lz4", codec="lz4")
+            self.replay("replay 1 KiB, zstd", codec="zstd")
+            self.replay("replay 1 KiB, compacted", config=["cleanup.policy=compact", "min.compaction.lag.ms=3600000"], keys=True)
+        if self.wants("fetch 1 KiB") or self.wants("end to end beside cold reads"):
+            self.reads()
+
+    def replay(self, row: str, partitions: int = 1, repeats: int = 1, config: Sequence[str] = (), **options: object) -> None:
+        for _ in range(repeats if self.wants(row) else 0):
+            topic = ready_topic(self.server, partitions, config)
+            self.throughput(row, 1024, int(1000 * self.scale / self.server.nodes),
+                            lambda count: clients.replay(self.server, topic, partitions=partitions, requests=count, **options))
+
+    def reads(self) -> None:
+        server, count = self.server, int(1000 * self.scale)
+        topic = ready_topic(server, records=960)
+        clients.replay(server, topic, requests=count)
+        fetch: Callable[[int], Work] = lambda count: clients.replay(server, topic, fetch=True, requests=count)
+        for _ in range(9):
+            self.throughput("fetch 1 KiB", 1024, count, fetch, writes=False)
+        if isinstance(server, Broker) and self.wants("end to end beside cold reads"):
+            machine.evict(server.home)
+            machine.touch_memory(count << 20)
+            with ThreadPoolExecutor() as pool:
+                # 100 MB/s, over enough connections to meet every thread that serves clients.
+                reading = pool.submit(clients.replay, server, topic, fetch=True, requests=count, rate=100, connections=6)
+                self.latency("end to end beside cold reads", 1000, 8)
+                reading.result()
+
+    def throughput(self, row: str, size: int, count: int, load: Callable[[int], Work], writes: bool = True, traces: bool = True) -> None:
+        if writes:
+            machine.evict(self.server.home)
+            machine.touch_memory(int(1.5e9 * self.scale))
+        else:
+            os.sync()
+        before = self.server.cpu_seconds()
+        work = load(count)
+        cpu = self.server.cpu_seconds() - before
+        self.note(row, RATE, work.records / work.seconds)
+        self.note(row, CPU, cpu / (work.records * size / 1e9))
+        if writes:
+            self.note(row, CPU_SYNCED, (cpu + machine.write_back(self.server.home)) / (work.records * size / 1e9))
+        self.note(row, CPU_EACH, cpu / (work.records / 1e6))
+        if traces and not self.results.of(self.named(row), CALLS, self.server.name):
+            self.note(row, CALLS, self.system_calls(lambda: load(max(1, int(count * TRACED_SHARE)))))
+
+    def system_calls(self, load: Callable[[], Work]) -> float:
+        """Of all nodes, for each record."""
+        counts, pids = self.server.home / "calls", self.server.pids()
+        words = ["strace", "-c", "-U", "calls", "-f", "-o", str(counts), *(f"-p{pid}" for pid in pids)]
+        with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as tracer:
+            assert tracer.stderr
+            try:
+                for _ in pids:
+                    if "attached" not in (line := tracer.stderr.readline()):
+                        raise SystemExit(f"{line}Counting system calls needs the right to trace: run as root.")
+                work = load()
+            finally:
+                tracer.send_signal(signal.SIGINT)
+                tracer.communicate()
+        return clients.number(r"(\d+) total", counts.read_text()) / work.records
+
+    def latency(self, row: str, rate: int, seconds: float) -> None:
+        if not self.wants(row):
+            return
+        topic = ready_topic(self.server)
+        os.sync()
+        taken = clients.latencies(self.server, topic, rate, seconds * self.scale)
+        self.results.latencies.setdefault(self.named(row), {}).setdefault(self.server.name, []).extend(taken)
+        for percent in (50, 99, 99.9):
+            self.note(row, f"p{percent} ms", taken[int(len(taken) * percent / 100)])
+
+    def named(self, row: str) -> str:
+        return row if self.server.nodes == 1 else f"{row}, {self.server.nodes} nodes"
+
+    def wants(self, row: str) -> bool:
+        return bool(re.search(self.pattern, self.named(row)))
+
+    def note(self, row: str, measure: str, value: float) -> None:
+        if self.wants(row):
+            self.results.values.setdefault(self.named(row), {}).setdefault(measure, {}).setdefault(self.server.name, []).append(value)
