@@ -3,12 +3,12 @@
 //! Only the log can say where a fetch's records lie, and asking it reads batch headers. So a connection's first cold fetch costs the
 //! core those few reads; its later ones are loaded before the core looks.
 
-use std::io::IoSliceMut;
+use std::cell::Cell;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use ottla_storage::FileRange;
-use ottla_storage::fs::File;
-use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::Admitted;
@@ -38,22 +38,26 @@ pub(super) fn expect_more(cx: &Context) {
     cx.connection.learned.cold_until.set(Some(until));
 }
 
-/// Whether sending would wait for a disk. Looks at one page of each range, and only for readers that are behind.
+/// Whether the reader is behind, and finding its records seems to have needed the disk.
 pub(super) fn is_cold(reading: &Reading) -> bool {
-    ranges(reading)
-        .filter(|range| range.has_more())
-        .any(|range| {
-            let Some(fd) = range.file().and_then(File::fd) else {
-                return false;
-            };
-            let middle = range.position() + range.len() / 2;
-            preadv2(
-                fd,
-                &mut [IoSliceMut::new(&mut [0])],
-                middle,
-                ReadWriteFlags::NOWAIT,
-            ) == Err(Errno::AGAIN)
-        })
+    ranges(reading).any(FileRange::has_more) && has_read_from_disk()
+}
+
+/// Whether this thread has caused disk reads since it last asked; never, on a kernel that does not count them.
+///
+/// A read with `RWF_NOWAIT` can't tell: it starts read-ahead, and succeeds if the disk is quick just then.
+fn has_read_from_disk() -> bool {
+    thread_local! {
+        static COUNTERS: Option<File> = File::open("/proc/thread-self/io").ok();
+        static SEEN: Cell<u64> = const { Cell::new(0) };
+    }
+    let bytes = COUNTERS.with(|counters| {
+        let mut text = [0; 256];
+        let length = counters.as_ref()?.read_at(&mut text, 0).ok()?;
+        let mut lines = str::from_utf8(text.get(..length)?).ok()?.lines();
+        lines.find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok())
+    });
+    bytes.is_some_and(|bytes| SEEN.replace(bytes) < bytes)
 }
 
 /// Brings what the fetch would get now into the page cache, if a thread is to be had.
@@ -66,11 +70,9 @@ pub(super) async fn load(cx: &Context, admitted: Admitted) {
     let _ = std::thread::Builder::new()
         .name("cold-read".to_owned())
         .spawn(move || {
-            let reading = read::read(&admitted);
-            let was_cold = is_cold(&reading);
-            ranges(&reading).for_each(read_through);
+            ranges(&read::read(&admitted)).for_each(read_through);
             drop(permit);
-            let _ = done.send(was_cold);
+            let _ = done.send(has_read_from_disk());
         });
     if tokio::time::timeout(PATIENCE, loaded).await == Ok(Ok(true)) {
         expect_more(cx);
