@@ -108,10 +108,29 @@ proptest! {
 /// The allocator counts: this request's two topics are one array.
 #[test]
 fn an_honest_array_is_counted() {
-    let metadata = |case: &every::Case| {
-        case.subject == dispatch::Subject::request(ApiKey::Metadata) && case.version == 0
-    };
-    let case = cases().find(metadata).unwrap();
+    let case = metadata_v0();
     let asked = asked_by(&case, &[0, 0, 0, 2, 0, 1, b'a', 0, 1, b'b']);
     assert!((2 * 40..=128).contains(&asked), "{asked}");
+}
+
+/// A string that is not UTF-8 is copied, at up to three times its size. Beside an array that has used the budget up, that is too much.
+#[test]
+fn copied_strings_are_paid_out_of_the_budget() {
+    let case = metadata_v0();
+    for topics in [1_u32, 5_000, 7_000] {
+        let bytes = [
+            &topics.to_be_bytes()[..],
+            &[0x7f, 0xff],
+            &vec![0xff; 0x7fff],
+        ]
+        .concat();
+        let (asked, budget) = (asked_by(&case, &bytes), Reader::budget_of(bytes.len()));
+        assert!(asked <= budget, "{topics} topics: {asked} of {budget}");
+    }
+}
+
+fn metadata_v0() -> every::Case {
+    let metadata = dispatch::Subject::request(ApiKey::Metadata);
+    let is_it = |case: &every::Case| case.subject == metadata && case.version == 0;
+    cases().find(is_it).unwrap()
 }

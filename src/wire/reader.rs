@@ -1,7 +1,7 @@
 //! Reads protocol types out of bytes that nobody vouches for.
 //!
 //! W1: nothing here panics or recurses; every length is compared with the bytes that remain before
-//! anything is taken or reserved; what is reserved for arrays is paid out of a budget of about
+//! anything is taken or reserved; what is reserved is paid out of a budget of about
 //! eight times the input. Strings and bytes are borrowed from the input, but for strings that are not UTF-8.
 #![allow(
     clippy::missing_errors_doc,
@@ -36,7 +36,7 @@ pub enum DecodeError {
     TagOrder { at: usize, tag: u32 },
     #[error("tag {tag} ends {left} bytes after its value, at byte {at}")]
     TagSize { at: usize, tag: u32, left: usize },
-    #[error("array of {count} at byte {at} exceeds the memory allowed for this input")]
+    #[error("length {count} at byte {at} exceeds the memory allowed for this input")]
     OverBudget { at: usize, count: usize },
     #[error("{left} bytes are left over at byte {at}")]
     LeftOver { at: usize, left: usize },
@@ -53,7 +53,7 @@ pub struct Reader<'a> {
     /// Reading stops here: the end of `data`, or of the tagged field that is being read.
     end: usize,
     is_flexible: bool,
-    /// Bytes that arrays may still reserve.
+    /// Bytes that arrays and copied strings may still reserve.
     budget: usize,
 }
 
@@ -184,7 +184,27 @@ impl<'a> Reader<'a> {
         if length > STRING_BYTES_MAX {
             return Err(DecodeError::StringTooLong { at, length });
         }
-        Ok(Some(String::from_utf8_lossy(self.take(length)?)))
+        let bytes = self.take(length)?;
+        if let Ok(text) = str::from_utf8(bytes) {
+            return Ok(Some(text.into()));
+        }
+        // Not `String::from_utf8_lossy`: it grows its copy by doubling, and the size must be known to be paid for.
+        let parts = bytes.utf8_chunks().flat_map(|chunk| {
+            let is_whole = chunk.invalid().is_empty();
+            [chunk.valid(), if is_whole { "" } else { "\u{fffd}" }]
+        });
+        let size = parts.clone().map(str::len).sum();
+        self.reserve(at, length, size)?;
+        let mut text = String::with_capacity(size);
+        text.extend(parts);
+        Ok(Some(text.into()))
+    }
+
+    /// Takes `bytes` out of the budget for the array or string of length `count` at `at`.
+    fn reserve(&mut self, at: usize, count: usize, bytes: usize) -> Result<()> {
+        let left = self.budget.checked_sub(bytes);
+        self.budget = left.ok_or(DecodeError::OverBudget { at, count })?;
+        Ok(())
     }
 
     pub fn bytes(&mut self) -> Result<Cow<'a, [u8]>> {
@@ -235,9 +255,7 @@ impl<'a> Reader<'a> {
                 remaining,
             });
         }
-        let reserved = count.saturating_mul(size_of::<T>());
-        let left = self.budget.checked_sub(reserved);
-        self.budget = left.ok_or(DecodeError::OverBudget { at, count })?;
+        self.reserve(at, count, count.saturating_mul(size_of::<T>()))?;
         let mut elements = Vec::with_capacity(count);
         for _ in 0..count {
             elements.push(each(self)?);
