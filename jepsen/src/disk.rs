@@ -55,12 +55,23 @@ struct Faults {
     space_left: Option<u64>,
     /// Calls that may still open something.
     opens_left: Option<u64>,
+    before_write: Option<Hook>,
+    before_sync: Option<Hook>,
     are_syncs_held: bool,
     are_writes_refused: bool,
     are_cuts_refused: bool,
     are_reads_failing: bool,
     /// Changes until the power goes, and the seed of what it leaves.
     crash_in: Option<(u64, u64)>,
+}
+
+/// What happens elsewhere while a call is under way.
+struct Hook(Box<dyn FnOnce() + Send>);
+
+impl std::fmt::Debug for Hook {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Hook")
+    }
 }
 
 /// What happened on the disk so far. A test that shows a zero where it expected faults shows little.
@@ -159,6 +170,16 @@ impl SimDisk {
     /// Syncs block the calling thread until [`SimDisk::release_syncs`], a kill or a crash.
     pub fn hold_syncs(&self) {
         self.lock().faults.are_syncs_held = true;
+    }
+
+    /// Runs `hook` inside the next write, before any byte is written.
+    pub fn during_next_write(&self, hook: impl FnOnce() + Send + 'static) {
+        self.lock().faults.before_write = Some(Hook(Box::new(hook)));
+    }
+
+    /// Runs `hook` inside the next sync of a file, before anything is durable.
+    pub fn during_next_sync(&self, hook: impl FnOnce() + Send + 'static) {
+        self.lock().faults.before_sync = Some(Hook(Box::new(hook)));
     }
 
     /// Lets held syncs go on.
@@ -446,6 +467,7 @@ impl SimFile {
 
     /// Writes `bytes`, or as many as there is space for; like a short write, it says how many.
     pub fn write_some_at(&self, position: u64, bytes: &[u8]) -> io::Result<usize> {
+        self.run_hook(|faults| faults.before_write.take())?;
         let mut state = self.fs.state()?;
         let state = &mut *state;
         let inode = state
@@ -493,8 +515,18 @@ impl SimFile {
         state.change()
     }
 
+    /// Without the lock: a hook may use the disk.
+    fn run_hook(&self, take: fn(&mut Faults) -> Option<Hook>) -> io::Result<()> {
+        let hook = take(&mut self.fs.state()?.faults);
+        if let Some(Hook(hook)) = hook {
+            hook();
+        }
+        Ok(())
+    }
+
     /// Makes the content durable.
     pub fn sync(&self) -> io::Result<()> {
+        self.run_hook(|faults| faults.before_sync.take())?;
         let mut state = self.fs.state_for_sync()?;
         state.counts.file_syncs += 1;
         let inode = state

@@ -179,7 +179,8 @@ impl Segment {
         self.file.get()
     }
 
-    /// Takes note that the file is about to be changed.
+    /// Takes note of a change of the file. The writer calls this *after* its write: a sync that runs meanwhile clears the
+    /// mark, and may not cover the write.
     pub(crate) fn mark_unsynced(&self) {
         self.unsynced.store(true, Ordering::Release);
     }

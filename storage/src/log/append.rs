@@ -344,12 +344,12 @@ impl PartitionLog {
         let base = segment.base();
         let position = self.active.size;
         let result = self.open_for_write(&segment).and_then(|file| {
-            segment.mark_unsynced();
             let written = write_slices_at(&*file, slices, position);
             if written.is_err() && file.set_len(position).is_err() {
                 // Bytes of unknown extent lie behind the log end: another append could not be told from them.
                 self.phase = Phase::Failed;
             }
+            segment.mark_unsynced();
             written
         });
         result.map_err(|source| {

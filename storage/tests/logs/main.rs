@@ -16,6 +16,7 @@ mod compaction;
 mod crash;
 mod directory;
 mod faults;
+mod flush;
 mod future;
 mod model;
 mod recovery;
