@@ -2,8 +2,8 @@
 //!
 //! - Bounded: outside callers are refused above the limit. Logs may always post, and each has at most one flush
 //!   and a few jobs under way, so the queue is bounded by the number of logs that are open.
-//! - Flushes are taken together, so that one sync of the journal serves them all. They come first, but jobs and timers that are
-//!   due have their turns: none of the three keeps another from the thread, however much of it there is.
+//! - Flushes are taken together, so that one sync of the journal serves them all. They come first. After a flush, jobs and
+//!   due timers take turns for as long as it took, at least once: none of the three keeps another from the thread.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -50,8 +50,10 @@ struct State {
     jobs: VecDeque<Job>,
     timers: BTreeMap<(MonoMillis, u64), Later>,
     timers_set: u64,
-    /// What was taken last was a flush, so something else is next.
-    has_flushed: bool,
+    /// When the last work was taken, if it was a flush.
+    flush_began: Option<MonoMillis>,
+    /// Until then, jobs and timers go before flushes.
+    others_until: MonoMillis,
     /// Of jobs and timers, a timer is next.
     is_timers_turn: bool,
     is_closed: bool,
@@ -157,20 +159,23 @@ impl Queue {
 
 impl State {
     fn take(&mut self, now: MonoMillis) -> Option<Work> {
-        let flushes = if std::mem::take(&mut self.has_flushed) {
-            None
+        let flush_began = self.flush_began.take();
+        if let Some(began) = flush_began {
+            self.others_until = now.saturating_add(now.since(began));
+        }
+        if flush_began.is_some() || now < self.others_until {
+            self.take_other(now).or_else(|| self.take_flushes(now))
         } else {
-            self.take_flushes()
-        };
-        flushes
-            .or_else(|| self.take_other(now))
-            .or_else(|| self.take_flushes())
+            self.take_flushes(now).or_else(|| self.take_other(now))
+        }
     }
 
-    fn take_flushes(&mut self) -> Option<Work> {
-        self.has_flushed = !self.flushes.is_empty();
-        self.has_flushed
-            .then(|| Work::Flush(std::mem::take(&mut self.flushes)))
+    fn take_flushes(&mut self, now: MonoMillis) -> Option<Work> {
+        if self.flushes.is_empty() {
+            return None;
+        }
+        self.flush_began = Some(now);
+        Some(Work::Flush(std::mem::take(&mut self.flushes)))
     }
 
     fn take_other(&mut self, now: MonoMillis) -> Option<Work> {

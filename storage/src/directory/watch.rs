@@ -24,13 +24,13 @@ impl Watch {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes `call`, which is known to be under way meanwhile.
-    pub(crate) fn during<T>(&self, now: MonoMillis, call: impl FnOnce() -> T) -> T {
+    /// Makes `call`, whose age counts from `due` on.
+    pub(crate) fn during<T>(&self, due: MonoMillis, call: impl FnOnce() -> T) -> T {
         let number = {
             let mut calls = self.lock();
             calls.started += 1;
             let number = calls.started;
-            calls.under_way.insert(number, now);
+            calls.under_way.insert(number, due);
             number
         };
         let result = call();

@@ -2,18 +2,24 @@
 //!
 //! - Everything that may wait for a disk is watched. Reads and page-cache writes are not: the cores make them inline,
 //!   and a core that hangs in one stops publishing its own tick.
+//! - A sync begins to age once a slow disk would have written its bytes: a busy disk is not taken for one that hangs.
 //! - A failing disk is noticed here also when a client's read meets it: else clients would be sent back to it for ever.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use super::events::Clock;
 use super::health::Health;
 use super::watch::Watch;
 use crate::fs::{DirEntry, File, FileStat, Fs, OpenMode, Space};
 use crate::time::WallMillis;
+
+/// What a disk that works is expected to write at least: 32 MB/s.
+const BYTES_PER_MILLISECOND: u64 = 32_000;
 
 #[derive(Debug)]
 pub(crate) struct WatchedFs {
@@ -30,7 +36,14 @@ struct Watcher {
 
 impl Watcher {
     fn during<T>(&self, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        self.judged(self.watch.during(self.clock.mono(), call))
+        self.while_writing(0, call)
+    }
+
+    /// Watches a call that has so many bytes to bring to the disk.
+    fn while_writing<T>(&self, bytes: u64, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let allowance = Duration::from_millis(bytes / BYTES_PER_MILLISECOND);
+        let due = self.clock.mono().saturating_add(allowance);
+        self.judged(self.watch.during(due, call))
     }
 
     fn judged<T>(&self, result: io::Result<T>) -> io::Result<T> {
@@ -41,6 +54,8 @@ impl Watcher {
 #[derive(Debug)]
 struct WatchedFile {
     inner: Arc<dyn File>,
+    /// Bytes written since the last sync began.
+    unsynced: AtomicU64,
     watcher: Watcher,
 }
 
@@ -61,6 +76,7 @@ impl WatchedFs {
     fn file(&self, inner: Arc<dyn File>) -> Arc<dyn File> {
         Arc::new(WatchedFile {
             inner,
+            unsynced: AtomicU64::new(0),
             watcher: self.watcher.clone(),
         })
     }
@@ -72,11 +88,14 @@ impl File for WatchedFile {
     }
 
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
-        self.watcher.judged(self.inner.write_at(bufs, position))
+        let written = self.watcher.judged(self.inner.write_at(bufs, position))?;
+        self.unsynced.fetch_add(written as u64, Ordering::Relaxed);
+        Ok(written)
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.watcher.during(|| self.inner.sync())
+        let bytes = self.unsynced.swap(0, Ordering::Relaxed);
+        self.watcher.while_writing(bytes, || self.inner.sync())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

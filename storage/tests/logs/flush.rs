@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_jepsen::disk::SimDisk;
 use ottla_storage::log::{LogConfig, PartitionLog};
@@ -40,4 +41,41 @@ fn a_write_that_overlaps_a_flush_is_synced_by_the_next() {
             "seed {seed}"
         );
     }
+}
+
+#[test]
+fn a_sync_ages_only_after_the_time_that_its_bytes_take() {
+    let disk = SimDisk::new();
+    let (bench, mut log) = open(&disk, &Arc::default());
+    for (bytes, age_ms) in [(640_000, 30), (1, 50)] {
+        append_values(&mut log, epoch(1), &[&"x".repeat(bytes)]);
+        log.request_flush();
+        let (watchman, (tell, age)) = (Arc::clone(&bench), std::sync::mpsc::sync_channel(1));
+        disk.during_next_sync(move || {
+            watchman.clock.advance(Duration::from_millis(50));
+            tell.send(watchman.dir.oldest_call_age()).unwrap();
+        });
+        bench.dir.run_pending();
+        assert_eq!(age.try_recv(), Ok(Duration::from_millis(age_ms)));
+    }
+}
+
+/// At the disk's limit a flush covers several segments, and each of them has jobs. With one job for each flush they pile up,
+/// until appends are refused or the disk is full.
+#[test]
+fn jobs_catch_up_after_a_long_flush() {
+    let disk = SimDisk::new();
+    let (bench, mut log) = open(&disk, &small_config());
+    append_many(&mut log, 100);
+    log.request_flush();
+    let clock = Arc::clone(&bench.clock);
+    disk.during_next_sync(move || clock.advance(Duration::from_secs(1)));
+    bench.dir.run_pending();
+    // The job of each sealed segment asks for a flush, and they share one.
+    let sealed = bench
+        .files()
+        .into_iter()
+        .filter(|name| name.ends_with(".index"));
+    assert!(sealed.count() > 5);
+    assert_eq!(bench.events.of(key(0)).len(), 2);
 }
