@@ -135,8 +135,9 @@ impl Thread {
 
 /// Which of `count` threads fetches a partition. A topic's partitions take turns.
 fn thread_of(key: ReplicaKey, count: usize) -> usize {
-    let [.., first] = key.topic.to_bytes();
-    (usize::from(first) + key.partition.get().unsigned_abs() as usize) % count
+    // Topic ids are random, so topics begin at different threads.
+    let [.., start] = key.topic.to_bytes();
+    (usize::from(start) + key.partition.get().unsigned_abs() as usize) % count
 }
 
 /// Passes each order on to its thread, if that is among `others`, or else to the task that fetches from its leader. Ends when all

@@ -1,7 +1,8 @@
 //! Brokers that are live, or died a moment ago: `Metadata` goes on listing them beside the partitions that they held.
 //!
-//! librdkafka loses a second if the old leader vanishes from the very answer that names the new one. Only it is told so, and only
-//! where it names topics: other clients keep the list for minutes, and an admin call that asks every broker would fail.
+//! librdkafka loses a second if the old leader vanishes from the very answer that names the new one. Dead brokers are listed only
+//! for librdkafka, in requests that name topics: other clients keep the list for minutes, and an admin call that
+//! asks every broker would fail.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

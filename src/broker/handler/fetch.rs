@@ -7,8 +7,8 @@
 //! - Records are named as ranges of files and never pass through this process's memory here.
 //! - A fetch that waits reads everything anew when it is woken: what it was told to expect is a hint.
 //! - As in Kafka, a partition that nobody knows, or that the client may not read, does not keep it from waiting for the
-//!   others; every other fault is told at once. A follower is told that at once too: it may have heard of a new topic first, and
-//!   producers wait for it.
+//!   others; every other fault is told at once. A follower's fetch of an unknown partition does not wait either: the follower may
+//!   have heard of a new topic before its leader, and producers wait for it.
 //! - A consumer that names its rack is sent to a replica there and reads from it what is committed, if the broker's
 //!   `replica.selector.class` says so (KIP-392).
 //! - A request's partitions are served in their order until the bytes are spent; a session rotates
