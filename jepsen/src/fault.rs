@@ -6,6 +6,7 @@
 //! - A run that met too little proves nothing, and says so.
 //! - Processes, namespaces and links of a run never outlive it, however it ends (see [`guard`]).
 
+mod admin;
 mod audit;
 pub(crate) mod client;
 mod cluster;

@@ -35,6 +35,14 @@ fault_binary() {
     printf '%s\n' "$root/target/release/ottla-fault"
 }
 
+# Unpacks the first release, which knows feature level 1 only, and names it. RELEASED: where the released builds are.
+older_binary() {
+    local packed=${RELEASED:-$root/../shared/released}/30a610b/ottla.xz
+    [ -f "$packed" ] || fail "no $packed"
+    need xz xz-utils >&2
+    xz -dc "$packed" >"$work/older" && chmod +x "$work/older" && printf '%s\n' "$work/older"
+}
+
 # The figures of a run from its report: result, operations, acknowledged, unclear, changes of leader, deaths at work of all, truncations, recovery.
 run_figures() {
     [ -f "$1" ] || { echo not-run; return; }

@@ -57,8 +57,7 @@ enum Command {
         #[command(flatten)]
         disk: DiskArguments,
     },
-    /// Run the log workload under faults and judge it. Exit code 0: valid, 1: not, 2: it could not be run, 3: it met too
-    /// little to tell.
+    /// Run the log workload under faults and judge it. Exit code 0: valid, 1: not, 2: it could not be run, 3: inconclusive.
     #[command(alias = "w1")]
     Run(RunArguments),
     /// Say what scenarios there are.
@@ -70,7 +69,7 @@ enum Command {
     /// Drive many consumer groups as the orders on stdin say: find, join, hold SECONDS, lose NODE, back, check.
     GroupsLoad(GroupsLoadArguments),
     /// Judge a history of the log workload again: `*.edn` or `*.jsonl`. It holds what clients saw, not what a run has met nor
-    /// what replicas hold. Exit code 0: valid, 1: not, 2: it could not be read, 3: it does not tell.
+    /// what replicas hold. Exit code 0: valid, 1: not, 2: it could not be read, 3: inconclusive.
     Check {
         /// The file.
         history: PathBuf,
@@ -97,7 +96,7 @@ struct RunArguments {
     /// Operations a second, all clients together
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
-    /// What may happen in random: kill, pause, cut, loss, delay, calls, power, disk, clock, maintenance, move [default: all]
+    /// What may happen in random: kill, pause, cut, loss, delay, calls, power, disk, clock, maintenance, move, upgrade [default: all]
     #[arg(long, value_delimiter = ',')]
     faults: Option<Vec<Fault>>,
     /// Repeats the choices of a run, not what comes of them [default: a new one, which is printed]
@@ -116,11 +115,14 @@ struct RunArguments {
     #[arg(long)]
     network: Option<NetworkKind>,
     /// A setting of all nodes (repeatable)
-    #[arg(long, value_name = "KEY=VALUE")]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = setting)]
     config: Vec<String>,
     /// The program to run [default: `ottla` beside this one]
     #[arg(long, env = "OTTLA_BIN")]
     ottla: Option<PathBuf>,
+    /// `ottla` of an older release, for rolling upgrades
+    #[arg(long, value_name = "PROGRAM")]
+    older: Option<PathBuf>,
 }
 
 #[derive(clap::Args)]
@@ -218,6 +220,7 @@ impl RunArguments {
         let out = || format!("ottla-fault-{seed}").into();
         Ok(fault::Options {
             program: self.ottla.unwrap_or_else(|| guard.with_file_name("ottla")),
+            older: self.older,
             guard,
             nodes: self.nodes.into(),
             seconds: self.seconds,
@@ -232,6 +235,11 @@ impl RunArguments {
             config: self.config,
         })
     }
+}
+
+fn setting(text: &str) -> Result<String, &'static str> {
+    let pair = text.contains('=').then(|| text.to_owned());
+    pair.ok_or("a setting is KEY=VALUE")
 }
 
 fn a_seed() -> u64 {
@@ -263,7 +271,13 @@ fn run_under_faults(arguments: RunArguments) -> anyhow::Result<ExitCode> {
 fn list() -> anyhow::Result<ExitCode> {
     let all = fault::scenario::ALL.iter();
     let lines = all.map(|one| {
-        let needs = if one.needs_root() { " (as root)" } else { "" };
+        let needs = if one.needs_root() {
+            " (as root)"
+        } else if one.faults.contains(&Fault::Upgrade) {
+            " (with --older)"
+        } else {
+            ""
+        };
         format!("{:<24}{}{needs}\n", one.name, one.about)
     });
     let mix = format!("{:<24}a mix of these\n", fault::scenario::RANDOM);

@@ -1,8 +1,8 @@
 //! The nodes of a run as real processes, and what can be done to them.
 //!
 //! - A node's output goes to `node-N.log` of the run's directory, over all its restarts.
-//! - A node that ends without being killed is a finding, unless its disk was made to fail; it is started again so that
-//!   the run goes on.
+//! - A node that ends without being killed is a finding, unless its disk was made to fail or it was decommissioned; it is
+//!   started again so that the run goes on.
 //! - On a lossy disk a node that is killed keeps its page cache, and one that loses its power does not.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::guard::{Guard, Made};
 use super::network::{Network, NetworkKind};
 use super::node_log::NodeLog;
-use super::plan::Disk;
+use super::plan::{Build, Disk};
 use crate::{lossy, relay};
 
 /// What the nodes log: leaders' requests to the controller are aimed at.
@@ -36,8 +36,12 @@ const DURABLE: &str = "durable";
 #[derive(Clone, Debug)]
 pub(super) struct ClusterOptions {
     pub(super) program: PathBuf,
+    /// The program of [`Build::Older`].
+    pub(super) older: Option<PathBuf>,
     pub(super) guard: PathBuf,
     pub(super) nodes: usize,
+    /// Whether there is one more node, which runs only while a scenario has it join.
+    pub(super) has_spare: bool,
     pub(super) network: NetworkKind,
     /// `ottla-fault` of the same build as `program`: nodes run on disks that lose what was not synced, behind a [`relay`].
     pub(super) lossy: Option<PathBuf>,
@@ -57,6 +61,10 @@ pub(super) struct Cluster {
     /// Ends of nodes that nobody asked for, or that went wrong, and log lines that tell of a bug.
     findings: Vec<String>,
     crashed: BTreeSet<BrokerEpoch>,
+    /// Whether the spare node belongs to the cluster now.
+    pub(super) is_grown: bool,
+    /// The node that is being decommissioned.
+    pub(super) leaving: Option<i32>,
     network: Network,
     guard: Guard,
 }
@@ -65,6 +73,7 @@ pub(super) struct Cluster {
 #[expect(clippy::struct_excessive_bools, reason = "each is a state of its own")]
 struct Node {
     child: Option<Child>,
+    build: Build,
     is_paused: bool,
     /// It was asked to stop.
     is_stopping: bool,
@@ -79,12 +88,15 @@ impl Cluster {
     /// Makes the network and starts all nodes; whether they serve, clients find out.
     pub(super) fn start(options: ClusterOptions) -> Result<Self> {
         let mut guard = Guard::start(&options.guard).context("start the guard")?;
-        let ids: Vec<i32> = (1..).take(options.nodes).collect();
+        let ids: Vec<i32> = (1..)
+            .take(options.nodes + usize::from(options.has_spare))
+            .collect();
         let network = Network::create(options.network, &ids, &mut guard)?;
         let nodes = ids.iter().map(|&id| {
             let log = options.dir.join(format!("node-{id}.log"));
             let node = Node {
                 child: None,
+                build: Build::Current,
                 is_paused: false,
                 is_stopping: false,
                 has_failed_disk: false,
@@ -99,19 +111,45 @@ impl Cluster {
             nodes,
             findings: Vec::new(),
             crashed: BTreeSet::new(),
+            is_grown: false,
+            leaving: None,
             network,
             guard,
         };
         for id in ids {
             cluster.set_clock(id, 0)?;
+        }
+        for id in cluster.ids() {
             cluster.start_node(id)?;
         }
         Ok(cluster)
     }
 
-    /// All ids.
+    /// The nodes that belong to the cluster now.
     pub(super) fn ids(&self) -> Vec<i32> {
-        self.nodes.keys().copied().collect()
+        let count = self.options.nodes + usize::from(self.is_grown);
+        self.nodes.keys().copied().take(count).collect()
+    }
+
+    /// The spare node's id.
+    pub(super) fn spare(&self) -> Result<i32> {
+        let spare = self.nodes.keys().nth(self.options.nodes);
+        spare.copied().context("this run has no spare node")
+    }
+
+    /// Chooses what a node runs from its next start on.
+    pub(super) fn install(&mut self, id: i32, build: Build) -> Result<()> {
+        self.nodes.get_mut(&id).context("no such node")?.build = build;
+        Ok(())
+    }
+
+    /// The nodes that have the older release.
+    pub(super) fn older(&self) -> Vec<i32> {
+        let older = self
+            .nodes
+            .iter()
+            .filter(|(_, node)| node.build == Build::Older);
+        older.map(|(id, _)| *id).collect()
     }
 
     /// Where clients reach the nodes.
@@ -126,15 +164,22 @@ impl Cluster {
             return Ok(());
         }
         self.read_log(id)?;
+        let peers = self.ids();
         let node = self.nodes.get_mut(&id).context("no such node")?;
         node.is_stopping = false;
         node.log.epoch = None;
         let log = File::options().append(true).open(node.log.path());
         let log = log.with_context(|| format!("open {}", node.log.path().display()))?;
-        let program = self.options.lossy.as_ref();
-        let program = program.unwrap_or(&self.options.program);
+        let (program, is_lossy) = match (node.build, &self.options.lossy) {
+            (Build::Older, _) => (
+                self.options.older.as_ref().context("no older release")?,
+                false,
+            ),
+            (Build::Current, Some(lossy)) => (lossy, true),
+            (Build::Current, None) => (&self.options.program, false),
+        };
         let mut command = self.network.command(id, program);
-        if self.options.lossy.is_some() {
+        if is_lossy {
             let live = data_dir(&self.options.dir, id);
             let durable = durable_dir(&self.options.dir, id);
             fs::create_dir_all(&durable).with_context(|| format!("make {}", durable.display()))?;
@@ -154,7 +199,13 @@ impl Cluster {
             fs::create_dir_all(&disk).with_context(|| format!("make {}", disk.display()))?;
         }
         node.has_lost_power = false;
-        command.args(arguments(&self.options, &self.network, id));
+        command.args(arguments(
+            &self.options,
+            &self.network,
+            id,
+            &peers,
+            is_lossy,
+        ));
         // To a node, such a variable is a setting; the options of the run are all that counts.
         for (name, _) in env::vars_os().filter(|(name, _)| is_setting(name)) {
             command.env_remove(name);
@@ -176,7 +227,7 @@ impl Cluster {
             // Ctrl-C is for the harness.
             .process_group(0)
             .spawn()
-            .with_context(|| format!("run {}", self.options.program.display()))?;
+            .with_context(|| format!("run {}", program.display()))?;
         if let Some(starting) = starting {
             starting.runs(id, child.id());
         }
@@ -235,7 +286,8 @@ impl Cluster {
         node.child = None;
         // One that has just begun does not listen for signals yet, and has nothing to put in order.
         let is_in_order = status.success() || status.signal() == Some(Signal::TERM.as_raw());
-        if !(node.has_failed_disk || node.is_stopping && is_in_order) {
+        let may_end = node.has_failed_disk || self.leaving == Some(id);
+        if !(may_end || node.is_stopping && is_in_order) {
             let how = if node.is_stopping { "" } else { " unasked" };
             let finding = format!("node {id} ended{how}: {status}");
             self.findings.push(finding);
@@ -358,7 +410,7 @@ impl Cluster {
             let is = |state: fn(&Node) -> bool| self.nodes.get(&id).is_some_and(state);
             let must_run =
                 is(|node| node.child.is_some() && !node.is_stopping && !node.has_failed_disk);
-            if must_run && self.has_ended(id)? {
+            if must_run && self.leaving != Some(id) && self.has_ended(id)? {
                 self.start_node(id)?;
             }
         }
@@ -396,8 +448,8 @@ impl Cluster {
 
     /// Where each node keeps its data.
     pub(super) fn data_dirs(&self) -> BTreeMap<i32, [PathBuf; 2]> {
-        let ids = self.nodes.keys();
-        ids.map(|id| (*id, node_data(&self.options.dir, *id)))
+        let ids = self.ids().into_iter();
+        ids.map(|id| (id, node_data(&self.options.dir, id)))
             .collect()
     }
 
@@ -433,7 +485,7 @@ impl Cluster {
         for id in self.ids() {
             self.kill(id)?;
         }
-        for id in self.ids() {
+        for &id in self.nodes.keys() {
             remove_dir(&data_dir(&self.options.dir, id))?;
             // Only nodes whose clocks may jump have one.
             let _ = fs::remove_file(clock_file(&self.options.dir, id));
@@ -485,7 +537,13 @@ fn node_data(dir: &Path, id: i32) -> [PathBuf; 2] {
     DATA.map(|name| data_dir(dir, id).join(name))
 }
 
-fn arguments(options: &ClusterOptions, network: &Network, id: i32) -> Vec<String> {
+fn arguments(
+    options: &ClusterOptions,
+    network: &Network,
+    id: i32,
+    peers: &[i32],
+    has_relay: bool,
+) -> Vec<String> {
     let id_text = id.to_string();
     let mut arguments: Vec<String> = ["node", "start", "--id", &id_text]
         .map(str::to_owned)
@@ -496,11 +554,11 @@ fn arguments(options: &ClusterOptions, network: &Network, id: i32) -> Vec<String
     }
     let addresses = network.addresses();
     if let Some(at) = addresses.get(&id) {
-        if at.own == at.told && options.lossy.is_none() {
+        if at.own == at.told && !has_relay {
             add("--listen", at.own.clients.to_string());
         } else {
             let (clients, mut quorum) = (at.own.clients, at.own.quorum);
-            if options.lossy.is_some() {
+            if has_relay {
                 quorum = relay::behind(quorum);
             }
             let listeners = format!("listeners=PLAINTEXT://{clients},CONTROLLER://{quorum}");
@@ -512,8 +570,8 @@ fn arguments(options: &ClusterOptions, network: &Network, id: i32) -> Vec<String
             add("--advertise", at.told.clients.to_string());
         }
     }
-    if addresses.len() > 1 {
-        let peers = addresses.iter();
+    if peers.len() > 1 {
+        let peers = addresses.iter().filter(|(id, _)| peers.contains(id));
         let peers: Vec<_> = peers
             .map(|(id, at)| format!("{id}@{}", at.told.quorum))
             .collect();

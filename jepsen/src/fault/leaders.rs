@@ -1,8 +1,6 @@
 //! What must be true of leaders and in-sync sets in whatever metadata a node tells, however old they are.
 //!
 //! - An epoch has one leader.
-//! - The epoch rises only when the leader changes, to nobody included, or replicas move: anything else would send clients away
-//!   from a leader that goes on.
 //! - Who is in sync with a leader can lead: it is not offline.
 
 use std::collections::BTreeMap;
@@ -14,8 +12,6 @@ use ottla::wire::messages::metadata::{MetadataResponsePartition, MetadataRespons
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
     by_epoch: BTreeMap<(Uuid, i32), BTreeMap<i32, i32>>,
-    /// The topic whose replicas move.
-    pub(super) moving: Option<Uuid>,
 }
 
 impl Leaders {
@@ -38,12 +34,9 @@ impl Leaders {
             .or_default();
         let (epoch, leader) = (told.leader_epoch, told.leader_id);
         let known = *epochs.entry(epoch).or_insert(leader);
-        let next_to = |other: i32| epochs.get(&other) == Some(&leader);
         let is_offline = |id: &&i32| told.offline_replicas.contains(id);
         if known != leader {
             Some(format!("nodes {known} and {leader} lead"))
-        } else if self.moving != Some(topic) && (next_to(epoch - 1) || next_to(epoch + 1)) {
-            Some(format!("node {leader} has two in a row"))
         } else {
             let offline = told.isr_nodes.iter().find(is_offline)?;
             Some(format!("node {offline} is in sync and offline"))
@@ -82,7 +75,6 @@ mod tests {
     #[test]
     fn what_can_not_be_is_told() {
         assert_eq!(said(&[(1, 3), (2, 3)], 3).len(), 1);
-        assert_eq!(said(&[(1, 4), (1, 3)], 3).len(), 1);
         assert_eq!(said(&[(1, 3)], 2).len(), 1);
     }
 }

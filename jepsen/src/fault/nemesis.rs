@@ -1,7 +1,9 @@
 //! Carries out the steps of a run on the real cluster.
 //!
-//! What is waited for (a request under way, a line of a log) has a limit: a step that is not aimed at anything is still
-//! a fault.
+//! What is waited for (a request under way, a line of a log) has a limit. Every kill hits work under way: if its node gets
+//! none, as when no partition of it has a leader, the scenario ends there.
+
+mod operator;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,7 +20,7 @@ use super::cluster::Cluster;
 use super::plan::{Role, Step, Who};
 use super::run::{RECOVER_WITHIN, not_whole};
 use super::scenario::met;
-use super::shared::{Shared, TOPIC};
+use super::shared::Shared;
 use crate::history::{Datum, Key, Verb};
 use crate::rng::Rng;
 
@@ -28,10 +30,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 const GLANCE_EVERY: Duration = Duration::from_millis(1);
 /// How long a moment is waited for.
 const PRODUCE_WITHIN: Duration = Duration::from_millis(500);
+const WORK_WITHIN: Duration = Duration::from_secs(3);
 const LINE_WITHIN: Duration = Duration::from_secs(3);
 const STOP_WITHIN: Duration = Duration::from_mins(1);
-/// How long nobody may take an order to move partitions after all is mended.
-const MOVED_WITHIN: Duration = Duration::from_secs(30);
 /// Requests that should be under way when a node dies; after some looks fewer will do.
 const UNDER_WAY: usize = 3;
 const LOOKS: u32 = 50;
@@ -52,6 +53,8 @@ pub(super) struct Nemesis {
     pub(super) is_whole: bool,
     /// The last step has waited for a line, and it came.
     pub(super) has_seen_line: bool,
+    /// The feature level is that of the older release.
+    pub(super) is_downgraded: bool,
     /// How often each scenario was begun.
     pub(super) done: BTreeMap<&'static str, u64>,
     /// Where each partition's replicas were before any moved; empty: none has.
@@ -63,15 +66,29 @@ pub(super) struct Nemesis {
 impl Nemesis {
     /// Does one step after the other until the run is over, and mends everything.
     pub(super) async fn run(mut self, steps: Vec<Step>) -> Result<BTreeMap<&'static str, u64>> {
-        for step in steps {
-            if self.shared.is_over() {
-                break;
-            }
-            self.carry_out(&step).await?;
+        for scenario in steps.chunk_by(|_, next| !matches!(next, Step::Begin(_))) {
+            self.play(scenario).await?;
         }
         self.wait(Duration::MAX).await?;
         self.carry_out(&Step::Mend).await?;
         Ok(self.done)
+    }
+
+    async fn play(&mut self, scenario: &[Step]) -> Result<()> {
+        for step in scenario {
+            if self.shared.is_over() {
+                break;
+            }
+            if let Step::Kill(who) | Step::PowerCut(who) = step
+                && !self.aim_at(*who).await?
+            {
+                self.shared.meet(met::KILL_LEFT_OUT);
+                self.carry_out(&Step::Mend).await?;
+                return self.await_whole().await;
+            }
+            self.carry_out(step).await?;
+        }
+        Ok(())
     }
 
     async fn carry_out(&mut self, step: &Step) -> Result<()> {
@@ -90,7 +107,7 @@ impl Nemesis {
         if !matches!(step, Step::AwaitLine(..)) {
             self.log_ends = self.cluster.borrow().log_ends();
         }
-        let is_aimed = std::mem::take(&mut self.has_seen_line);
+        self.has_seen_line = false;
         match step {
             Step::Begin(name) => {
                 *self.done.entry(name).or_default() += 1;
@@ -99,14 +116,16 @@ impl Nemesis {
             Step::Wait(time) => self.wait(*time).await?,
             Step::Order(roles) => self.order(*roles),
             Step::AwaitProduce(place) => self.await_produce(*place).await,
-            Step::AwaitLine(place, text) => self.await_line(*place, text).await?,
+            Step::AwaitLine(place, text) => {
+                for id in self.nodes(Who::At(*place)) {
+                    self.has_seen_line = self.await_line(id, text, LINE_WITHIN).await?;
+                }
+            }
             Step::AwaitWhole => self.await_whole().await?,
             Step::Kill(who) => {
-                self.aim_at(*who, is_aimed).await;
                 self.each(*who, "kill", |this, id| this.cluster.borrow_mut().kill(id))?;
             }
             Step::PowerCut(who) => {
-                self.aim_at(*who, is_aimed).await;
                 self.each(*who, "cut-power", |this, id| {
                     this.shared.meet(met::POWER_CUT);
                     this.cluster.borrow_mut().cut_power(id)
@@ -184,12 +203,22 @@ impl Nemesis {
                 let _ = self.shared.elect_preferred().await;
             }
             Step::Move => self.move_partitions().await,
-            Step::MoveBack => self.move_back().await?,
+            Step::MoveBack => self.move_back().await,
             Step::MoveToDirectory(who, number) => self.move_to_directory(*who, *number).await,
+            Step::Downgrade => self.downgrade().await?,
+            Step::Install(who, build) => self.install(&self.nodes(*who), *build)?,
+            Step::Grow => self.grow().await?,
+            Step::Decommission(place) => {
+                for id in self.nodes(Who::At(*place)) {
+                    self.decommission(id).await;
+                }
+            }
             Step::Mend => {
                 self.record("mend", Datum::Nil);
                 self.cluster.borrow_mut().mend()?;
-                self.move_back().await?;
+                self.finish_upgrade().await?;
+                self.shrink().await?;
+                self.move_back().await;
                 self.shared.avoided.take();
                 self.shared.are_avoided_asked.set(false);
             }
@@ -281,84 +310,32 @@ impl Nemesis {
         }
     }
 
-    /// Moves every partition. If nobody does it now, nothing moves.
-    async fn move_partitions(&mut self) {
-        if self.homes.is_empty() {
-            let view = self.shared.view.borrow();
-            let partitions = view.partitions.iter();
-            self.homes = partitions.map(|known| known.replicas.clone()).collect();
-            self.shared.leaders.borrow_mut().moving = Some(view.topic_id);
-        }
-        let nodes = self.cluster.borrow().ids();
-        let fewest = self.replication.saturating_sub(1).max(1);
-        let mut draw = || {
-            let count = fewest + self.rng.index(self.replication - fewest + 1);
-            let mut left = nodes.clone();
-            let mut chosen = Vec::new();
-            while chosen.len() < count && !left.is_empty() {
-                chosen.push(left.swap_remove(self.rng.index(left.len())));
-            }
-            chosen
-        };
-        let homes: Vec<_> = self.homes.iter().map(|_| draw()).collect();
-        self.record(
-            "move",
-            Datum::Vector(homes.iter().map(|home| numbers(home)).collect()),
-        );
-        if self.shared.move_to(TOPIC, &homes).await.is_ok() {
-            self.shared.meet(met::MOVE);
-        }
-    }
-
-    async fn move_to_directory(&self, who: Who, number: usize) {
-        let (ids, data) = (self.nodes(who), self.cluster.borrow().data_dirs());
-        self.record("move-to-directory", numbers(&ids));
-        for id in ids {
-            if let Some(path) = data.get(&id).and_then(|dirs| dirs.get(number)) {
-                // A node that is not up yet moves nothing.
-                let _ = self.shared.move_to_directory(id, path).await;
+    /// Waits until the nodes that are about to die have work under way, unless the step before has found some, and counts
+    /// their deaths. False: one of them gets no work.
+    async fn aim_at(&self, who: Who) -> Result<bool> {
+        let mut ids = Vec::new();
+        for id in self.nodes(who) {
+            if !self.cluster.borrow_mut().has_ended(id)? {
+                ids.push(id);
             }
         }
-    }
-
-    /// Moves every partition back to where it was at first, if any has moved.
-    async fn move_back(&mut self) -> Result<()> {
-        if self.homes.is_empty() {
-            return Ok(());
-        }
-        self.record("move-back", Datum::Nil);
-        let until = clock::uptime() + MOVED_WITHIN;
-        while let Err(trouble) = self.shared.move_to(TOPIC, &self.homes).await {
-            if clock::uptime() > until {
-                self.shared
-                    .problem(format!("partitions can't be moved back: {trouble}"));
-                break;
-            }
-            sleep(LOOK_EVERY).await;
-        }
-        Ok(())
-    }
-
-    /// Waits until nodes that are about to die have work under way, unless the step before has found some, and counts it.
-    async fn aim_at(&self, who: Who, is_aimed: bool) {
-        let ids = self.nodes(who);
-        let is_at_work = |id: &i32| is_aimed || self.shared.is_written_to(*id);
+        let is_at_work = |id: &i32| self.has_seen_line || self.shared.is_written_to(*id);
         let at_work = async {
             while !ids.iter().all(is_at_work) {
                 self.shared.sent.notified().await;
             }
         };
-        // No partition of theirs may have a leader.
-        let _ = timeout(PRODUCE_WITHIN, at_work).await;
+        if timeout(WORK_WITHIN, at_work).await.is_err() {
+            return Ok(false);
+        }
         for id in &ids {
             self.shared.meet(met::DEATH);
-            if is_at_work(id) {
-                self.shared.meet(met::AIMED_DEATH);
-            }
+            self.shared.meet(met::AIMED_DEATH);
             if self.shared.under_way(*id, Verb::Send) > 0 {
                 self.shared.meet(met::DEATH_AT_WORK);
             }
         }
+        Ok(true)
     }
 
     /// Waits, but not longer than the run lasts, and looks after the nodes meanwhile.
@@ -397,30 +374,27 @@ impl Nemesis {
         std::thread::sleep(aim);
     }
 
-    async fn await_line(&mut self, place: usize, text: &str) -> Result<()> {
-        let Some(id) = self.order.get(place).copied() else {
-            return Ok(());
-        };
+    /// Whether the line came in time, and before the end of the run.
+    async fn await_line(&self, id: i32, text: &str, within: Duration) -> Result<bool> {
         let path = self.cluster.borrow().log_of(id).map(ToOwned::to_owned);
         let mut log = File::open(path.context("no such node")?).context("read a node's log")?;
         // The line may be there already: what makes a node write it takes a while itself.
         let end = self.log_ends.get(&id).copied().unwrap_or(0);
         log.seek(SeekFrom::Start(end))
             .context("read a node's log")?;
-        let until = clock::uptime() + LINE_WITHIN;
+        let until = clock::uptime() + within;
         let mut news = String::new();
         while clock::uptime() < until && !self.shared.is_over() {
             log.read_to_string(&mut news).context("read a node's log")?;
             if news.contains(text) {
-                self.has_seen_line = true;
-                return Ok(());
+                return Ok(true);
             }
             // A line may come in two parts.
             let last = news.rfind('\n').map_or(0, |end| end + 1);
             news.drain(..last);
             sleep(GLANCE_EVERY).await;
         }
-        Ok(())
+        Ok(false)
     }
 
     async fn await_whole(&mut self) -> Result<()> {

@@ -50,6 +50,8 @@ pub(super) struct Page<'a> {
     /// What was told of partitions.
     pub(super) changes: &'a [(Duration, usize, Partition)],
     pub(super) partitions: usize,
+    /// How many nodes there are, the spare one included.
+    pub(super) nodes: usize,
     /// When the last operation ended: the right end of every drawing.
     pub(super) end: Duration,
 }
@@ -86,7 +88,7 @@ impl Page<'_> {
             ("cut", "links are cut, lose packets or are slow"),
         ];
         self.section(&mut out, ("What was done", &done), &self.faults());
-        let nodes = (1..=report.nodes).map(|id| (format!("n{id}"), format!("node {id}")));
+        let nodes = (1..=self.nodes).map(|id| (format!("n{id}"), format!("node {id}")));
         let nodes: Vec<_> = nodes.collect();
         let leaders = nodes.iter().map(|(class, name)| (&**class, &**name));
         let leaders: Vec<_> = leaders.chain([("none", "nobody")]).collect();
@@ -214,7 +216,7 @@ impl Page<'_> {
     }
 
     fn faults(&self) -> Drawing {
-        let lanes = faults::lanes(self.deeds, self.report.nodes, self.end);
+        let lanes = faults::lanes(self.deeds, self.nodes, self.end);
         self.bars(&lanes, LANE)
     }
 

@@ -410,8 +410,9 @@ impl Passing {
     }
 
     async fn is_nowhere(&self) -> bool {
-        for node in self.shared.addresses.keys() {
-            let found = self.shared.find_on(*node, &self.name).await;
+        let members = self.shared.members.borrow().clone();
+        for node in members {
+            let found = self.shared.find_on(node, &self.name).await;
             if !matches!(
                 found,
                 Err(Trouble::Refused(ErrorCode::UnknownTopicOrPartition))

@@ -39,11 +39,13 @@ pub enum Fault {
     Maintenance,
     /// Partitions move to other nodes.
     Move,
+    /// Nodes run an older release for a while.
+    Upgrade,
 }
 
 impl Fault {
     /// All kinds.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Kill,
         Self::Pause,
         Self::Cut,
@@ -55,6 +57,7 @@ impl Fault {
         Self::Clock,
         Self::Maintenance,
         Self::Move,
+        Self::Upgrade,
     ];
 
     /// Whether nodes must be run by `ottla-fault lossy-node`, which has the lossy disk and the relay.
@@ -77,6 +80,7 @@ impl fmt::Display for Fault {
             Self::Clock => "clock",
             Self::Maintenance => "maintenance",
             Self::Move => "move",
+            Self::Upgrade => "upgrade",
         })
     }
 }
@@ -145,6 +149,15 @@ impl Disk {
     }
 }
 
+/// Which program a node runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Build {
+    /// The one under test.
+    Current,
+    /// The release that `--older` names. It has neither a lossy disk nor a relay.
+    Older,
+}
+
 /// One thing that is done, or waited for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -198,7 +211,16 @@ pub(super) enum Step {
     MoveBack,
     /// Their replicas on these nodes move to the data directory with this number.
     MoveToDirectory(Who, usize),
-    /// Every node runs, nothing is cut, disks work, partitions are or go where they were at first.
+    /// Lowers the feature level to the first one, and waits until an older release can open every node's metadata.
+    Downgrade,
+    /// The nodes run this build from their next start on.
+    Install(Who, Build),
+    /// The spare node joins the cluster.
+    Grow,
+    /// The node begins to leave the cluster. `Mend` waits until it has, and lets it in again with an empty disk.
+    Decommission(usize),
+    /// Every node runs the current build at its feature level, nothing is cut, disks work, the spare node has left, and
+    /// partitions are or go where they were at first.
     Mend,
 }
 

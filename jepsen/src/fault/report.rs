@@ -90,7 +90,7 @@ impl fmt::Display for Result {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.verdict)?;
+        write!(f, "the clients' history is {}", self.verdict)?;
         let worked = Duration::from_millis(self.worked_ms);
         let rate = u128::try_from(self.verdict.counts.operations).unwrap_or_default() * 1000
             / worked.as_millis().max(1);
@@ -127,7 +127,7 @@ impl fmt::Display for Report {
             writeln!(f, "PROBLEM: {problem}")?;
         }
         for missing in &self.not_covered {
-            writeln!(f, "NOT MET: {missing}")?;
+            writeln!(f, "NOT MET: {missing} (at least one is needed)")?;
         }
         writeln!(f, "result: {}", self.result)
     }

@@ -70,6 +70,8 @@ const CONFIG: [&str; 6] = [
 pub struct Options {
     /// The program whose `node start` is run.
     pub program: PathBuf,
+    /// The same of an older release, for rolling upgrades.
+    pub older: Option<PathBuf>,
     /// `ottla-fault` itself, which is its own guard.
     pub guard: PathBuf,
     /// How many nodes.
@@ -147,6 +149,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     let recorder = Recorder::create(&options.out).context("create the history")?;
     let shared = Rc::new(Shared::new(
         cluster.addresses(),
+        cluster.ids(),
         options.partitions,
         recorder,
     ));
@@ -277,6 +280,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
         history: &history,
         deeds: recorder.deeds(),
         changes: &changes.collect::<Vec<_>>(),
+        nodes: shared.addresses.len(),
         partitions: shared.keys.len(),
         end: page::end(&history),
     };
@@ -295,7 +299,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
 }
 
 /// How long to wait for what the faults have held up.
-fn patience(shared: &Shared) -> Duration {
+pub(super) fn patience(shared: &Shared) -> Duration {
     if shared.problems.borrow().is_empty() {
         RECOVER_WITHIN
     } else {
@@ -419,6 +423,8 @@ fn cluster_options(options: &Options, setup: &Setup) -> ClusterOptions {
     let config = CONFIG.iter().map(ToString::to_string);
     ClusterOptions {
         program: options.program.clone(),
+        older: options.older.clone(),
+        has_spare: setup.needs_a_spare(),
         guard: options.guard.clone(),
         nodes: options.nodes,
         network: setup.network,
@@ -451,6 +457,7 @@ async fn work(
         order: cluster.borrow().ids(),
         is_whole: true,
         has_seen_line: false,
+        is_downgraded: false,
         done: BTreeMap::new(),
         homes: Vec::new(),
         log_ends: BTreeMap::new(),

@@ -1,6 +1,6 @@
 //! The scenarios by name: what each does to a cluster, and what a run of it must have met to say anything.
 
-use super::plan::{Disk, Draft, Fault, Role, Step, Traffic, Who};
+use super::plan::{Build, Disk, Draft, Fault, Role, Step, Traffic, Who};
 use crate::lossy::HANGS_AT;
 use crate::relay::Order;
 
@@ -23,6 +23,12 @@ pub mod met {
     pub const DEATH: &str = "deaths";
     /// It led or followed a partition with a produce request under way, or had just begun the work that the kill waited for.
     pub const AIMED_DEATH: &str = "deaths with work under way";
+    /// A scenario ended early, because the node that it was to kill got no work.
+    pub const KILL_LEFT_OUT: &str = "kills left out for lack of work";
+    /// A node went from an older release to the build under test.
+    pub const UPGRADE: &str = "upgraded nodes";
+    /// A decommissioned node has left the cluster.
+    pub const DECOMMISSION: &str = "decommissioned nodes";
     /// A replica has moved to another directory of its node.
     pub const DIRECTORY_MOVE: &str = "moves between directories";
     /// A node died while a produce request had no answer yet.
@@ -74,6 +80,8 @@ pub struct Scenario {
     pub must_meet: &'static [&'static str],
     /// With fewer nodes it can't be run.
     pub nodes_min: usize,
+    /// Whether one more node joins for a while.
+    pub needs_a_spare: bool,
     /// Whether producers are answered only after a sync on every in-sync replica.
     pub flushes_on_ack: bool,
     /// Whether it is a part of the mix.
@@ -102,6 +110,7 @@ const DEFAULT: Scenario = Scenario {
     faults: &[Fault::Kill],
     must_meet: &[met::LEADER_CHANGE],
     nodes_min: 3,
+    needs_a_spare: false,
     flushes_on_ack: false,
     is_mixed: true,
     weight: 1,
@@ -322,6 +331,23 @@ pub const ALL: &[Scenario] = &[
         about: "the nodes stop in order and start again one after the other; some are killed while they stop",
         faults: &[Fault::Maintenance, Fault::Kill],
         draw: rolling_restart,
+        ..DEFAULT
+    },
+    Scenario {
+        name: "rolling-upgrade",
+        about: "the nodes go back to an older release and forward again one after the other; some are killed while releases are mixed",
+        faults: &[Fault::Upgrade, Fault::Maintenance, Fault::Kill],
+        must_meet: &[met::UPGRADE, met::LEADER_CHANGE],
+        draw: rolling_upgrade,
+        ..DEFAULT
+    },
+    Scenario {
+        name: "decommission",
+        about: "a new node joins, and an old one leaves while any node dies; it comes back with an empty disk, and the new one leaves",
+        faults: &[Fault::Move, Fault::Maintenance, Fault::Kill],
+        must_meet: &[met::DECOMMISSION, met::LEADER_CHANGE],
+        needs_a_spare: true,
+        draw: decommission,
         ..DEFAULT
     },
     Scenario {
@@ -775,6 +801,37 @@ fn rolling_restart(draft: &mut Draft<'_>) {
         draft.step(step).step(Step::Start(node));
         draft.step(Step::AwaitWhole);
     }
+}
+
+fn rolling_upgrade(draft: &mut Draft<'_>) {
+    draft.step(Step::AwaitWhole).step(Step::Downgrade);
+    for build in [Build::Older, Build::Current] {
+        let role = important(draft);
+        draft.step(Step::Order([role, Role::Any]));
+        let kill_after = draft.rng.index(draft.terms.nodes - 1);
+        for place in 0..draft.terms.nodes {
+            let node = Who::At(place);
+            draft
+                .step(Step::Stop(node))
+                .step(Step::Install(node, build));
+            draft.step(Step::Start(node)).step(Step::AwaitWhole);
+            if place == kill_after {
+                let dies = Who::At(draft.rng.index(draft.terms.nodes));
+                draft.step(Step::Kill(dies)).wait(0, 1000);
+                draft.step(Step::Start(dies)).step(Step::AwaitWhole);
+            }
+        }
+    }
+}
+
+fn decommission(draft: &mut Draft<'_>) {
+    draft.step(Step::AwaitWhole).step(Step::Grow);
+    let role = important(draft);
+    draft.step(Step::Order([role, Role::Controller]));
+    draft.step(Step::Decommission(0)).wait(0, 300);
+    let dies = Who::At(draft.rng.index(3));
+    draft.step(Step::Kill(dies)).wait(0, 2000);
+    draft.step(Step::Mend).step(Step::AwaitWhole);
 }
 
 fn replaced_node(draft: &mut Draft<'_>) {

@@ -60,6 +60,7 @@ impl Setup {
         let network = choose_network(options.network, &mut faults, &mut missing);
         let lossy = choose_disk(&options.program, &mut faults, &mut missing);
         let faketime = choose_clock(&mut faults, &mut missing);
+        check_older(options.older.as_deref(), &mut faults, &mut missing)?;
         let (scenarios, mut must_meet) = if let Some(one) = named {
             let lacks = one.faults.iter().any(|fault| !faults.contains(fault));
             let why = missing.join("; ");
@@ -85,6 +86,11 @@ impl Setup {
             faketime,
             missing,
         })
+    }
+
+    /// Whether a further node has to be ready to join.
+    pub(super) fn needs_a_spare(&self) -> bool {
+        self.scenarios.iter().any(|scenario| scenario.needs_a_spare)
     }
 
     /// Whether producers are answered only after syncs.
@@ -163,6 +169,26 @@ fn choose_clock(faults: &mut Vec<Fault>, missing: &mut Vec<String>) -> Option<Pa
         );
     }
     found
+}
+
+fn check_older(
+    older: Option<&Path>,
+    faults: &mut Vec<Fault>,
+    missing: &mut Vec<String>,
+) -> Result<()> {
+    if let Some(older) = older {
+        ensure!(
+            older.is_file(),
+            "--older: there is no program {}",
+            older.display()
+        );
+    } else if faults.contains(&Fault::Upgrade) {
+        faults.retain(|fault| *fault != Fault::Upgrade);
+        missing.push(
+            "no rolling upgrades, because no older release was named with --older".to_owned(),
+        );
+    }
+    Ok(())
 }
 
 fn choose_disk(

@@ -43,6 +43,8 @@ const QUORUM_TOPIC: &str = "__cluster_metadata";
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) addresses: BTreeMap<i32, SocketAddr>,
+    /// The nodes that belong to the cluster now. The spare one has an address all the time.
+    pub(super) members: RefCell<Vec<i32>>,
     pub(super) keys: Vec<Key>,
     pub(super) view: RefCell<View>,
     /// Somebody met a node that is not the leader any more.
@@ -79,12 +81,14 @@ pub(super) struct Shared {
 impl Shared {
     pub(super) fn new(
         addresses: BTreeMap<i32, SocketAddr>,
+        members: Vec<i32>,
         partition_count: u32,
         recorder: Recorder,
     ) -> Self {
         let keys: Vec<_> = (0..u64::from(partition_count)).map(Key).collect();
         Self {
             addresses,
+            members: RefCell::new(members),
             view: RefCell::new(View::new(keys.len())),
             stale: Notify::new(),
             sent: Notify::new(),
@@ -190,8 +194,11 @@ impl Shared {
     /// One node after the other.
     pub(super) fn any_node(&self) -> i32 {
         let turn = self.turn.replace(self.turn.get().wrapping_add(1));
-        let mut nodes = self.addresses.keys().copied();
-        nodes.nth(turn % self.addresses.len().max(1)).unwrap_or(0)
+        let members = self.members.borrow();
+        members
+            .get(turn % members.len().max(1))
+            .copied()
+            .unwrap_or(0)
     }
 
     /// A node to ask for a change of a topic. `has_changed`: the topic was created or deleted since nodes are avoided, so an
@@ -287,10 +294,13 @@ impl Shared {
     fn do_all_say_whole(&self, now: Duration) -> bool {
         let whole = self.whole.borrow();
         let is_news = |at: Duration| now.saturating_sub(at) < NEWS_FOR;
-        whole.len() == self.addresses.len()
-            && whole
-                .values()
-                .all(|(at, is_whole)| *is_whole && is_news(*at))
+        self.members.borrow().iter().all(|id| {
+            let said = self
+                .addresses
+                .get(id)
+                .and_then(|address| whole.get(address));
+            said.is_some_and(|(at, is_whole)| *is_whole && is_news(*at))
+        })
     }
 
     async fn learn(

@@ -1,17 +1,10 @@
 //! Requests about one topic of one partition, each over a connection of its own.
 
-use std::path::Path;
 use std::time::Duration;
 
 use ottla::wire::Uuid;
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::Request;
-use ottla::wire::messages::alter_partition_reassignments::{
-    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
-};
-use ottla::wire::messages::alter_replica_log_dirs::{
-    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
-};
 use ottla::wire::messages::create_topics::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
@@ -19,7 +12,6 @@ use ottla::wire::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
 };
 use ottla::wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
-use ottla::wire::messages::elect_leaders::ElectLeadersRequest;
 use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla::wire::messages::init_producer_id::InitProducerIdRequest;
 use ottla::wire::messages::list_offsets::{
@@ -32,12 +24,12 @@ use ottla_storage::{ProducerEpoch, ProducerId};
 
 use super::client::{Answer, CallError, Connection};
 use super::outcome::Trouble;
-use super::shared::{Shared, TOPIC};
+use super::shared::Shared;
 
 /// How long a node may work on an admin request; a little later the client gives up.
-const ADMIN_WITHIN: Duration = Duration::from_secs(4);
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-const DATA_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const ADMIN_WITHIN: Duration = Duration::from_secs(4);
+pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+pub(super) const DATA_WITHIN: Duration = Duration::from_secs(2);
 /// How long a node may hold a produce request.
 const PRODUCE_HELD: Duration = Duration::from_millis(1500);
 const READ_BYTES: i32 = 64 << 20;
@@ -77,7 +69,7 @@ pub(super) fn millis(duration: Duration) -> i32 {
 }
 
 impl Shared {
-    async fn ask<R: Request>(
+    pub(super) async fn ask<R: Request>(
         &self,
         node: i32,
         request: &R,
@@ -117,57 +109,6 @@ impl Shared {
         let topic = response.topics.first();
         accepted(topic.map(|topic| topic.error_code))?;
         Ok(topic.map_or(Uuid::nil(), |topic| topic.topic_id))
-    }
-
-    /// Moves each partition of a topic to these nodes.
-    pub(super) async fn move_to(&self, name: &str, homes: &[Vec<i32>]) -> Result<(), Trouble> {
-        let partition = |(index, replicas): (i32, &Vec<i32>)| ReassignablePartition {
-            partition_index: index,
-            replicas: Some(replicas.clone()),
-        };
-        let request = AlterPartitionReassignmentsRequest {
-            timeout_ms: millis(ADMIN_WITHIN),
-            topics: vec![ReassignableTopic {
-                name: name.to_owned().into(),
-                partitions: (0..).zip(homes).map(partition).collect(),
-            }],
-            ..AlterPartitionReassignmentsRequest::default()
-        };
-        let answer = self.ask(self.any_node(), &request, ANSWER_WITHIN).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
-        accepted(Some(response.error_code))?;
-        let topics = response.responses.iter();
-        let mut partitions = topics.flat_map(|topic| &topic.partitions);
-        let refused = partitions.find(|told| told.error_code.is_error());
-        accepted(Some(
-            refused.map_or(ErrorCode::None, |told| told.error_code),
-        ))
-    }
-
-    /// Asks a node to move its replicas of the log workload to one of its directories.
-    pub(super) async fn move_to_directory(&self, node: i32, path: &Path) -> Result<(), Trouble> {
-        let request = AlterReplicaLogDirsRequest {
-            dirs: vec![AlterReplicaLogDir {
-                path: path.to_string_lossy(),
-                topics: vec![AlterReplicaLogDirTopic {
-                    name: TOPIC.into(),
-                    partitions: (0..).take(self.keys.len()).collect(),
-                }],
-            }],
-        };
-        self.ask(node, &request, DATA_WITHIN).await.map(drop)
-    }
-
-    /// Asks for the preferred replica of every partition to lead.
-    pub(super) async fn elect_preferred(&self) -> Result<(), Trouble> {
-        let request = ElectLeadersRequest {
-            topic_partitions: None,
-            timeout_ms: millis(ADMIN_WITHIN),
-            ..ElectLeadersRequest::default()
-        };
-        self.ask(self.any_node(), &request, ANSWER_WITHIN)
-            .await
-            .map(drop)
     }
 
     /// Makes an idempotent producer.
@@ -322,7 +263,7 @@ impl Shared {
     }
 }
 
-fn accepted(code: Option<ErrorCode>) -> Result<(), Trouble> {
+pub(super) fn accepted(code: Option<ErrorCode>) -> Result<(), Trouble> {
     match code {
         Some(ErrorCode::None) => Ok(()),
         Some(code) => Err(Trouble::Refused(code)),

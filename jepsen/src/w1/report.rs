@@ -14,7 +14,7 @@ impl fmt::Display for Verdict {
         let word = match self.verdict {
             Word::Valid => "valid",
             Word::Invalid => "INVALID",
-            Word::Unknown => "unknown",
+            Word::Unknown => "inconclusive",
         };
         let counts = &self.counts;
         write!(f, "{word}: {} operations", counts.operations)?;

@@ -1,0 +1,218 @@
+//! The steps that an operator takes, in the order of docs/operations.md and docs/moving.md: moves, upgrades, nodes that join
+//! and leave.
+//!
+//! A run may end between any two steps. Mending therefore finishes whatever was begun, from the cluster's state.
+
+use anyhow::{Result, ensure};
+use ottla::clock;
+use tokio::time::sleep;
+
+use super::{LOOK_EVERY, Nemesis, numbers, stop};
+use crate::fault::plan::{Build, Who};
+use crate::fault::run::{RECOVER_WITHIN, not_whole, patience};
+use crate::fault::scenario::met;
+use crate::fault::shared::TOPIC;
+use crate::history::Datum;
+
+/// What a node writes when an older release can open its metadata.
+const WRITTEN_ANEW: &str = "form of the lower feature level";
+
+impl Nemesis {
+    /// Moves every partition. If nobody does it now, nothing moves.
+    pub(super) async fn move_partitions(&mut self) {
+        if self.homes.is_empty() {
+            let view = self.shared.view.borrow();
+            let partitions = view.partitions.iter();
+            self.homes = partitions.map(|known| known.replicas.clone()).collect();
+        }
+        let nodes = self.cluster.borrow().ids();
+        let fewest = self.replication.saturating_sub(1).max(1);
+        let mut draw = || {
+            let count = fewest + self.rng.index(self.replication - fewest + 1);
+            let mut left = nodes.clone();
+            let mut chosen = Vec::new();
+            while chosen.len() < count && !left.is_empty() {
+                chosen.push(left.swap_remove(self.rng.index(left.len())));
+            }
+            chosen
+        };
+        let homes: Vec<_> = self.homes.iter().map(|_| draw()).collect();
+        self.record(
+            "move",
+            Datum::Vector(homes.iter().map(|home| numbers(home)).collect()),
+        );
+        if self.shared.move_to(TOPIC, &homes).await.is_ok() {
+            self.shared.meet(met::MOVE);
+        }
+    }
+
+    pub(super) async fn move_to_directory(&self, who: Who, number: usize) {
+        let (ids, data) = (self.nodes(who), self.cluster.borrow().data_dirs());
+        self.record("move-to-directory", numbers(&ids));
+        for id in ids {
+            if let Some(path) = data.get(&id).and_then(|dirs| dirs.get(number)) {
+                // A node that is not up yet moves nothing.
+                let _ = self.shared.move_to_directory(id, path).await;
+            }
+        }
+    }
+
+    /// Moves every partition back to where it was at first, if any has moved.
+    pub(super) async fn move_back(&self) {
+        if !self.homes.is_empty() {
+            self.record("move-back", Datum::Nil);
+            let request = async || self.shared.move_to(TOPIC, &self.homes).await;
+            self.retry("partitions can't be moved back", request).await;
+        }
+    }
+
+    pub(super) async fn downgrade(&mut self) -> Result<()> {
+        self.record("downgrade", Datum::Nil);
+        self.is_downgraded = true;
+        let request = async || self.shared.set_feature_level(Build::Older).await;
+        self.retry("the feature level can't be lowered", request)
+            .await;
+        for id in self.nodes(Who::All) {
+            if !self.await_line(id, WRITTEN_ANEW, RECOVER_WITHIN).await? && !self.shared.is_over() {
+                self.shared.problem(format!(
+                    "node {id} does not rewrite its metadata after a downgrade"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn install(&self, ids: &[i32], build: Build) -> Result<()> {
+        let name = match build {
+            Build::Current => "install-current",
+            Build::Older => "install-older",
+        };
+        self.record(name, numbers(ids));
+        for id in ids {
+            self.cluster.borrow_mut().install(*id, build)?;
+            if build == Build::Current && !self.shared.is_over() {
+                self.shared.meet(met::UPGRADE);
+            }
+        }
+        Ok(())
+    }
+
+    /// Upgrades the nodes that still have the older release, and raises the feature level.
+    pub(super) async fn finish_upgrade(&mut self) -> Result<()> {
+        if !std::mem::take(&mut self.is_downgraded) {
+            return Ok(());
+        }
+        let older = self.cluster.borrow().older();
+        for id in older {
+            self.install(&[id], Build::Current)?;
+            self.restart(id).await?;
+        }
+        self.record("upgrade", Datum::Nil);
+        let request = async || self.shared.set_feature_level(Build::Current).await;
+        self.retry("the feature level can't be raised", request)
+            .await;
+        Ok(())
+    }
+
+    /// Restarts every node with the spare one among its peers, and starts that.
+    pub(super) async fn grow(&mut self) -> Result<()> {
+        let spare = self.cluster.borrow().spare()?;
+        self.cluster.borrow_mut().is_grown = true;
+        for id in self.nodes(Who::All) {
+            self.restart(id).await?;
+        }
+        self.shared.members.borrow_mut().push(spare);
+        self.start(spare).await
+    }
+
+    pub(super) async fn decommission(&self, id: i32) {
+        self.record("decommission", numbers(&[id]));
+        self.cluster.borrow_mut().leaving = Some(id);
+        let request = async || self.shared.decommission(id).await;
+        self.retry(&format!("node {id} can't be decommissioned"), request)
+            .await;
+    }
+
+    /// Lets a decommissioned node leave and join again, then takes the spare one out.
+    pub(super) async fn shrink(&mut self) -> Result<()> {
+        if !self.cluster.borrow().is_grown {
+            return Ok(());
+        }
+        let spare = self.cluster.borrow().spare()?;
+        let leaving = self.cluster.borrow().leaving;
+        if leaving != Some(spare) {
+            if let Some(id) = leaving {
+                self.await_departure(id).await?;
+                self.start(id).await?;
+            }
+            self.decommission(spare).await;
+        }
+        self.await_departure(spare).await?;
+        self.cluster.borrow_mut().is_grown = false;
+        self.shared.members.borrow_mut().retain(|id| *id != spare);
+        self.order.retain(|id| *id != spare);
+        Ok(())
+    }
+
+    /// Waits as `ottla broker decommission --wait` does. Then the node's data are removed, and its id may join again.
+    async fn await_departure(&self, id: i32) -> Result<()> {
+        let has_left = async || {
+            ensure!(
+                !self.shared.is_registered(id).await?,
+                "it is still registered"
+            );
+            Ok(())
+        };
+        if self
+            .retry(&format!("node {id} does not leave"), has_left)
+            .await
+        {
+            self.shared.meet(met::DECOMMISSION);
+            self.record("stop", numbers(&[id]));
+            stop(&self.shared, &self.cluster, &[id]).await?;
+            self.record("wipe", numbers(&[id]));
+            self.cluster.borrow_mut().wipe(id)?;
+        }
+        self.cluster.borrow_mut().leaving = None;
+        self.record("recommission", numbers(&[id]));
+        let request = async || self.shared.recommission(id).await;
+        self.retry(&format!("node {id} can't be recommissioned"), request)
+            .await;
+        Ok(())
+    }
+
+    async fn restart(&self, id: i32) -> Result<()> {
+        self.record("stop", numbers(&[id]));
+        stop(&self.shared, &self.cluster, &[id]).await?;
+        self.start(id).await
+    }
+
+    /// Starts a node and waits until the cluster is whole, also after the clients have ended.
+    async fn start(&self, id: i32) -> Result<()> {
+        self.record("start", numbers(&[id]));
+        self.cluster.borrow_mut().start_node(id)?;
+        let whole = self.shared.become_whole(self.replication, RECOVER_WITHIN);
+        let has_failed = !self.shared.problems.borrow().is_empty();
+        if !has_failed && whole.await.is_none() {
+            self.shared.problem(not_whole());
+        }
+        Ok(())
+    }
+
+    /// Repeats a request until it succeeds. If that takes too long, `problem` is reported, and the result is false.
+    async fn retry<E: std::fmt::Display>(
+        &self,
+        problem: &str,
+        request: impl AsyncFn() -> Result<(), E>,
+    ) -> bool {
+        let until = clock::uptime() + patience(&self.shared);
+        while let Err(trouble) = request().await {
+            if clock::uptime() > until {
+                self.shared.problem(format!("{problem}: {trouble}"));
+                return false;
+            }
+            sleep(LOOK_EVERY).await;
+        }
+        true
+    }
+}
