@@ -22,6 +22,8 @@ TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 TREE = TARGET / "planted/tree"
 BUILD = TARGET / "planted/build"
 VARIABLE = "WITHOUT_RULE"
+# Names the rule whose probes count.
+PROBED = "PROBED_RULE"
 
 # Each crate that has rules, and how it names the switches.
 SWITCHES = {"src": "ottla_storage::planted", "raft/src": "crate::planted", "storage/src": "crate::planted"}
@@ -40,6 +42,11 @@ pub fn is_without(rule: &str) -> bool {{
         named
     }});
     lacking.iter().any(|name| name == rule)
+}}
+
+pub fn is_probed(rule: &str) -> bool {{
+    static PROBED: std::sync::OnceLock<String> = std::sync::OnceLock::new();
+    PROBED.get_or_init(|| std::env::var("{probed}").unwrap_or_default()) == rule
 }}
 
 /// A rule was missed here: says so for the first time, the tenth, the hundredth...
@@ -69,6 +76,18 @@ class Edit:
 
 
 @dataclass(frozen=True)
+class Probe:
+    """Counts something that must happen before a missing rule does harm. If the harness finds nothing, the counts say why."""
+
+    # What is counted, in the plural. A node logs it each time.
+    counts: str
+    file: str
+    # The statement in front of which `when`, a condition in Rust, is tested.
+    before: str
+    when: str
+
+
+@dataclass(frozen=True)
 class Rule:
     name: str
     # The file of tests/planted/rules that it stands in.
@@ -80,6 +99,7 @@ class Rule:
     beyond: str = ""
     # Rules that keep the promise without it: a cluster shows that it is missing only if they are, too.
     backed_by: tuple[str, ...] = ()
+    probes: tuple[Probe, ...] = ()
 
 
 def rules() -> list[Rule]:
@@ -87,8 +107,9 @@ def rules() -> list[Rule]:
     for path in sorted(RULES.glob("*.toml")):
         for name, row in tomllib.loads(path.read_text()).items():
             test, beyond, backed_by = row.pop("test"), row.pop("beyond", ""), tuple(row.pop("backed_by", ()))
+            probes = tuple(Probe(**probe) for probe in row.pop("probes", ()))
             edits = tuple(Edit(**edit) for edit in row.pop("edits", None) or [row])
-            found.append(Rule(name, path.stem, test, edits, beyond, backed_by))
+            found.append(Rule(name, path.stem, test, edits, beyond, backed_by, probes))
     return found
 
 
@@ -121,9 +142,19 @@ def makes_a_difference(kept: str, breaks: str) -> str:
     return "true"
 
 
+def switch_of(file: str) -> str:
+    return next(switch for crate, switch in SWITCHES.items() if file.startswith(f"{crate}/"))
+
+
+def probed(source: str, rule: str, probe: Probe) -> str:
+    begin, _ = place(source, Edit(probe.file, probe.before, ""))
+    counting = f'if {switch_of(probe.file)}::is_probed("{rule}") && ({probe.when}) {{ eprintln!("probe: {probe.counts}"); }}'
+    return f"{source[:begin]}{counting} {source[begin:]}"
+
+
 def planted(file: str, source: str, edits: list[tuple[str, Edit]]) -> str:
     """A source file with a switch at each of its rules."""
-    switch = next(switch for crate, switch in SWITCHES.items() if file.startswith(f"{crate}/"))
+    switch = switch_of(file)
     places = sorted((*place(source, edit), name, edit) for name, edit in edits)
     for (_, end, _, first), (begin, _, _, second) in zip(places, places[1:]):
         if begin < end:
@@ -148,9 +179,12 @@ def contents() -> dict[str, bytes]:
             by_file.setdefault(edit.file, []).append((rule.name, edit))
     for file, edits in by_file.items():
         files[file] = planted(file, files[file].decode(), edits).encode()
+    for rule in rules():
+        for probe in rule.probes:
+            files[probe.file] = probed(files[probe.file].decode(), rule.name, probe).encode()
     listed_rules = ", ".join(f'"{rule.name}"' for rule in rules())
     for crate in ("storage", "raft"):
-        files[f"{crate}/src/planted.rs"] = SWITCH.format(rules=listed_rules, variable=VARIABLE, missed=MISSED).encode()
+        files[f"{crate}/src/planted.rs"] = SWITCH.format(rules=listed_rules, variable=VARIABLE, probed=PROBED, missed=MISSED).encode()
         files[f"{crate}/src/lib.rs"] += b"\n#[allow(missing_docs)]\npub mod planted;\n"
     for crate in ("src", "raft/src", "storage/src"):
         # A switch has more brackets than a person would write.
