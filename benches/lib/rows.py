@@ -57,10 +57,12 @@ class Turn:
                 self.stock_client("100 B", 100, 3_000_000)
         if isinstance(server, Broker):
             self.stock_client("1 KiB, 100 partitions", 1024, 1_000_000, partitions=100)
+        rate = 1000 if is_alone else 200
         if not isinstance(server, Nats):
             self.replayed_rows()
+            self.round_trip(rate)
         if isinstance(server, Broker | Nats):
-            self.latency("end to end", 1000 if is_alone else 200, 10)
+            self.latency("end to end", rate, 10)
         self.note("memory", "MiB at most", server.memory("VmHWM"))
 
     def warm_up(self) -> None:
@@ -154,6 +156,14 @@ class Turn:
                 tracer.send_signal(signal.SIGINT)
                 tracer.communicate()
         return clients.number(r"(\d+) total", counts.read_text()) / work.records
+
+    def round_trip(self, rate: int) -> None:
+        """A record and its acknowledgement over a plain socket: the latency without a client library and its threads."""
+        if self.wants("round trip"):
+            topic = ready_topic(self.server)
+            os.sync()
+            work = clients.replay(self.server, topic, size=100, records=1, rate=rate, seconds=5 * self.scale)
+            self.note("round trip", "p99 ms", work.p99_ms)
 
     def latency(self, row: str, rate: int, seconds: float) -> None:
         if not self.wants(row):

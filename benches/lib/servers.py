@@ -45,9 +45,13 @@ class Server:
             port = free_port()
             if all(abs(port - taken) > 1 for taken in self.ports):
                 self.ports.append(port)
-        self.addresses = ",".join(f"127.0.0.1:{port}" for port in self.ports)
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self.topics = (f"t{number}" for number in itertools.count())
+
+    @property
+    def addresses(self) -> str:
+        """What clients are given."""
+        return ",".join(f"127.0.0.1:{port}" for port in self.ports)
 
     def __enter__(self) -> Self:
         self.home = Path(tempfile.mkdtemp(prefix=f"bench-{self.name}-"))
@@ -119,10 +123,17 @@ class Server:
 
 
 class Bare(Server):
+    """The first node leads every partition."""
+
     name = "bare"
 
+    @property
+    def addresses(self) -> str:
+        return f"127.0.0.1:{self.ports[0]}"
+
     def command(self, node: int, data: Path) -> list[object]:
-        return [BUILT / "bare", self.addresses, data]
+        addresses = [f"127.0.0.1:{port}" for port in self.ports]
+        return [BUILT / "bare", addresses[node], data, *([] if node else addresses[1:])]
 
 
 class Broker(Server):

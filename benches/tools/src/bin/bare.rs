@@ -1,11 +1,13 @@
 //! The baseline: receives the frames of `replay`, checks each batch's CRC and appends it to a file; answers fetches with `sendfile`.
 //!
-//! `bare ADDRESS DIRECTORY`. One blocking thread, one connection at a time. No index, no offsets, no sync, no look at records.
+//! `bare ADDRESS DIRECTORY [FOLLOWER...]`. One blocking thread, one connection at a time. No index, no offsets, no sync, no look at
+//! records. Followers are further `bare`s: they get each request, its batches by `sendfile`, and answer before this one does.
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::{Read, Seek, Write};
 use std::net::{TcpListener, TcpStream};
+use std::ops::Range;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
@@ -21,7 +23,7 @@ fn main() -> Result<()> {
     let argument = |index| {
         std::env::args()
             .nth(index)
-            .context("bare ADDRESS DIRECTORY")
+            .context("bare ADDRESS DIRECTORY [FOLLOWER...]")
     };
     let directory = argument(2)?;
     let mut memory = vec![0; FRAME_BYTES_MAX + PAGE];
@@ -35,12 +37,19 @@ fn main() -> Result<()> {
 /// Produce version 7 and Fetch version 4, for one topic.
 fn serve(mut socket: &TcpStream, directory: &Path, buffer: &mut [u8]) -> Result<()> {
     socket.set_nodelay(true)?;
-    let mut files = HashMap::new();
+    let (mut files, mut followers) = (HashMap::new(), Vec::new());
+    let mut addresses = std::env::args().skip(3);
     let (mut answer, mut position) = (Vec::new(), 0);
     while socket.read_exact(&mut buffer[..4]).is_ok() {
         let size = (&buffer[..]).get_u32() as usize;
         socket.read_exact(&mut buffer[4..4 + size])?;
-        let mut request = &buffer[4..4 + size];
+        // At the first request: the followers may start later than this one.
+        for address in addresses.by_ref() {
+            let follower = TcpStream::connect(address)?;
+            follower.set_nodelay(true)?;
+            followers.push(follower);
+        }
+        let (mut request, mut unsent) = (&buffer[4..4 + size], &buffer[..4 + size]);
         let (api, _version, correlation) =
             (request.get_i16(), request.get_i16(), request.get_i32());
         // The null client id, and the fields up to the topic's name.
@@ -72,24 +81,40 @@ fn serve(mut socket: &TcpStream, directory: &Path, buffer: &mut [u8]) -> Result<
                 let batch = request.split_off(..length).context("a batch")?;
                 ensure!(BatchView::parse(batch)?.is_crc_valid(), "wrong CRC");
                 file.write_all(batch)?;
+                let head = &unsent[..unsent.len() - request.len() - length];
+                for follower in &followers {
+                    let end = file.stream_position()?;
+                    send(follower, head, file, end - length as u64..end)?;
+                }
+                unsent = request;
                 answer.put_bytes(0, 26);
             } else {
                 let (_offset, length) = (request.get_i64(), request.get_u32());
                 answer.put_bytes(0, 22);
                 answer.put_u32(length);
-                rustix::net::send(socket, sized(&mut answer, length)?, SendFlags::MORE)?;
                 let end = position + u64::from(length);
-                while position < end {
-                    let left = usize::try_from(end - position)?;
-                    let sent = rustix::fs::sendfile(socket, &file, Some(&mut position), left)?;
-                    ensure!(sent > 0, "a fetch beyond the end");
-                }
+                send(socket, sized(&mut answer, length)?, file, position..end)?;
+                position = end;
             }
         }
         if api == PRODUCE {
             answer.put_i32(0);
+            for follower in &mut followers {
+                follower.read_exact(&mut buffer[..answer.len()])?;
+            }
             socket.write_all(sized(&mut answer, 0)?)?;
         }
+    }
+    Ok(())
+}
+
+/// Sends `head`, then a part of a file.
+fn send(socket: &TcpStream, head: &[u8], file: &File, mut part: Range<u64>) -> Result<()> {
+    rustix::net::send(socket, head, SendFlags::MORE)?;
+    while !part.is_empty() {
+        let left = usize::try_from(part.end - part.start)?;
+        let sent = rustix::fs::sendfile(socket, file, Some(&mut part.start), left)?;
+        ensure!(sent > 0, "a fetch beyond the end");
     }
     Ok(())
 }
