@@ -259,7 +259,7 @@ impl LogShared {
     /// The log now ends at `end`, and what was flushed above is void. `generation` is that of the next view.
     ///
     /// Journaled as dirty: the record is synced before any file is touched. Nothing has changed if the journal does not take
-    /// it.
+    /// it; otherwise [`LogShared::post_counted`] must follow.
     pub(crate) fn begin_truncation(self: &Arc<Self>, view: &LogView) -> io::Result<()> {
         let mut durable = self.lock();
         let before = durable.flushed;
@@ -277,6 +277,8 @@ impl LogShared {
         durable.journaled = durable.flushed;
         durable.is_dirty = true;
         self.arm(&mut durable);
+        // Counted before the view is shown: a timer must not mark the log clean while its job is not posted yet.
+        self.jobs.fetch_add(1, Ordering::AcqRel);
         Ok(())
     }
 
@@ -297,7 +299,8 @@ impl LogShared {
 
     /// The view that a flush is about to sync. Requests that come later queue another flush.
     pub(crate) fn take_for_flush(&self) -> Arc<LogView> {
-        self.is_flush_queued.store(false, Ordering::Release);
+        // A swap, so that the view of every request that found this flush queued is seen.
+        self.is_flush_queued.swap(false, Ordering::AcqRel);
         self.view.load_full()
     }
 
@@ -324,6 +327,11 @@ impl LogShared {
         let written = Arc::clone(&self.lock().written_epochs);
         if Arc::ptr_eq(&written, &view.epochs) || *written == *view.epochs {
             return Ok(());
+        }
+        // A flush may overtake the job of a truncation. Without the journal's record, a power cut would bring the truncated
+        // records back without their epochs.
+        if view.generation > 0 && self.is_mark_unsynced() {
+            self.directory.journal.sync().map_err(Fault::Sync)?;
         }
         let text = encode_epochs(&view.epochs);
         replace_file(
@@ -418,6 +426,14 @@ impl LogShared {
         job: impl FnOnce(&Arc<Directory>, &Arc<Self>) + Send + 'static,
     ) {
         self.jobs.fetch_add(1, Ordering::AcqRel);
+        self.post_counted(job);
+    }
+
+    /// Posts a job that is counted already.
+    pub(super) fn post_counted(
+        self: &Arc<Self>,
+        job: impl FnOnce(&Arc<Directory>, &Arc<Self>) + Send + 'static,
+    ) {
         let shared = Arc::clone(self);
         self.directory.queue.post(Box::new(move |directory| {
             job(directory, &shared);

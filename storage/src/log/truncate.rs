@@ -319,7 +319,7 @@ impl PartitionLog {
             producer_expiry: self.config.producers.expiry,
         };
         self.shared
-            .post(move |directory, log| truncation.run(directory, log));
+            .post_counted(move |directory, log| truncation.run(directory, log));
         Ok(())
     }
 }

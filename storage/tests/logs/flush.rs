@@ -79,3 +79,26 @@ fn jobs_catch_up_after_a_long_flush() {
     assert!(sealed.count() > 5);
     assert_eq!(bench.events.of(key(0)).len(), 2);
 }
+
+/// Whenever the power goes, the records that come back have their epochs.
+#[test]
+fn a_flush_that_overtakes_a_truncation_keeps_epochs_and_records_together() {
+    for seed in 0..200 {
+        let (disk, config) = (SimDisk::new(), small_config());
+        let (bench, mut log) = open(&disk, &config);
+        append_values(&mut log, epoch(1), &["kept"]);
+        append_values(&mut log, epoch(2), &["cut"]);
+        bench.close(log);
+        Arc::into_inner(bench).unwrap().dir.stop(1).unwrap();
+        let (bench, mut log) = open(&disk, &config);
+        log.request_flush();
+        log.truncate_to(offset(1), arrival().now).unwrap();
+        disk.crash_in(seed % 10, seed);
+        bench.dir.run_pending();
+        disk.crash(seed);
+        let (_bench, log) = open(&disk, &config);
+        for (base, epoch) in batch_epochs(&log) {
+            assert_eq!(log.view().epoch_at(base), Some(epoch), "seed {seed}");
+        }
+    }
+}
