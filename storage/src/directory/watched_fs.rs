@@ -20,6 +20,8 @@ use crate::time::WallMillis;
 
 /// What a disk that works is expected to write at least: 32 MB/s.
 const BYTES_PER_MILLISECOND: u64 = 32_000;
+/// The kernel may have written most of the bytes long ago, and a disk that hangs must still be noticed.
+const ALLOWANCE_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct WatchedFs {
@@ -41,7 +43,7 @@ impl Watcher {
 
     /// Watches a call that has so many bytes to bring to the disk.
     fn while_writing<T>(&self, bytes: u64, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let allowance = Duration::from_millis(bytes / BYTES_PER_MILLISECOND);
+        let allowance = Duration::from_millis(bytes / BYTES_PER_MILLISECOND).min(ALLOWANCE_MAX);
         let due = self.clock.mono().saturating_add(allowance);
         self.judged(self.watch.during(due, call))
     }
