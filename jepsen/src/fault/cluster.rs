@@ -286,7 +286,9 @@ impl Cluster {
         node.child = None;
         // One that has just begun does not listen for signals yet, and has nothing to put in order.
         let is_in_order = status.success() || status.signal() == Some(Signal::TERM.as_raw());
-        let may_end = node.has_failed_disk || self.leaving == Some(id);
+        // A decommissioned node ends with 0, or with 1 if it learns of it while it starts.
+        let has_left = self.leaving == Some(id) && matches!(status.code(), Some(0 | 1));
+        let may_end = node.has_failed_disk || has_left;
         if !(may_end || node.is_stopping && is_in_order) {
             let how = if node.is_stopping { "" } else { " unasked" };
             let finding = format!("node {id} ended{how}: {status}");

@@ -82,7 +82,9 @@ impl Nemesis {
             if let Step::Kill(who) | Step::PowerCut(who) = step
                 && !self.aim_at(*who).await?
             {
-                self.shared.meet(met::KILL_LEFT_OUT);
+                if !self.shared.is_over() {
+                    self.shared.meet(met::KILL_LEFT_OUT);
+                }
                 self.carry_out(&Step::Mend).await?;
                 return self.await_whole().await;
             }

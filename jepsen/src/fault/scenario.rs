@@ -337,7 +337,7 @@ pub const ALL: &[Scenario] = &[
         name: "rolling-upgrade",
         about: "the nodes go back to an older release and forward again one after the other; some are killed while releases are mixed",
         faults: &[Fault::Upgrade, Fault::Maintenance, Fault::Kill],
-        must_meet: &[met::UPGRADE, met::LEADER_CHANGE],
+        must_meet: &[met::UPGRADE, met::DEATH, met::LEADER_CHANGE],
         draw: rolling_upgrade,
         ..DEFAULT
     },
@@ -345,7 +345,7 @@ pub const ALL: &[Scenario] = &[
         name: "decommission",
         about: "a new node joins, and an old one leaves while any node dies; it comes back with an empty disk, and the new one leaves",
         faults: &[Fault::Move, Fault::Maintenance, Fault::Kill],
-        must_meet: &[met::DECOMMISSION, met::LEADER_CHANGE],
+        must_meet: &[met::DECOMMISSION, met::DEATH, met::LEADER_CHANGE],
         needs_a_spare: true,
         draw: decommission,
         ..DEFAULT
