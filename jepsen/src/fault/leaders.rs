@@ -36,11 +36,10 @@ impl Leaders {
         let known = *epochs.entry(epoch).or_insert(leader);
         let is_offline = |id: &&i32| told.offline_replicas.contains(id);
         if known != leader {
-            Some(format!("nodes {known} and {leader} lead"))
-        } else {
-            let offline = told.isr_nodes.iter().find(is_offline)?;
-            Some(format!("node {offline} is in sync and offline"))
+            return Some(format!("nodes {known} and {leader} lead"));
         }
+        let offline = told.isr_nodes.iter().find(is_offline)?;
+        Some(format!("node {offline} is in sync and offline"))
     }
 }
 
