@@ -112,6 +112,10 @@ impl State {
 }
 
 impl Shared {
+    pub(super) fn is_closing(&self) -> bool {
+        self.is_closing.load(Ordering::Relaxed)
+    }
+
     pub(super) fn with_state<R>(&self, f: impl FnOnce(&mut State) -> R) -> R {
         f(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -148,7 +152,7 @@ impl Shared {
                 "no space to write the quorum log: this node takes no part until there is some"
             );
         }
-        !self.is_closing.load(Ordering::Relaxed)
+        !self.is_closing()
     }
 
     pub(super) fn fail(&self, error: &io::Error) {

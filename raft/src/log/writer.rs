@@ -248,7 +248,13 @@ impl Writer {
             self.push_op(op)?;
             ops.pop_front();
         }
-        self.flush()
+        self.flush()?;
+        // A shutdown waits for this group, and the directory may be opened again right after it.
+        if self.shared.is_closing() {
+            self.keep_house();
+            self.settle_spare()?;
+        }
+        Ok(())
     }
 
     /// The committed index rides along: losing it costs a slower start, never an entry.
