@@ -2,7 +2,7 @@
 //!
 //! - Everything that may wait for a disk is watched. Reads and page-cache writes are not: the cores make them inline,
 //!   and a core that hangs in one stops publishing its own tick.
-//! - A sync begins to age once a slow disk would have written its bytes: a busy disk is not taken for one that hangs.
+//! - A sync begins to age once a slow disk would have written its bytes.
 //! - A failing disk is noticed here also when a client's read meets it: else clients would be sent back to it for ever.
 
 use std::io::{self, IoSlice};
