@@ -29,6 +29,7 @@ use crate::time::WallMillis;
 use crate::view::{Active, LogReader, LogView};
 
 mod append;
+mod backlog;
 mod cleaning;
 mod config;
 pub(crate) mod files;
@@ -52,9 +53,6 @@ pub(crate) use retention::{expires_at, removable, tell};
 pub(crate) use shared::{LogShared, Opened};
 pub use truncate::TruncateError;
 pub(crate) use truncate::{TruncationSlot, observe};
-
-/// File jobs that may be outstanding before appends are refused: a disk that is this far behind needs relief.
-const JOBS_MAX: usize = 64;
 
 /// The writer of one log.
 #[derive(Debug)]

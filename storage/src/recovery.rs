@@ -155,10 +155,7 @@ impl Site {
         name: &str,
         config: Arc<LogConfig>,
     ) -> Self {
-        let home = Home {
-            fs: Arc::clone(&directory.fs),
-            dir: directory.path.join(name),
-        };
+        let home = Home::new(Arc::clone(&directory.fs), directory.path.join(name));
         Self {
             key,
             home: Arc::new(home),

@@ -7,7 +7,7 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
@@ -81,9 +81,19 @@ impl FileKind {
 pub(crate) struct Home {
     pub(crate) fs: Arc<dyn Fs>,
     pub(crate) dir: PathBuf,
+    /// Jobs on these files that are posted to the I/O thread and not done.
+    pub(crate) jobs: AtomicUsize,
 }
 
 impl Home {
+    pub(crate) fn new(fs: Arc<dyn Fs>, dir: PathBuf) -> Self {
+        Self {
+            fs,
+            dir,
+            jobs: AtomicUsize::new(0),
+        }
+    }
+
     pub(crate) fn path(&self, base: Offset, kind: FileKind) -> PathBuf {
         self.dir.join(kind.name(base))
     }

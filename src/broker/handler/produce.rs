@@ -7,6 +7,7 @@
 //!   front of a log that is not open is dropped then, so that a client that tries again does not have it twice.
 //! - A broker that was stopped for a while appends nothing before it knows that it still leads: see
 //!   [`pauses`](crate::broker::pauses).
+//! - A request for a log whose disk is behind waits before it is appended, and its connection with it.
 //! - `acks=0` gets no answer, and a failure of any partition closes the connection: nothing else
 //!   would make the client look for the leader again.
 
@@ -50,6 +51,8 @@ use checks::{Checks, ToCheck};
 /// A log that is being opened or made is waited for at least so long, however short the client's time is: that is about
 /// acknowledgements, and a batch would be dropped for a log that nobody has needed yet.
 const OPENING_WAIT_MIN: Duration = Duration::from_secs(2);
+/// Timers count milliseconds: a shorter pause would be many times too long.
+const PAUSE_MIN: Duration = Duration::from_micros(500);
 /// Versions in which the client knows zstd, and topics have ids instead of names.
 const ZSTD_SINCE: i16 = 7;
 const TOPIC_IDS_SINCE: i16 = 13;
@@ -256,6 +259,7 @@ fn begin(cx: Context, frame: BytesMut, plan: Plan) -> Reply {
     };
     let mut rest = frame;
     let mut consumed = 0;
+    let mut pause = Duration::ZERO;
     for (part, asked) in plan.parts.iter().enumerate() {
         // Parts that hold no bytes of the frame have none to cut off.
         let mut bytes = BytesMut::new();
@@ -265,6 +269,9 @@ fn begin(cx: Context, frame: BytesMut, plan: Plan) -> Reply {
             consumed = asked.range.end;
         }
         if let Ok(replica) = &asked.target {
+            if let View::Led(led) = &**replica.view() {
+                pause = pause.max(led.log.write_pause(bytes.len()));
+            }
             checks.add(ToCheck {
                 part,
                 bytes,
@@ -274,12 +281,16 @@ fn begin(cx: Context, frame: BytesMut, plan: Plan) -> Reply {
             });
         }
     }
-    if checks.begin() {
+    let must_pause = pause >= PAUSE_MIN;
+    if checks.begin() && !must_pause {
         return append(cx, plan, checks);
     }
     Reply::held(async move {
         let start = clock::mono();
         let checks = checks.finish(&cx.broker.workers).await;
+        if must_pause {
+            tokio::time::sleep(pause).await;
+        }
         // The client's time is for acknowledgements.
         let deadline = plan.deadline.saturating_add(clock::mono().since(start));
         let plan = Plan { deadline, ..plan };

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::{Growing, JOBS_MAX, PartitionLog};
+use super::{Growing, PartitionLog};
 use crate::batch::BatchHeader;
 use crate::directory::{Directory, Fault};
 use crate::ids::Offset;
@@ -58,11 +58,6 @@ impl PartitionLog {
             (None, None) => 0,
         };
         age > age_max
-    }
-
-    /// Whether so much file work is outstanding that more would only pile up.
-    pub(super) fn is_backlogged(&self) -> bool {
-        self.shared.jobs() >= JOBS_MAX
     }
 
     /// Ends the active segment at the log end and goes on in a new one.

@@ -36,9 +36,7 @@ pub(crate) struct LogShared {
     durable: Mutex<Durable>,
     is_flush_queued: AtomicBool,
     are_names_unsynced: AtomicBool,
-    /// File jobs posted and not done.
-    jobs: AtomicUsize,
-    /// Those of them that met a shortage and wait for another try.
+    /// File jobs that met a shortage and wait for another try.
     retries: AtomicUsize,
     /// Files that are longer than their segment since a truncation.
     tails: Mutex<Vec<Tail>>,
@@ -121,7 +119,6 @@ impl LogShared {
             durable: Mutex::new(durable),
             is_flush_queued: AtomicBool::new(false),
             are_names_unsynced: AtomicBool::new(false),
-            jobs: AtomicUsize::new(0),
             retries: AtomicUsize::new(0),
             tails: Mutex::default(),
             leaving: Mutex::default(),
@@ -278,7 +275,7 @@ impl LogShared {
         durable.is_dirty = true;
         self.arm(&mut durable);
         // Counted before the view is shown: a timer must not mark the log clean while its job is not posted yet.
-        self.jobs.fetch_add(1, Ordering::AcqRel);
+        self.home.jobs.fetch_add(1, Ordering::AcqRel);
         Ok(())
     }
 
@@ -425,7 +422,7 @@ impl LogShared {
         self: &Arc<Self>,
         job: impl FnOnce(&Arc<Directory>, &Arc<Self>) + Send + 'static,
     ) {
-        self.jobs.fetch_add(1, Ordering::AcqRel);
+        self.home.jobs.fetch_add(1, Ordering::AcqRel);
         self.post_counted(job);
     }
 
@@ -437,7 +434,7 @@ impl LogShared {
         let shared = Arc::clone(self);
         self.directory.queue.post(Box::new(move |directory| {
             job(directory, &shared);
-            shared.jobs.fetch_sub(1, Ordering::AcqRel);
+            shared.home.jobs.fetch_sub(1, Ordering::AcqRel);
         }));
     }
 
@@ -446,13 +443,13 @@ impl LogShared {
         self: &Arc<Self>,
         job: impl FnOnce(&Arc<Directory>, &Arc<Self>) + Send + 'static,
     ) {
-        self.jobs.fetch_add(1, Ordering::AcqRel);
+        self.home.jobs.fetch_add(1, Ordering::AcqRel);
         self.retries.fetch_add(1, Ordering::AcqRel);
         let shared = Arc::clone(self);
         self.directory.after(RETRY_AFTER, move |directory| {
             shared.retries.fetch_sub(1, Ordering::AcqRel);
             job(directory, &shared);
-            shared.jobs.fetch_sub(1, Ordering::AcqRel);
+            shared.home.jobs.fetch_sub(1, Ordering::AcqRel);
         });
     }
 
@@ -467,6 +464,6 @@ impl LogShared {
 
     /// File jobs posted and not done.
     pub(crate) fn jobs(&self) -> usize {
-        self.jobs.load(Ordering::Acquire)
+        self.home.jobs.load(Ordering::Acquire)
     }
 }

@@ -94,10 +94,7 @@ impl LogDir {
             return Err(MoveError::Offline);
         }
         let dir = self.note_future(key, &state.topic)?;
-        let home = Home {
-            fs: Arc::clone(&to.fs),
-            dir,
-        };
+        let home = Home::new(Arc::clone(&to.fs), dir);
         let text = partition_metadata::encode(key.log);
         let path = home.dir.join(partition_metadata::FILE);
         replace_file(&*to.fs, &path, text.as_bytes()).map_err(|fault| judged(to, fault))?;

@@ -369,6 +369,26 @@ fn a_timestamp_leads_to_the_first_record_that_late() {
     check(&bench.create(key(0), &small_config()).unwrap());
 }
 
+/// A producer at the disk's limit left the I/O thread no time to delete segments: 48 GB lay where retention allowed 12, and then
+/// appends were refused.
+#[test]
+fn writers_are_slowed_down_while_file_work_piles_up() {
+    let bench = bench();
+    let mut log = bench.create(key(0), &small_config()).unwrap();
+    let mut pauses = Vec::new();
+    while append(&mut log, epoch(3), batch(&["value"], 1_000_000)).is_ok() {
+        pauses.push(log.view().write_pause(1_000_000).as_millis());
+    }
+    pauses.dedup();
+    assert_eq!(
+        (&pauses[..4], pauses.last()),
+        (&[0, 1, 4, 9][..], Some(&250))
+    );
+    let view = log.view();
+    bench.dir.run_pending();
+    assert!(view.write_pause(1_000_000).is_zero());
+}
+
 /// Lookups failed on a batch that decompresses to more than 64 MiB.
 #[test]
 fn a_timestamp_is_found_in_a_batch_of_any_size() {

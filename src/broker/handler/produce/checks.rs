@@ -49,6 +49,9 @@ impl Checks {
 
     /// Checks the rest on other threads.
     pub(super) async fn finish(self, workers: &Workers) -> Self {
+        if self.checked_count == self.batches.len() {
+            return self;
+        }
         let mut checks = Some(self);
         let go_on = move |work_max| {
             let is_done = checks.as_mut().is_some_and(|checks| checks.go_on(work_max));
