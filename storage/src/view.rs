@@ -11,7 +11,9 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
-use crate::batch::{BatchHeader, BatchView, DecompressError, Outline, WalkError, WalkLimits, walk};
+use crate::batch::{
+    BatchHeader, BatchView, DecompressError, Outline, TimestampType, WalkError, WalkLimits, walk,
+};
 use crate::directory::Fault;
 use crate::epoch_cache::{EpochCache, EpochEnd, EpochEntry};
 use crate::fs::{File, read_exact_at};
@@ -401,6 +403,29 @@ impl LogView {
         Ok(None)
     }
 
+    /// The timestamp of the first record at or above `offset`, if there is one and it has a timestamp. Only batch headers are
+    /// read, so inside a batch it is interpolated between the first and the highest timestamp.
+    ///
+    /// # Errors
+    /// A damaged segment.
+    pub fn timestamp_near(&self, offset: Offset) -> Result<Option<WallMillis>, ReadError> {
+        let mut offset = offset.max(self.log_start);
+        for segment in (self.segment_at(offset)..).map_while(|at| self.visible(at)) {
+            let fault = |source| ReadError::Segment {
+                base: segment.base(),
+                source,
+            };
+            while let Some((_, header)) = segment.first_batch_reaching(offset).map_err(fault)? {
+                // Compaction leaves empty batches.
+                if header.record_count() > 0 {
+                    return Ok(interpolate(&header, offset));
+                }
+                offset = header.next_offset();
+            }
+        }
+        Ok(None)
+    }
+
     /// The first record that has the highest timestamp of the log.
     ///
     /// # Errors
@@ -503,6 +528,22 @@ impl LogView {
             Err(_) => Err(unreadable()),
         }
     }
+}
+
+fn interpolate(header: &BatchHeader, offset: Offset) -> Option<WallMillis> {
+    let (first, last) = (header.base_timestamp(), header.max_timestamp());
+    let is_first_known = header.attributes().timestamp_type() == TimestampType::CreateTime
+        && header.delete_horizon().is_none()
+        && (WallMillis::ZERO..last).contains(&first);
+    if !is_first_known {
+        return (last >= WallMillis::ZERO).then_some(last);
+    }
+    let skipped = i128::from(offset.since(header.base_offset()).unwrap_or(0));
+    let passed = i128::from(last.millis_since(first)) * skipped
+        / i128::from(header.last_offset_delta().max(1));
+    Some(WallMillis::from_millis(
+        first.as_millis() + i64::try_from(passed).ok()?,
+    ))
 }
 
 /// The batches from `start` on: below the bound if there is one in this segment, and as many as fit.

@@ -369,6 +369,33 @@ fn a_timestamp_leads_to_the_first_record_that_late() {
     check(&bench.create(key(0), &small_config()).unwrap());
 }
 
+#[test]
+fn the_timestamp_of_an_offset_is_exact_at_the_ends_of_a_batch_and_interpolated_within() {
+    let bench = bench();
+    let mut log = bench.create(key(0), &Arc::default()).unwrap();
+    for timestamps in [&[1000, 1001, 1100][..], &[5000]] {
+        let mut builder = BatchBuilder::new();
+        for timestamp in timestamps {
+            let record = NewRecord {
+                timestamp: WallMillis::from_millis(*timestamp),
+                ..NewRecord::default()
+            };
+            builder.append(&record).unwrap();
+        }
+        append(&mut log, epoch(3), builder.build().unwrap()).unwrap();
+    }
+    let near = |at| {
+        log.view()
+            .timestamp_near(offset(at))
+            .unwrap()
+            .map(WallMillis::as_millis)
+    };
+    assert_eq!(
+        [0, 1, 2, 3, 4].map(near),
+        [Some(1000), Some(1050), Some(1100), Some(5000), None]
+    );
+}
+
 /// A producer at the disk's limit left the I/O thread no time to delete segments: 48 GB lay where retention allowed 12, and then
 /// appends were refused.
 #[test]
