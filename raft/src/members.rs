@@ -44,6 +44,12 @@ impl Leaving {
     }
 }
 
+/// Whether some of so many live nodes without a vote are still to get one. From three voters on their number is odd, so one node may
+/// stay without.
+pub fn is_vote_due(voter_count: usize, waiting_count: usize) -> bool {
+    waiting_count > usize::from(voter_count > 2 && voter_count % 2 == 1)
+}
+
 /// The next change of the membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {

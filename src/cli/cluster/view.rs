@@ -124,9 +124,7 @@ impl View {
                 // Who stops another voter now may take the majority with it.
                 let voters = quorum.voters();
                 let waiting = self.ids(|broker| !broker.fenced && !voters.contains(&broker.id));
-                // From three voters on their number is odd: one node more follows until there is another one.
-                let is_odd = voters.len() > 2 && voters.len() % 2 == 1;
-                if waiting.len() > usize::from(is_odd) {
+                if ottla_raft::members::is_vote_due(voters.len(), waiting.len()) {
                     let waiting = joined(&waiting);
                     missing.push(format!(
                         "without a vote in the metadata quorum yet: node {waiting}"
