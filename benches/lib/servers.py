@@ -67,7 +67,9 @@ class Server:
             self.kill(node)
         if error:
             for log in self.home.glob("*.log"):
-                print(f"{self.name} {log.name}:\n{log.read_text(errors='replace')[-1500:]}")
+                lines = log.read_text(errors="replace").splitlines()
+                warnings = [line for line in lines[:-8] if " WARN " in line or " ERROR " in line]
+                print(f"{self.name} {log.name}:", *warnings[:20], *lines[-8:], sep="\n")
         shutil.rmtree(self.home)
 
     def command(self, node: int, data: Path) -> list[object]:
