@@ -10,6 +10,7 @@ pub mod apply;
 mod aside;
 pub mod assign_replicas;
 pub mod authorize;
+pub mod backlog;
 pub mod contact;
 pub mod context;
 pub mod controller_channel;
@@ -32,9 +33,9 @@ pub mod vouch;
 mod wait;
 mod workers;
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use crate::config::{LiveConfig, NodeConfig};
 use crate::coordinator::Coordinators;
@@ -84,7 +85,7 @@ pub struct Broker {
     pub pauses: Pauses,
     /// When the controller last said that this broker is alive.
     pub contact: Contact,
-    /// Counters.
+    /// Counts and times of requests.
     pub metrics: Metrics,
     /// The version of the metadata that this broker's replicas have taken in.
     pub applied: watch::Sender<ImageVersion>,
@@ -93,6 +94,7 @@ pub struct Broker {
     sessions: Mutex<SessionCache>,
     workers: Workers,
     aside: Aside,
+    backlog_lookups: Arc<Semaphore>,
     recently_live: RecentlyLive,
     all_topics: handler::metadata::AllTopics,
 }
@@ -123,6 +125,7 @@ impl Broker {
             leader_throttle: throttle(config.live.leader_rate),
             follower_throttle: throttle(config.live.follower_rate),
             id: config.node_id,
+            metrics: Metrics::new(config.live.slow_request_ms),
             live: watch::Sender::new(config.live.clone()),
             config,
             metadata,
@@ -133,15 +136,24 @@ impl Broker {
             pulses: Pulses::default(),
             pauses,
             contact,
-            metrics: Metrics::default(),
+
             applied: watch::Sender::new(ImageVersion::default()),
             registration,
             sessions: Mutex::new(SessionCache::new(session_count)),
             workers: Workers::default(),
             aside: Aside::default(),
+            backlog_lookups: Arc::new(Semaphore::new(backlog::LOOKUPS_MAX)),
             recently_live: RecentlyLive::default(),
             all_topics: handler::metadata::AllTopics::default(),
         }
+    }
+
+    /// The incremental fetch sessions that are cached.
+    pub fn fetch_session_count(&self) -> usize {
+        self.sessions
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .len()
     }
 
     /// Whether the controller has answered within the last session.

@@ -13,6 +13,7 @@ mod completions;
 mod configs;
 mod confirm;
 mod consume;
+mod debug;
 mod dev;
 mod group;
 mod log;
@@ -34,10 +35,9 @@ use clap::{Args, Parser, Subcommand};
 use self::client::{Client, HostPort};
 use self::cluster::Unhealthy;
 use self::output::{OutputFormat, PipeClosed};
+use crate::VERSION;
 use crate::node::Disks;
 
-/// The version of the package and, in a release build, the commit.
-pub const VERSION: &str = env!("VERSION_AND_COMMIT");
 /// The exit code that says that the cluster is not healthy, as rpk's.
 const UNHEALTHY: u8 = 10;
 
@@ -89,6 +89,9 @@ enum Command {
     /// Look into files of a data directory, without a node
     #[command(subcommand)]
     Log(log::Command),
+    /// Collect what a bug report needs
+    #[command(subcommand)]
+    Debug(debug::Command),
     /// Print a completion script for a shell
     Completions(completions::Options),
 }
@@ -156,6 +159,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> Exit
         Command::Cluster(command) => block_on(cluster::run(command)),
         Command::Quorum(command) => block_on(quorum::run(command)),
         Command::Bench(command) => block_on(bench::run(command)),
+        Command::Debug(command) => block_on(debug::run(command)),
         Command::Log(command) => log::run(&command),
         Command::Completions(options) => completions::run(&options),
     };

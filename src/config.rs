@@ -14,6 +14,7 @@ pub mod describe;
 mod file;
 pub mod group;
 pub mod group_keys;
+mod http;
 pub mod key;
 pub mod layers;
 mod listener;
@@ -27,6 +28,7 @@ mod units;
 mod unused_keys;
 
 pub use group::GroupConfig;
+pub use http::{DEFAULT_HTTP, HttpConfig};
 pub use layers::{ConfigSource, Layers, Overrides};
 pub(crate) use listener::Bracketed;
 pub use listener::{Endpoint, Listener, Peer, SecurityProtocol};
@@ -35,6 +37,7 @@ pub use node::{
     BrokerConfig, ControllerConfig, NetworkConfig, NodeConfig, ReplicaConfig, StorageConfig,
 };
 pub use source::{ConfigError, Origin, Sources, StaticConfig, StaticValue};
+pub(crate) use topic::min_insync_replicas;
 pub use topic::{
     Cleanup, Compression, MinInsyncReplicas, TimestampType, TopicConfig, TopicConfigError,
     ValidateRecords,

@@ -110,6 +110,14 @@ impl Coordinators {
         });
     }
 
+    /// The partitions whose groups this broker coordinates.
+    pub fn led(&self, image: &MetadataImage) -> Vec<PartitionIndex> {
+        let topic = image.topics().by_name(GROUP_TOPIC);
+        let all = topic.into_iter().flat_map(|topic| topic.partitions());
+        let led = all.filter(|(_, partition)| partition.leader == Some(self.me));
+        led.map(|(index, _)| index).collect()
+    }
+
     /// Asks the coordinator of a partition, which begins at once.
     pub fn ask<Q: Question>(&self, partition: PartitionIndex, question: Q) -> Pending<Q> {
         let (to, answered) = oneshot::channel();

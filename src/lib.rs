@@ -10,7 +10,9 @@ pub mod config;
 pub mod controller;
 pub mod coordinator;
 pub mod fetcher;
+pub mod http;
 pub mod metadata;
+pub mod monitor;
 pub mod net;
 pub mod node;
 pub mod quorum;
@@ -18,3 +20,6 @@ pub mod replica;
 pub mod telemetry;
 pub mod throttle;
 pub mod wire;
+
+/// The version of the package and, in a release build, the commit.
+pub const VERSION: &str = env!("VERSION_AND_COMMIT");

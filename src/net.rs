@@ -14,8 +14,11 @@ mod output;
 mod pace;
 pub mod peer;
 mod sendfile;
+mod stopwatch;
 
 pub use by_ip::ConnectionQuota;
 pub use connection::ConnectionLimits;
 pub use core::CoreStart;
-pub use listener::{Guard, Listener, ListenerConfig, Server, SocketOptions, StartError};
+pub use listener::{
+    ConnectionCounts, Guard, Listener, ListenerConfig, Server, SocketOptions, StartError,
+};

@@ -1,6 +1,6 @@
 //! The composition root: the only place that knows every component, and the order in which they start and stop.
 //!
-//! Start: bind the listener (a port in use must cost nothing else), lock and read the data directories, start the
+//! Start: bind the listeners (a port in use must cost nothing else), serve HTTP, lock and read the data directories, start the
 //! quorum and the controller on their thread, register this broker, start the data plane, let the broker in.
 //! Stop: the same backwards; logs are flushed and closed before the marker of a clean stop is written.
 //!
@@ -24,26 +24,30 @@ use crate::config::layers::MIN_INSYNC_REPLICAS;
 use crate::config::{Endpoint, Listener as ListenerConfig, NodeConfig};
 use crate::fetcher::Fetchers;
 use crate::metadata::{BrokerEpoch, MetadataImage, Publisher};
+use crate::monitor::Monitor;
 use crate::net::{Listener, SocketOptions};
 use crate::quorum::QuorumError;
 use crate::replica::replicas::Outbound;
 use crate::replica::{ReplicaMap, Replicas, following, isr_change, worker};
-use crate::telemetry::replication::Replication;
+use crate::telemetry::counters::Counters;
 
 mod cleaner;
 mod data_plane;
 mod desk;
 mod directories;
+mod http;
 mod log_sizes;
 mod memory;
 mod names;
 mod probe;
 mod quorum;
+mod systemd;
 
 use data_plane::DataPlane;
 use desk::Desk;
 use directories::Directories;
 use quorum::{QuorumThread, registration};
+use systemd::Systemd;
 
 /// Connections of other nodes that wait to be accepted: few, so this never matters.
 const QUORUM_BACKLOG: i32 = 128;
@@ -210,13 +214,16 @@ pub struct Node {
     config: NodeConfig,
     address: SocketAddr,
     endings: Receiver<Ending>,
-    counters: Arc<Replication>,
+    counters: Arc<Counters>,
     broker: Arc<Broker>,
     lifecycle: Lifecycle,
     fetchers: Fetchers,
     data_plane: DataPlane,
     quorum: QuorumThread,
     directories: Directories,
+    monitor: Arc<Monitor>,
+    _http: http::Http,
+    _systemd: Systemd,
 }
 
 impl Node {
@@ -226,12 +233,22 @@ impl Node {
     /// [`StartError`]; nothing is left running, and what was made on disk is what a retry uses.
     pub fn start(config: NodeConfig, disks: &Disks) -> Result<Self, StartError> {
         let (ending, endings) = Endings::new();
+        let (publisher, counters) = (Publisher::default(), Arc::<Counters>::default());
+        let monitor = Arc::new(Monitor::new(config.clone(), counters.clone()));
+        let systemd = Systemd::start(monitor.clone()).map_err(StartError::Thread)?;
         let listeners = bind(&config, &ending)?;
         let quorum_listener = bind_quorum(&config, &ending)?;
+        let http = http::start(&config, &monitor, &ending)?;
         let endpoints = advertised(&config, &listeners);
         let map = Arc::new(ReplicaMap::default());
         let directories = Directories::start(&config, &disks.storage, &map)?;
-        let (publisher, counters) = (Publisher::default(), Arc::<Replication>::default());
+        monitor.opened(
+            directories
+                .all()
+                .iter()
+                .map(|dir| dir.unrecovered().len())
+                .sum(),
+        );
         let quorum = QuorumThread::start(
             &config,
             disks,
@@ -244,6 +261,7 @@ impl Node {
             Ok(quorum) => quorum,
             Err(error) => return Err(directories.unused(error)),
         };
+        http.announce();
         let (isr_proposals, proposed) = isr_change::queue();
         let (fetch_orders, ordered) = following::queue();
         let outbound = Outbound {
@@ -267,6 +285,7 @@ impl Node {
             command: registration,
         };
         let broker = Arc::new(Broker::new(config.clone(), publisher, side.admin, replicas));
+        monitor.joined(broker.clone());
         quorum.serve(Desk::new(side.service, broker.clone()));
         let channel = broker.admin.channel().clone();
         let carrying = alter_partition::run(broker.clone(), channel.clone(), proposed);
@@ -319,13 +338,20 @@ impl Node {
             data_plane,
             quorum,
             directories,
+            monitor,
+            _http: http,
+            _systemd: systemd,
         };
         let served = match node.quorum.wait_for(live) {
             Ok(()) => node.data_plane.serve(&node.config, listeners),
             Err(error) => Err(error),
         };
         match served {
-            Ok(()) => Ok(node),
+            Ok(listeners) => {
+                node.monitor.serving(listeners);
+                systemd::notify(systemd::READY);
+                Ok(node)
+            }
             Err(error) => {
                 if error.is_fatal() {
                     std::mem::forget(node);
@@ -357,6 +383,8 @@ impl Node {
     /// Stops: hands leaderships over, finishes the requests in flight, flushes and closes every log, marks the stop as
     /// clean.
     pub fn stop(self) {
+        self.monitor.stopping();
+        systemd::notify(systemd::STOPPING);
         self.leave();
         self.broker.admin.stop();
         tracing::info!("stopping: finishing requests in flight");
@@ -463,6 +491,13 @@ async fn reached(mut state: watch::Receiver<State>, wanted: State) {
     let _ = state.wait_for(|state| *state >= wanted).await;
 }
 
+fn hostname() -> String {
+    rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned()
+}
+
 fn unspecified() -> SocketAddr {
     SocketAddr::from(([0, 0, 0, 0], 0))
 }
@@ -520,11 +555,7 @@ fn bind_quorum(config: &NodeConfig, ending: &Endings) -> Result<Option<Listener>
 
 /// What clients are told, now that every listener has its port.
 fn advertised(config: &NodeConfig, listeners: &[Listener]) -> Vec<Endpoint> {
-    let hostname = rustix::system::uname()
-        .nodename()
-        .to_string_lossy()
-        .into_owned();
-    config.advertised_endpoints(&hostname, |wanted| {
+    config.advertised_endpoints(&hostname(), |wanted| {
         let position = config
             .listeners
             .iter()

@@ -15,6 +15,7 @@ pub mod placement;
 pub mod replicas;
 pub mod request;
 mod settings;
+pub mod stats;
 pub mod view;
 pub mod worker;
 
@@ -39,10 +40,12 @@ use isr_change::IsrAnswer;
 use replicas::Outbound;
 use request::{Refusal, Submission};
 use settings::PartitionConfig;
+use stats::FollowerEnds;
 use view::{Published, View, Watch};
 use worker::WorkQueue;
 
 use crate::metadata::{BrokerId, ImageVersion, PartitionEpoch, PartitionIndex, TopicId};
+use crate::telemetry::traffic::TopicTraffic;
 
 pub use replicas::{PartitionChange, ReplicaMap, Replicas};
 
@@ -81,6 +84,8 @@ pub(crate) struct OpenedLog {
 pub struct Replica {
     key: ReplicaKey,
     topic: Arc<str>,
+    traffic: Arc<TopicTraffic>,
+    follower_ends: FollowerEnds,
     published: Arc<Published>,
     config: ArcSwap<PartitionConfig>,
     lock: Combining<Event, Driver>,
@@ -111,17 +116,21 @@ impl Replica {
         Arc::new_cyclic(|replica| {
             let published = Arc::new(Published::new(initial));
             let core = Partition::new(me, config.settings);
+            let traffic = outbound.counters.traffic.of(&topic);
             let driver = Driver::new(
                 replica.clone(),
                 directories,
                 published.clone(),
                 core,
                 config.clone(),
+                traffic.clone(),
                 outbound,
             );
             Self {
                 key,
                 topic,
+                traffic,
+                follower_ends: FollowerEnds::default(),
                 published,
                 config: ArcSwap::new(config),
                 lock: Combining::new(Limits::default(), driver),
@@ -145,6 +154,11 @@ impl Replica {
     /// The topic's name.
     pub fn topic(&self) -> &Arc<str> {
         &self.topic
+    }
+
+    /// The counters of its topic.
+    pub fn traffic(&self) -> &TopicTraffic {
+        &self.traffic
     }
 
     /// The partition as it is now. Cheap; do not hold it for long.
@@ -260,6 +274,7 @@ impl Replica {
 
     /// A follower has asked this leader for records, in a way that shows how far it is. For the cores.
     pub fn follower_fetched(&self, fetch: FollowerFetch) {
+        self.follower_ends.note(&fetch);
         self.lock.complete(Event::FollowerFetch(fetch));
         self.lock.run();
     }

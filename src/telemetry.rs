@@ -3,8 +3,11 @@
 //! `OTTLA_LOG` sets levels per module (`info,ottla::net=debug`), `OTTLA_LOG_FORMAT=json` the form. Levels can be changed later,
 //! see [`levels`].
 
+pub mod counters;
+pub mod histogram;
 pub mod levels;
-pub mod replication;
+pub mod recent;
+pub mod traffic;
 
 use std::io::IsTerminal as _;
 
@@ -37,12 +40,11 @@ pub enum LogError {
 /// [`LogError`] when an environment variable can't be understood.
 pub fn start() -> Result<(), LogError> {
     // The engine of the quorum repeats for every heartbeat that a peer does not answer; `quorum` says so once.
-    let filter = std::env::var("OTTLA_LOG").unwrap_or_else(|_| "info,openraft=off".to_owned());
+    let given = std::env::var("OTTLA_LOG").unwrap_or_else(|_| "info,openraft=off".to_owned());
+    let filter = levels::with_module_paths(&given);
     let parsed = EnvFilter::builder()
         .parse(&filter)
-        .map_err(|_| LogError::Filter {
-            filter: filter.clone(),
-        })?;
+        .map_err(|_| LogError::Filter { filter: given })?;
     let (layer, handle) = reload::Layer::new(parsed);
     let events = fmt::layer().with_writer(std::io::stderr);
     let colour = std::io::stderr().is_terminal();
@@ -56,7 +58,11 @@ pub fn start() -> Result<(), LogError> {
             });
         }
     };
-    let subscriber = tracing_subscriber::registry().with(layer).with(events);
+    let kept = fmt::layer().with_ansi(false).with_writer(|| recent::Writer);
+    let subscriber = tracing_subscriber::registry()
+        .with(layer)
+        .with(events)
+        .with(kept);
     if subscriber.try_init().is_ok() {
         let reload = move |filter| drop(handle.reload(filter));
         levels::begin(&filter, Box::new(reload));

@@ -59,7 +59,23 @@ const ARROWS: &[(&str, &[&str])] = &[
             "telemetry",
         ],
     ),
-    ("net", &["wire", "broker", "config", "clock"]),
+    ("net", &["wire", "broker", "config", "clock", "telemetry"]),
+    (
+        "monitor",
+        &[
+            "wire",
+            "net",
+            "quorum",
+            "broker",
+            "coordinator",
+            "replica",
+            "metadata",
+            "config",
+            "clock",
+            "telemetry",
+        ],
+    ),
+    ("http", &["monitor", "net"]),
     (
         "fetcher",
         &[
@@ -70,6 +86,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "node",
         &[
+            "http",
+            "monitor",
             "quorum",
             "fetcher",
             "wire",
@@ -91,6 +109,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "net",
             "config",
             "node",
+            "monitor",
             "balance",
             "clock",
             "metadata",

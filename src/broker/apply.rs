@@ -78,6 +78,7 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
             let live = LiveConfig::resolve(&broker.config_layers(&image, None));
             match live.check() {
                 Ok(live) => {
+                    broker.metrics.set_slow_ms(live.slow_request_ms);
                     broker.leader_throttle.set(live.leader_rate);
                     broker.follower_throttle.set(live.follower_rate);
                     for throttle in [&broker.leader_throttle, &broker.follower_throttle] {

@@ -17,6 +17,7 @@ use super::core::Core;
 use super::reply::{CloseReason, FileSlice, Holding, Reply, Response};
 use crate::controller::ControllerError;
 use crate::wire::api::ApiKey;
+use crate::wire::error_code::ErrorCode;
 use crate::wire::frame;
 use crate::wire::reader::{DecodeError, Reader};
 use crate::wire::writer::Writer;
@@ -44,6 +45,8 @@ pub struct ConnectionContext {
 pub struct Learned {
     /// Whether the client has named librdkafka, or a binding of it, as its software.
     pub(crate) is_librdkafka: Cell<bool>,
+    /// Whether its last fetch was a follower's.
+    pub(crate) is_follower: Cell<bool>,
     /// Until when its fetches are expected to need the disk.
     pub(crate) cold_until: Cell<Option<MonoMillis>>,
 }
@@ -123,10 +126,11 @@ impl Context {
     ) -> Reply {
         let encoded = frame::encode_response(self.api, version, self.correlation_id, |writer| {
             body(writer);
-            if writer.has_unknown_server_error() {
-                self.broker.metrics.count_unknown_server_error();
-                let api = self.api;
-                tracing::error!(%api, version, "answered UNKNOWN_SERVER_ERROR: please report this as a bug");
+            for &(code, count) in writer.error_codes() {
+                self.broker.metrics.count_errors(self.api, code, count);
+                if code == ErrorCode::UnknownServerError {
+                    tracing::error!(api = %self.api, version, "answered UNKNOWN_SERVER_ERROR: please report this as a bug");
+                }
             }
         });
         match encoded {

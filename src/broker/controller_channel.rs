@@ -41,6 +41,8 @@ pub enum CarryClass {
     Lifecycle,
     /// Those of clients.
     Admin,
+    /// Those for the lag of consumer groups, to the leaders of partitions.
+    Backlog,
 }
 
 /// A carried call's answer, on its way.

@@ -16,7 +16,8 @@ use super::aside::Aside;
 use super::context::{Body, ConnectionContext, Context};
 use super::core::Core;
 use super::handler;
-use super::reply::{CloseReason, Holding, Reply, Response, Service};
+use super::metrics::RequestKind;
+use super::reply::{CloseReason, Holding, Reply, Response, Served, Service};
 use crate::wire::api::ApiKey;
 use crate::wire::frame::encode_request;
 use crate::wire::header::RequestHeader;
@@ -72,6 +73,20 @@ impl Service for Dispatcher {
     fn start_holding(&self, frame: BytesMut, holding: Holding) -> Reply {
         self.begin(frame, Some(holding))
     }
+
+    fn finished(&self, served: &Served) {
+        let kind = match ApiKey::from_code(served.api_key) {
+            Some(ApiKey::Fetch) if self.connection.learned.is_follower.get() => {
+                RequestKind::FollowerFetch
+            }
+            Some(api) => RequestKind::Api(api),
+            None => return,
+        };
+        let (peer, client_id) = (self.connection.peer, self.client_id.borrow());
+        self.broker
+            .metrics
+            .count(kind, served, peer, client_id.as_deref());
+    }
 }
 
 /// Bytes of a frame's size.
@@ -112,7 +127,6 @@ impl Dispatcher {
         let start = reader.position();
         let is_served = header.is_served();
         let cx = self.context(&header, holding);
-        cx.broker.metrics.count_request(cx.api);
         let body = Body { frame, start };
         if !is_served {
             handler::unserved(&cx, &body)

@@ -307,6 +307,10 @@ impl SessionCache {
         self.slots.values().map(|slot| slot.size).sum()
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.slots.len()
+    }
+
     /// Decides how `ask` is served, and moves its session on.
     pub(crate) fn admit(
         &mut self,

@@ -1,51 +1,205 @@
-//! Counters of what was asked and how it ended; read by tests and, later, by the metrics endpoint.
+//! Counts, errors and times of requests, by API, and the log of slow ones.
+//!
+//! Threads count into shards of their own, which a scrape adds up.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
+use tokio::runtime::{Handle, RuntimeMetrics};
+
+use super::reply::Served;
+use crate::clock;
+use crate::telemetry::histogram::Histogram;
 use crate::wire::api::ApiKey;
+use crate::wire::error_code::ErrorCode;
 
-/// Counters of one node. Each is its own truth: they are not read as one moment.
-#[derive(Debug)]
-pub struct Metrics {
-    requests: Vec<AtomicU64>,
-    unknown_server_errors: AtomicU64,
+const SHARD_COUNT: usize = 64;
+/// A stall makes thousands of requests slow at once.
+const SLOW_LINES_PER_SECOND: u32 = 10;
+
+/// An API, with the fetches of followers apart from those of consumers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RequestKind {
+    Api(ApiKey),
+    FollowerFetch,
 }
 
-impl Default for Metrics {
-    fn default() -> Self {
-        Self {
-            requests: ApiKey::ALL.iter().map(|_| AtomicU64::new(0)).collect(),
-            unknown_server_errors: AtomicU64::new(0),
+impl RequestKind {
+    /// As in Kafka's metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Api(ApiKey::Fetch) => "FetchConsumer",
+            Self::Api(api) => api.name(),
+            Self::FollowerFetch => "FetchFollower",
         }
     }
+
+    /// Whether the client asks for the wait: for records, or for the other members of its group.
+    fn is_long_poll(self) -> bool {
+        matches!(
+            self,
+            Self::FollowerFetch | Self::Api(ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
+        )
+    }
+}
+
+/// The finished requests of one kind. [`Served`] defines the parts of their time.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RequestStats {
+    pub total: Histogram,
+    /// Queue, local, remote, send.
+    pub parts: [Histogram; 4],
+    pub request_bytes: u64,
+    pub response_bytes: u64,
+    pub slow: u64,
+}
+
+impl RequestStats {
+    pub fn merge(&mut self, other: &Self) {
+        self.total.merge(&other.total);
+        for (part, other) in self.parts.iter_mut().zip(&other.parts) {
+            part.merge(other);
+        }
+        self.request_bytes += other.request_bytes;
+        self.response_bytes += other.response_bytes;
+        self.slow += other.slow;
+    }
+}
+
+/// What was counted since the start.
+#[derive(Clone, Debug, Default)]
+pub struct Requests {
+    pub finished: BTreeMap<RequestKind, RequestStats>,
+    /// Error codes in responses: one response may have one for each partition.
+    pub errors: BTreeMap<(ApiKey, ErrorCode), u64>,
+}
+
+/// On a cache line of its own.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+struct Shard(Mutex<Requests>);
+
+/// The request counters of one node.
+#[derive(Debug)]
+pub struct Metrics {
+    shards: Box<[Shard]>,
+    cores: Mutex<Vec<RuntimeMetrics>>,
+    /// `request.slow.ms`.
+    slow_ms: AtomicU64,
+    /// A second of uptime, and the slow requests in it.
+    slow_lines: Mutex<(u64, u32)>,
 }
 
 impl Metrics {
-    /// A request of this API started.
-    pub(crate) fn count_request(&self, api: ApiKey) {
-        if let Some(counter) = position(api).and_then(|at| self.requests.get(at)) {
-            counter.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn new(slow_ms: u64) -> Self {
+        Self {
+            shards: (0..SHARD_COUNT).map(|_| Shard::default()).collect(),
+            cores: Mutex::default(),
+            slow_ms: AtomicU64::new(slow_ms),
+            slow_lines: Mutex::default(),
         }
     }
 
-    /// A response says `UNKNOWN_SERVER_ERROR`.
-    pub(crate) fn count_unknown_server_error(&self) {
-        self.unknown_server_errors.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn set_slow_ms(&self, slow_ms: u64) {
+        self.slow_ms.store(slow_ms, Ordering::Relaxed);
     }
 
-    /// How many requests of this API started.
-    pub fn requests(&self, api: ApiKey) -> u64 {
-        let counter = position(api).and_then(|at| self.requests.get(at));
-        counter.map_or(0, |counter| counter.load(Ordering::Relaxed))
+    /// Registers the caller's runtime as a data core.
+    pub fn add_core(&self) {
+        lock(&self.cores).push(Handle::current().metrics());
     }
 
-    /// How many responses said `UNKNOWN_SERVER_ERROR`: an error that we have no better word for is
-    /// a bug of ours, so this is 0.
-    pub fn unknown_server_errors(&self) -> u64 {
-        self.unknown_server_errors.load(Ordering::Relaxed)
+    /// How long each data core has worked.
+    pub fn busy_times(&self) -> Vec<Duration> {
+        lock(&self.cores)
+            .iter()
+            .map(|core| core.worker_total_busy_duration(0))
+            .collect()
+    }
+
+    pub(super) fn count_errors(&self, api: ApiKey, code: ErrorCode, count: u64) {
+        *self.shard().errors.entry((api, code)).or_default() += count;
+    }
+
+    /// Counts a finished request, and logs it if it was slow.
+    pub(super) fn count(
+        &self,
+        kind: RequestKind,
+        served: &Served,
+        peer: SocketAddr,
+        client_id: Option<&str>,
+    ) {
+        let Served {
+            queue,
+            local,
+            remote,
+            send,
+            request_bytes,
+            response_bytes,
+            ..
+        } = *served;
+        let total = queue + local + remote + send;
+        let judged = if kind.is_long_poll() {
+            queue + local + send
+        } else {
+            total
+        };
+        let is_slow = judged >= Duration::from_millis(self.slow_ms.load(Ordering::Relaxed));
+
+        let mut shard = self.shard();
+        let stats = shard.finished.entry(kind).or_default();
+        stats.total.record(total);
+        for (part, time) in stats.parts.iter_mut().zip([queue, local, remote, send]) {
+            part.record(time);
+        }
+        stats.request_bytes += request_bytes;
+        stats.response_bytes += response_bytes;
+        stats.slow += u64::from(is_slow);
+        drop(shard);
+
+        if is_slow && self.may_log() {
+            let [total_ms, queue_ms, local_ms, remote_ms, send_ms] =
+                [total, queue, local, remote, send]
+                    .map(|time| (time.as_secs_f64() * 1e5).round() / 100.0);
+            tracing::info!(
+                api = kind.name(), %peer, client_id, total_ms, queue_ms, local_ms, remote_ms, send_ms, request_bytes, response_bytes,
+                "slow request"
+            );
+        }
+    }
+
+    /// The sum of all shards.
+    pub fn requests(&self) -> Requests {
+        let mut all = Requests::default();
+        for shard in &self.shards {
+            let shard = lock(&shard.0);
+            for (kind, stats) in &shard.finished {
+                all.finished.entry(*kind).or_default().merge(stats);
+            }
+            for (error, count) in &shard.errors {
+                *all.errors.entry(*error).or_default() += count;
+            }
+        }
+        all
+    }
+
+    fn shard(&self) -> MutexGuard<'_, Requests> {
+        static NEXT: AtomicUsize = AtomicUsize::new(0);
+        thread_local!(static OWN: usize = NEXT.fetch_add(1, Ordering::Relaxed) % SHARD_COUNT);
+        lock(&self.shards[OWN.with(|own| *own)].0)
+    }
+
+    fn may_log(&self) -> bool {
+        let mut lines = lock(&self.slow_lines);
+        let second = clock::uptime().as_secs();
+        *lines = (second, if lines.0 == second { lines.1 + 1 } else { 1 });
+        lines.1 <= SLOW_LINES_PER_SECOND
     }
 }
 
-fn position(api: ApiKey) -> Option<usize> {
-    ApiKey::ALL.binary_search(&api).ok()
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

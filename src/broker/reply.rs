@@ -9,6 +9,7 @@ use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use ottla_storage::FileRange;
@@ -137,6 +138,23 @@ pub enum CloseReason {
     Answer(EncodeError),
 }
 
+/// A finished request, and where its time went.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Served {
+    /// The first field of its frame.
+    pub api_key: i16,
+    pub request_bytes: u64,
+    pub response_bytes: u64,
+    /// From the read of its last byte until its handler started.
+    pub queue: Duration,
+    /// Its handler ran on the connection's core.
+    pub local: Duration,
+    /// Its handler waited: for followers, records, the disk, a coordinator, the controller or another thread.
+    pub remote: Duration,
+    /// From its handler's end until the socket took the last byte, behind earlier responses.
+    pub send: Duration,
+}
+
 /// What answers the frames of a connection.
 pub trait Service: 'static {
     /// Starts the request in `frame` (without its size); the buffer is the request's own.
@@ -147,4 +165,7 @@ pub trait Service: 'static {
     fn start_holding(&self, frame: BytesMut, _holding: Holding) -> Reply {
         self.start(frame)
     }
+
+    /// Called for each request whose response has left, or that has none.
+    fn finished(&self, _served: &Served) {}
 }

@@ -13,6 +13,7 @@ use crate::wire::messages::incremental_alter_configs::{
 pub(super) enum Kind {
     Topic = 2,
     Broker = 4,
+    Loggers = 8,
 }
 
 /// Kafka's codes of what to do with a setting.
@@ -55,6 +56,36 @@ pub(super) async fn described(
         configs.filter_map(move |config| Some((name.clone(), config.value?.to_string())))
     });
     Ok(values.collect())
+}
+
+/// Every setting of one resource, with its value.
+pub(super) async fn all(
+    client: &mut Client,
+    kind: Kind,
+    name: &str,
+) -> Result<Vec<(String, String)>> {
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: kind as i8,
+            resource_name: name.into(),
+            configuration_keys: None,
+        }],
+        ..DescribeConfigsRequest::default()
+    };
+    let answer = client.call_any(&request).await?;
+    let result = answer.decode()?.results.pop().unwrap_or_default();
+    if result.error_code.is_error() {
+        bail!(
+            "settings of {name}: {}",
+            result
+                .error_message
+                .unwrap_or_else(|| result.error_code.message().into())
+        );
+    }
+    let configs = result.configs.into_iter();
+    Ok(configs
+        .filter_map(|config| Some((config.name.into(), config.value?.into())))
+        .collect())
 }
 
 /// Changes settings, or only checks whether it would work.

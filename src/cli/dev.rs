@@ -79,6 +79,10 @@ fn start(options: &Options, home: &Home, serving: &mpsc::Sender<Serving>) -> Res
         if options.nodes > 1 {
             arguments.extend(["--peers".to_owned(), peers.clone()]);
         }
+        // The default HTTP port is for node 1; the others log theirs.
+        if id > 1 {
+            arguments.extend(["-c", "http.listener=127.0.0.1:0"].map(str::to_owned));
+        }
         for KeyValue { key, value } in &options.config {
             arguments.extend(["-c".to_owned(), format!("{key}={value}")]);
         }

@@ -1,5 +1,6 @@
 //! `ottla node`: flags become settings under their Kafka names, and a node runs on them.
 
+mod log_level;
 mod settings;
 
 use std::io::Write as _;
@@ -23,6 +24,8 @@ pub(super) enum Command {
     Start(Start),
     /// Check the settings that `start` would have, and show where each comes from
     Config(settings::Options),
+    /// Show or change what running nodes log, by module
+    LogLevel(log_level::Options),
 }
 
 #[derive(Debug, clap::Args)]
@@ -36,6 +39,9 @@ pub(super) struct Start {
     /// The address that clients are told (advertised.listeners), where it is another one
     #[arg(long, value_name = "HOST:PORT")]
     advertise: Option<HostPort>,
+    /// Where metrics and health are served (http.listener), or off [default: 127.0.0.1:9644, if it is free]
+    #[arg(long, value_name = "HOST:PORT")]
+    http: Option<String>,
     /// The failure domain of this node (broker.rack)
     #[arg(long, value_name = "NAME")]
     rack: Option<String>,
@@ -60,6 +66,7 @@ pub(super) fn run(command: Command, disks: &Disks) -> Result<()> {
     let start = match command {
         Command::Start(start) => start,
         Command::Config(options) => return settings::run(&options),
+        Command::LogLevel(options) => return super::block_on(log_level::run(options)),
     };
     if let Some(parent) = start.parent {
         end_with(parent)?;
@@ -148,6 +155,9 @@ impl Start {
         }
         if let Some(advertise) = &self.advertise {
             set("advertised.listeners", format!("PLAINTEXT://{advertise}"));
+        }
+        if let Some(http) = &self.http {
+            set("http.listener", http.clone());
         }
         if let Some(rack) = &self.rack {
             set("broker.rack", rack.clone());

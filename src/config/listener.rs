@@ -192,7 +192,7 @@ fn peer(id: Option<BrokerId>, address: &str) -> Option<Peer> {
 }
 
 /// `host:port`, `[v6]:port` or `:port`.
-fn host_port(address: &str) -> Option<(String, u16)> {
+pub(super) fn host_port(address: &str) -> Option<(String, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     let host = match host.strip_prefix('[') {
         Some(rest) => rest.strip_suffix(']')?,

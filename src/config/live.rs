@@ -35,6 +35,8 @@ pub struct LiveConfig {
     pub is_balanced: bool,
     /// The shortest time between two target assignments of a consumer group (KIP-848) without one of its own.
     pub assignment_interval: Duration,
+    /// Requests that take this long are logged.
+    pub slow_request_ms: u64,
 }
 
 impl LiveConfig {
@@ -51,6 +53,7 @@ impl LiveConfig {
             follower_rate: rate(&typed, "follower.replication.throttled.rate"),
             directory_rate: rate(&typed, "replica.alter.log.dirs.io.max.bytes.per.second"),
             is_balanced: typed.flag("balance.enable"),
+            slow_request_ms: typed.number("request.slow.ms").unwrap_or(u64::MAX),
             assignment_interval: typed.millis("group.consumer.assignment.interval.ms"),
         }
     }
@@ -133,6 +136,7 @@ mod tests {
         "max.connections",
         "max.connections.per.ip",
         "replica.alter.log.dirs.io.max.bytes.per.second",
+        "request.slow.ms",
     ];
 
     fn load(flags: &[(&str, &str)]) -> Result<LiveConfig, ConfigError> {

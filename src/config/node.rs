@@ -9,8 +9,8 @@ use crate::config::group::{
 use crate::config::key::NOT_ZERO;
 use crate::config::listener::{conflict, parse_listeners, parse_peers, parse_servers};
 use crate::config::{
-    ConfigError, Endpoint, Layers, Listener, LiveConfig, Peer, SecurityProtocol, Sources,
-    StaticConfig, broker_keys, topic_keys,
+    ConfigError, Endpoint, HttpConfig, Layers, Listener, LiveConfig, Peer, SecurityProtocol,
+    Sources, StaticConfig, broker_keys, topic_keys,
 };
 use crate::metadata::BrokerId;
 use crate::metadata::image::ASSIGNMENTS;
@@ -33,6 +33,8 @@ pub struct NodeConfig {
     pub inter_broker_listener: String,
     /// The quorum's listener, if one is among the listeners.
     pub quorum_listener: Option<Listener>,
+    /// The listener for metrics and health, unless it is off.
+    pub http: Option<HttpConfig>,
     /// The first members of the quorum; empty is this node alone.
     pub peers: Vec<Peer>,
     /// The directory of the quorum's log.
@@ -194,6 +196,7 @@ impl NodeConfig {
             rack: typed.text("broker.rack"),
             inter_broker_listener,
             quorum_listener: quorum.into_iter().next(),
+            http: HttpConfig::resolve(&typed)?,
             peers: typed.peers()?,
             metadata_dir: match typed.text("metadata.log.dir") {
                 Some(dir) => PathBuf::from(dir),
@@ -422,12 +425,12 @@ fn inter_broker_listener(typed: &Typed<'_>, listeners: &[Listener]) -> Result<St
 pub(super) struct Typed<'a>(pub(super) Layers<'a>);
 
 impl Typed<'_> {
-    fn text(&self, key: &str) -> Option<String> {
+    pub(super) fn text(&self, key: &str) -> Option<String> {
         let key = broker_keys::find(key)?;
         self.0.broker_value(&key).0
     }
 
-    fn items(&self, key: &str) -> Vec<String> {
+    pub(super) fn items(&self, key: &str) -> Vec<String> {
         let text = self.text(key).unwrap_or_default();
         super::key::list_items(&text)
             .into_iter()

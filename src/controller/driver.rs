@@ -34,7 +34,7 @@ use crate::controller::machine::Applied;
 use crate::controller::probe::Prober;
 use crate::metadata::record::{Entry, Record};
 use crate::metadata::{BrokerId, ImageVersion, MetadataImage, Publisher};
-use crate::telemetry::replication::Replication;
+use crate::telemetry::counters::Counters;
 
 pub use quorum::{Leader, Quorum, QuorumError, QuorumView, RaftQuorum, RaftView};
 
@@ -66,7 +66,7 @@ pub struct Driver<Q, P> {
     balance_at: MonoMillis,
     /// Why replicas can't leave their brokers, as it was said last.
     obstacle: Option<String>,
-    counters: Arc<Replication>,
+    counters: Arc<Counters>,
     sizes: Receiver<Option<LogSizes>>,
 }
 
@@ -107,7 +107,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
 
     /// Counts what it decides there.
     #[must_use]
-    pub fn counting(mut self, counters: Arc<Replication>) -> Self {
+    pub fn counting(mut self, counters: Arc<Counters>) -> Self {
         self.counters = counters;
         self
     }

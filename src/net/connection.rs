@@ -28,6 +28,7 @@ use tokio::time::{Instant, Sleep};
 use super::buffer::{Budget, LARGE, Pool, SMALL, Share};
 use super::output::{Output, Progress};
 use super::pace::Pace;
+use super::stopwatch::Stopwatch;
 use crate::broker::reply::{CloseReason, Holding, Pending, Reply, Response, Service};
 use crate::wire::frame::{self, FrameError};
 
@@ -114,6 +115,7 @@ struct Slot {
     holding: Option<Holding>,
     /// Says that the pending answer may go on. `None` if nothing is pending, or it was not polled yet.
     wakeup: Option<Arc<Wakeup>>,
+    stopwatch: Stopwatch,
 }
 
 enum State {
@@ -165,7 +167,10 @@ impl Slot {
                 break;
             }
             let waker = Waker::from(wakeup.clone());
-            match pending.as_mut().poll(&mut Context::from_waker(&waker)) {
+            self.stopwatch.waited();
+            let polled = pending.as_mut().poll(&mut Context::from_waker(&waker));
+            self.stopwatch.worked();
+            match polled {
                 Poll::Ready(reply) => {
                     self.state = reply.into();
                     self.wakeup = None;
@@ -221,12 +226,15 @@ pub(crate) struct Connection<S> {
     /// In the order of arrival.
     slots: VecDeque<Slot>,
     output: Output,
+    /// One for each response in `output`.
+    sending: VecDeque<Stopwatch>,
     /// The reason to end once what precedes is answered.
     end: Option<End>,
     freed: Option<Pin<Box<OwnedNotified>>>,
     stopping: Pin<Box<OwnedNotified>>,
     idle: Pin<Box<Sleep>>,
     active: Instant,
+    last_read: Instant,
 }
 
 impl<S: Service> Connection<S> {
@@ -249,11 +257,13 @@ impl<S: Service> Connection<S> {
             pace: Pace::new(shared.frame_within),
             slots: VecDeque::new(),
             output: Output::default(),
+            sending: VecDeque::new(),
             end: None,
             freed: None,
             stopping: Box::pin(stopping),
             idle: Box::pin(tokio::time::sleep_until(active + shared.idle())),
             active,
+            last_read: active,
             shared,
         }
     }
@@ -283,9 +293,8 @@ impl<S: Service> Connection<S> {
             let mut progress = self.start_frames(&turn);
             progress |= self.poll_slots(&turn, cx);
             progress |= self.collect_answers();
-            let unwritten = self.output.response_count();
             let written = self.poll_write(cx)?;
-            progress |= self.output.response_count() < unwritten;
+            progress |= self.finish_sent();
             if self.is_drained() {
                 return Poll::Ready(Ok(self.end.take().unwrap_or(End::Left)));
             }
@@ -329,13 +338,16 @@ impl<S: Service> Connection<S> {
                 Ok(Some((frame, share))) => {
                     progress = true;
                     let holding: Holding = Arc::new(share);
+                    let mut stopwatch = Stopwatch::start(&frame, self.last_read);
                     let reply = self.service.start_holding(frame, holding.clone());
+                    stopwatch.worked();
                     let state = State::from(reply);
                     let is_last = matches!(state, State::Close(_));
                     self.slots.push_back(Slot {
                         state,
                         holding: Some(holding),
                         wakeup: None,
+                        stopwatch,
                     });
                     if is_last {
                         break;
@@ -431,18 +443,31 @@ impl<S: Service> Connection<S> {
                 State::Ready(_) | State::Silent | State::Close(_)
             )
         };
-        while let Some(slot) = self.slots.pop_front_if(is_decided) {
+        while let Some(mut slot) = self.slots.pop_front_if(is_decided) {
             progress = true;
             match slot.state {
-                State::Ready(response) => self.output.push(response, slot.holding),
+                State::Ready(response) => {
+                    slot.stopwatch.answered(response.segments.len);
+                    self.sending.push_back(slot.stopwatch);
+                    self.output.push(response, slot.holding);
+                }
                 State::Close(reason) => {
                     self.slots.clear();
                     self.end = Some(End::Closed(reason));
                 }
-                _ => {}
+                _ => self.service.finished(&slot.stopwatch.stop()),
             }
         }
         progress
+    }
+
+    /// Reports the requests whose responses have left; whether there was any.
+    fn finish_sent(&mut self) -> bool {
+        let count = self.sending.len() - self.output.response_count();
+        for stopwatch in self.sending.drain(..count) {
+            self.service.finished(&stopwatch.stop());
+        }
+        count > 0
     }
 
     /// Writes what it can; pending if the socket is full, and then it wakes us.
@@ -487,6 +512,7 @@ impl<S: Service> Connection<S> {
                 }
                 Ok(count) => {
                     self.active = Instant::now();
+                    self.last_read = self.active;
                     return Ok(Poll::Ready(count));
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}

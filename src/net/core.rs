@@ -26,7 +26,7 @@ const DEALT_COUNT_MAX: usize = 128;
 #[derive(Debug)]
 pub(crate) struct CoreHandle {
     sockets: mpsc::Sender<Dealt>,
-    connections: Arc<AtomicUsize>,
+    pub(super) connections: Arc<AtomicUsize>,
     thread: JoinHandle<()>,
 }
 
@@ -84,8 +84,9 @@ impl CoreHandle {
             .build()?;
         let name = format!("core-{}", config.index);
         let thread = std::thread::Builder::new().name(name).spawn(move || {
-            let local = LocalSet::new();
-            local.block_on(&runtime, serve(config, start, dealt));
+            LocalSet::new().block_on(&runtime, serve(config, start, dealt));
+            // A read on another thread may wait for a disk that hangs.
+            runtime.shutdown_background();
         })?;
         Ok(Self {
             sockets,

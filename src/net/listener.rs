@@ -6,7 +6,7 @@
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use super::buffer::Budget;
 use super::by_ip::{ByIp, ConnectionQuota};
 use super::connection::ConnectionLimits;
 use super::core::{CoreConfig, CoreHandle, CoreStart};
+use crate::telemetry::counters::Counter;
 
 /// How long to wait when the process can't accept (no descriptors left).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -154,6 +155,11 @@ impl Listener {
         &self.name
     }
 
+    /// The socket, for a server of another protocol.
+    pub fn into_socket(self) -> TcpListener {
+        self.socket
+    }
+
     /// The address with the port that was bound.
     pub fn local_address(&self) -> SocketAddr {
         self.address
@@ -166,9 +172,30 @@ fn is_without_ipv6(error: &io::Error) -> bool {
     matches!(errno, Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL))
 }
 
+/// The connections of a listener.
+#[derive(Debug, Default)]
+pub struct ConnectionCounts {
+    /// The listener's name.
+    pub listener: String,
+    pub accepted: Counter,
+    /// Closed at once because of a limit.
+    pub refused: Counter,
+    by_core: Vec<Arc<AtomicUsize>>,
+}
+
+impl ConnectionCounts {
+    pub fn open(&self) -> usize {
+        self.by_core
+            .iter()
+            .map(|count| count.load(Ordering::Acquire))
+            .sum()
+    }
+}
+
 /// A running listener and its cores. Dropping it ends them as `stop` does, without waiting for them.
 #[derive(Debug)]
 pub struct Server {
+    counts: Arc<ConnectionCounts>,
     address: SocketAddr,
     accepting: Arc<AtomicBool>,
     stopping: Arc<Notify>,
@@ -233,7 +260,13 @@ impl Server {
         let cores = cores.map_err(StartError::Core)?;
         let address = listener.address;
         let socket = Arc::new(listener.socket);
+        let counts = Arc::new(ConnectionCounts {
+            listener: listener.name.clone(),
+            by_core: cores.iter().map(|core| core.connections.clone()).collect(),
+            ..ConnectionCounts::default()
+        });
         let dealer = Dealer {
+            counts: counts.clone(),
             socket: socket.clone(),
             accepting: accepting.clone(),
             name: listener.name,
@@ -246,11 +279,16 @@ impl Server {
             .spawn(move || dealer.run())
             .map_err(StartError::Core)?;
         Ok(Self {
+            counts,
             address,
             accepting,
             stopping,
             acceptor: Some(Acceptor { socket, thread }),
         })
+    }
+
+    pub fn counts(&self) -> Arc<ConnectionCounts> {
+        self.counts.clone()
     }
 
     /// The address that clients reach.
@@ -300,6 +338,7 @@ impl Drop for Server {
 
 /// The accept loop.
 struct Dealer {
+    counts: Arc<ConnectionCounts>,
     socket: Arc<TcpListener>,
     accepting: Arc<AtomicBool>,
     name: String,
@@ -329,13 +368,17 @@ impl Dealer {
     fn deal(&self, socket: std::net::TcpStream, peer: SocketAddr) {
         let Some(of_ip) = self.by_ip.admit(peer.ip()) else {
             tracing::warn!(listener = %self.name, %peer, "refused a connection: too many from this address");
+            self.counts.refused.add(1);
             return;
         };
-        let count: usize = self.cores.iter().map(CoreHandle::connection_count).sum();
+        let count = self.counts.open();
         let fewest = self.cores.iter().min_by_key(|core| core.connection_count());
         let is_dealt = count < self.quota.count_max()
             && fewest.is_some_and(|core| core.deal(socket, peer, of_ip));
-        if !is_dealt {
+        if is_dealt {
+            self.counts.accepted.add(1);
+        } else {
+            self.counts.refused.add(1);
             tracing::warn!(listener = %self.name, %peer, count, "refused a connection: too many");
         }
     }

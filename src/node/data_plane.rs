@@ -22,7 +22,10 @@ use crate::broker::core::Core;
 use crate::broker::dispatch::Dispatcher;
 use crate::broker::{Broker, apply};
 use crate::config::{self, LiveConfig, NetworkConfig, NodeConfig};
-use crate::net::{ConnectionLimits, ConnectionQuota, CoreStart, Listener, ListenerConfig, Server};
+use crate::net::{
+    ConnectionCounts, ConnectionLimits, ConnectionQuota, CoreStart, Listener, ListenerConfig,
+    Server,
+};
 
 /// How long requests in flight may take once the node stops.
 const GRACE: Duration = Duration::from_secs(10);
@@ -75,12 +78,12 @@ impl DataPlane {
         })
     }
 
-    /// Serves clients from now on.
+    /// Serves clients from now on; returns the counts of each listener.
     pub(super) fn serve(
         &mut self,
         config: &NodeConfig,
         listeners: Vec<Listener>,
-    ) -> Result<(), StartError> {
+    ) -> Result<Vec<Arc<ConnectionCounts>>, StartError> {
         let limits = listener_config(&config.network, self.quota.clone());
         let start = |(listener, named): (Listener, &config::Listener)| {
             let name = named.name.as_str().into();
@@ -95,7 +98,7 @@ impl DataPlane {
         };
         let servers = listeners.into_iter().zip(&config.listeners).map(start);
         self.servers = servers.collect::<Result<Vec<_>, _>>()?;
-        Ok(())
+        Ok(self.servers.iter().map(Server::counts).collect())
     }
 
     pub(super) fn stop(self) {
@@ -187,6 +190,7 @@ impl CoreStart for CoreServices {
 
     fn start(self, _core: usize) -> Box<dyn Fn(SocketAddr) -> Dispatcher> {
         let core = Core::start();
+        self.broker.metrics.add_core();
         tokio::task::spawn_local(self.broker.pulses.add().beat());
         let principal: Arc<str> = ANONYMOUS.into();
         Box::new(move |peer| {

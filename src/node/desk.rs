@@ -1,4 +1,4 @@
-//! Where other nodes ask this one as their controller: the quorum listener's calls meet the broker's handlers.
+//! Where other nodes ask this one, mostly as their controller: the quorum listener's calls meet the broker's handlers.
 //!
 //! - A connection that carried a registered broker's own calls and ends makes the controller look whether the process
 //!   is still there.
@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::broker::Broker;
 use crate::broker::context::{ConnectionContext, Learned};
 use crate::broker::controller_service::{ControllerService, encode};
 use crate::broker::core::Core;
 use crate::broker::dispatch::{Dispatcher, is_for_controller};
+use crate::broker::{Broker, backlog};
 use crate::metadata::{BrokerEpoch, BrokerId};
 use crate::quorum::{BrokerConnection, CallAnswer, ServeBrokers};
 use crate::wire::envelope::{Answer, ForwardCall};
@@ -65,6 +65,11 @@ impl BrokerConnection for Caller {
             }
             served.bytes
         })
+    }
+
+    fn backlog(&self, body: BytesMut) -> CallAnswer {
+        let broker = self.broker.clone();
+        Box::pin(async move { backlog::answer(broker, &body).await })
     }
 
     fn forward(&self, body: BytesMut) -> CallAnswer {

@@ -35,7 +35,7 @@ use crate::metadata::record::{EndpointRecord, FEATURE_MAX, FEATURE_MIN};
 use crate::metadata::{Incarnation, MetadataImage, Publisher};
 use crate::net::Listener;
 use crate::quorum::{BrokerDoor, Carriers, QuorumConfig, QuorumMember};
-use crate::telemetry::replication::Replication;
+use crate::telemetry::counters::Counters;
 
 /// Where the quorum's log lies in the metadata directory.
 const DIRECTORY: &str = "raft";
@@ -70,7 +70,7 @@ struct Setup {
     snapshot_interval: Duration,
     inter_broker_listener: String,
     publisher: Publisher,
-    counters: Arc<Replication>,
+    counters: Arc<Counters>,
     endings: Endings,
 }
 
@@ -80,7 +80,7 @@ impl QuorumThread {
         config: &NodeConfig,
         disks: &Disks,
         directories: &Directories,
-        (publisher, counters): (&Publisher, &Arc<Replication>),
+        (publisher, counters): (&Publisher, &Arc<Counters>),
         listener: Option<Listener>,
         endings: Endings,
     ) -> Result<Self, StartError> {
@@ -344,7 +344,7 @@ pub(super) async fn tell_of_signals(endings: Endings) {
 }
 
 /// Says the counters to whoever asks with a signal.
-async fn tell_counters(counters: Arc<Replication>) {
+async fn tell_counters(counters: Arc<Counters>) {
     match signal(SignalKind::user_defined1()) {
         Ok(mut asked) => {
             while asked.recv().await.is_some() {

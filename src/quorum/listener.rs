@@ -41,6 +41,9 @@ pub trait BrokerConnection {
 
     /// Answers a call that a broker passes on for a client, given its body.
     fn forward(&self, body: BytesMut) -> CallAnswer;
+
+    /// Answers a call for the lag of consumer groups, given its body.
+    fn backlog(&self, body: BytesMut) -> CallAnswer;
 }
 
 /// What the connections answer from. The quorum's start fills it in.
@@ -152,13 +155,14 @@ impl Service for Visit {
                     answer(correlation_id, &hello.unwrap_or_default())
                 })
             }
-            api @ (PrivateApi::Broker | PrivateApi::Forward) => {
+            api @ (PrivateApi::Broker | PrivateApi::Forward | PrivateApi::Backlog) => {
                 let Some(calls) = self.calls() else {
                     return answer(correlation_id, b"");
                 };
                 frame.advance(start);
                 let answered = match api {
                     PrivateApi::Broker => calls.broker(frame),
+                    PrivateApi::Backlog => calls.backlog(frame),
                     _ => calls.forward(frame),
                 };
                 Reply::held(async move { answer(correlation_id, &answered.await) })

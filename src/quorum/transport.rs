@@ -175,7 +175,7 @@ impl Transport for Peers {
     }
 }
 
-/// Connections that carry a broker's calls to the controller, one for each kind of calls.
+/// Connections that carry a broker's calls to other nodes, one for each kind of calls.
 #[derive(Clone, Debug)]
 pub struct Carriers(Peers);
 
@@ -197,6 +197,7 @@ impl Carry for Carriers {
         let api = match class {
             CarryClass::Lifecycle => PrivateApi::Broker,
             CarryClass::Admin => PrivateApi::Forward,
+            CarryClass::Backlog => PrivateApi::Backlog,
         };
         Box::pin(async move {
             let answer = self.0.call(self.0.member(peer), api, body, within);

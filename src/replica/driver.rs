@@ -26,7 +26,8 @@ use super::settings::PartitionConfig;
 use super::view::Published;
 use super::{OpenFailure, OpenedLog, Replica};
 use crate::metadata::{BrokerId, ImageVersion, PartitionEpoch};
-use crate::telemetry::replication::Replication;
+use crate::telemetry::counters::Counters;
+use crate::telemetry::traffic::TopicTraffic;
 
 mod append;
 mod follow;
@@ -113,7 +114,8 @@ pub(crate) struct Driver {
     config: Arc<PartitionConfig>,
     proposals: IsrProposals,
     clock: Arc<dyn Clock>,
-    counters: Arc<Replication>,
+    counters: Arc<Counters>,
+    traffic: Arc<TopicTraffic>,
     /// The part that waits for the log to be open.
     part: Option<Part>,
     /// How far the partition was committed when the log was opened.
@@ -166,6 +168,7 @@ impl Driver {
         published: Arc<Published>,
         core: Partition,
         config: Arc<PartitionConfig>,
+        traffic: Arc<TopicTraffic>,
         outbound: &Outbound,
     ) -> Self {
         Self {
@@ -178,6 +181,7 @@ impl Driver {
             proposals: outbound.isr_proposals.clone(),
             clock: outbound.clock.clone(),
             counters: outbound.counters.clone(),
+            traffic,
             part: None,
             opened_high_watermark: Offset::ZERO,
             asked: HashMap::new(),

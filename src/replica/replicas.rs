@@ -29,7 +29,7 @@ use super::{Replica, ReplicaKey};
 use crate::config::{StorageConfig, TopicConfig};
 use crate::metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
 use crate::metadata::{BrokerId, ImageVersion, PartitionImage, PartitionIndex, TopicId};
-use crate::telemetry::replication::Replication;
+use crate::telemetry::counters::Counters;
 
 /// Hashed alike in every process, so that a history can be repeated. The keys are the cluster's own: nobody chooses them.
 type Map = HashMap<ReplicaKey, Arc<Replica>, BuildHasherDefault<DefaultHasher>>;
@@ -81,8 +81,8 @@ pub struct Outbound {
     pub work: WorkQueue,
     /// The time: what happens to a partition is dated here and nowhere else.
     pub clock: Arc<dyn Clock>,
-    /// Where truncations are counted.
-    pub counters: Arc<Replication>,
+    /// Where traffic and truncations are counted.
+    pub counters: Arc<Counters>,
 }
 
 /// The replicas of this broker.
@@ -150,6 +150,16 @@ impl Replicas {
     /// The log directories.
     pub fn directories(&self) -> &[Arc<LogDir>] {
         self.directories.all()
+    }
+
+    /// The directory that has a replica's log, or will.
+    pub fn home_of(&self, replica: &Replica) -> Option<&Arc<LogDir>> {
+        self.directories.find(replica.directory()?)
+    }
+
+    /// Whether a directory has not failed and is not known to hang. One that hangs may hold the lock of its journal.
+    pub fn answers(&self, dir: &LogDir) -> bool {
+        dir.failure().is_none() && dir.oldest_call_age() < self.storage.stall
     }
 
     pub(super) fn homes(&self) -> &Arc<Directories> {

@@ -20,6 +20,8 @@ const LOGGERS: &[&str] = &[
     "ottla::controller",
     "ottla::coordinator",
     "ottla::fetcher",
+    "ottla::http",
+    "ottla::monitor",
     "ottla::net",
     "ottla::node",
     "ottla::quorum",
@@ -123,6 +125,13 @@ pub fn find(name: &str) -> Option<&'static str> {
     LOGGERS.iter().find(is_called).copied()
 }
 
+/// A filter whose loggers may be written with dots, as they are listed.
+pub(super) fn with_module_paths(filter: &str) -> String {
+    LOGGERS.iter().fold(filter.to_owned(), |filter, logger| {
+        filter.replace(&dotted(logger), logger)
+    })
+}
+
 /// As Java's loggers are called: kafka-configs.sh takes no colons.
 fn dotted(logger: &str) -> String {
     logger.replace("::", ".")
@@ -197,6 +206,14 @@ impl Levels {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_environment_takes_loggers_as_they_are_listed() {
+        assert_eq!(
+            with_module_paths("info,ottla.net=debug"),
+            "info,ottla::net=debug"
+        );
+    }
 
     #[test]
     fn a_logger_has_the_level_of_the_nearest_one_above_it() {

@@ -235,7 +235,7 @@ fn rest<'a>(reader: &Reader<'_>, body: &'a [u8]) -> &'a [u8] {
     body.get(reader.position()..).unwrap_or_default()
 }
 
-fn bytes(writer: Writer) -> Result<Vec<u8>, EncodeError> {
+pub(super) fn bytes(writer: Writer) -> Result<Vec<u8>, EncodeError> {
     let written = writer.finish()?;
     // Nothing lies in a file here, so all of it is bytes.
     let bytes = Segments::into_bytes(written).unwrap_or_default();

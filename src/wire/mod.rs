@@ -6,6 +6,7 @@
 #![warn(clippy::indexing_slicing)]
 
 pub mod api;
+pub mod backlog;
 pub mod consumer_offsets;
 pub mod envelope;
 pub mod error_code;

@@ -25,15 +25,18 @@ pub enum PrivateApi {
     Broker = 30_003,
     /// A client's request that the controller has to answer.
     Forward = 30_004,
+    /// What consumer groups have not read of the partitions that the addressee leads.
+    Backlog = 30_005,
 }
 
 impl PrivateApi {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::Hello,
         Self::Consensus,
         Self::Snapshot,
         Self::Broker,
         Self::Forward,
+        Self::Backlog,
     ];
 
     fn from_code(code: i16) -> Option<Self> {

@@ -73,7 +73,7 @@ pub struct Writer {
     /// The first four bytes are kept free for the size of the rest.
     is_frame: bool,
     is_flexible: bool,
-    has_unknown_server_error: bool,
+    error_codes: Vec<(ErrorCode, u64)>,
     error: Option<EncodeError>,
 }
 
@@ -180,13 +180,18 @@ impl Writer {
     }
 
     pub fn error_code(&mut self, value: ErrorCode) {
-        self.has_unknown_server_error |= value == ErrorCode::UnknownServerError;
+        if value.is_error() {
+            match self.error_codes.iter_mut().find(|(code, _)| *code == value) {
+                Some((_, count)) => *count += 1,
+                None => self.error_codes.push((value, 1)),
+            }
+        }
         self.i16(value.code());
     }
 
-    /// Whether the message says `UnknownServerError`: our own fault, which is counted.
-    pub fn has_unknown_server_error(&self) -> bool {
-        self.has_unknown_server_error
+    /// The errors that the message has, and how often each.
+    pub fn error_codes(&self) -> &[(ErrorCode, u64)] {
+        &self.error_codes
     }
 
     /// An unsigned varint: seven bits a byte, the lowest first.

@@ -13,6 +13,7 @@ mod counters;
 mod durability;
 mod fail_stop;
 mod foreign_directories;
+mod monitoring;
 mod names;
 mod records;
 mod refused_starts;

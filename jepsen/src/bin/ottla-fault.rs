@@ -27,7 +27,7 @@ const NOT_RUN: u8 = 2;
 const MET_TOO_LITTLE: u8 = 3;
 
 #[derive(Parser)]
-#[command(name = "ottla-fault", version = ottla::cli::VERSION, about = "Runs ottla nodes under faults")]
+#[command(name = "ottla-fault", version = ottla::VERSION, about = "Runs ottla nodes under faults")]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

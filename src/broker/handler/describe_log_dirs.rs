@@ -115,8 +115,7 @@ fn directory_of<'a>(replicas: &'a Replicas, replica: &Replica) -> Option<&'a Arc
     if matches!(**replica.view(), View::Refused(Refusal::Offline)) {
         return None;
     }
-    let home = replica.directory()?;
-    let dir = replicas.directories().iter().find(|dir| dir.id() == home)?;
+    let dir = replicas.home_of(replica)?;
     let status = dir.status(Replicas::log_key(replica.key()));
     (!matches!(status, LogStatus::Offline(_))).then_some(dir)
 }

@@ -117,6 +117,10 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
         Err(error) => return cx.undecodable(error),
     };
     drop(body);
+    cx.connection
+        .learned
+        .is_follower
+        .set(fetch.follower.is_some());
     let mut sessions = cx
         .broker
         .sessions
@@ -432,10 +436,7 @@ fn answer(cx: &Context, admitted: &Admitted, reading: Reading) -> Reply {
         None => true,
     };
     for (target, read) in admitted.targets.iter().zip(&reading.partitions) {
-        if let Some(throttle) = &target.throttle {
-            let bytes = read.range.as_ref().map_or(0, FileRange::len);
-            throttle.passed(clock::mono(), bytes);
-        }
+        count(target, read, admitted.fetch.follower.is_some());
     }
     for ((target, read), answer) in admitted
         .targets
@@ -471,6 +472,26 @@ fn answer(cx: &Context, admitted: &Admitted, reading: Reading) -> Reply {
         ..FetchResponse::default()
     };
     cx.respond_with(files, |writer| response.encode(writer, cx.version))
+}
+
+/// Counts what leaves of a partition, for its throttle and for the metrics.
+fn count(target: &Target, read: &PartitionRead, is_follower: bool) {
+    let bytes = read.range.as_ref().map_or(0, FileRange::len);
+    if let Some(throttle) = &target.throttle {
+        throttle.passed(clock::mono(), bytes);
+    }
+    let Ok(replica) = &target.replica else { return };
+    let traffic = replica.traffic();
+    traffic.add(|flows| &flows.fetches, 1);
+    traffic.add(
+        |flows| &flows.failed_fetches,
+        is_failure(read.error_code).into(),
+    );
+    if is_follower {
+        traffic.add(|flows| &flows.replication_bytes_out, bytes);
+    } else {
+        traffic.add(|flows| &flows.bytes_out, bytes);
+    }
 }
 
 fn create_session(cx: &Context, admitted: &Admitted, answers: &[PartitionAnswer]) -> i32 {
@@ -533,6 +554,16 @@ fn partition_data(
         records: Some(records),
         ..PartitionData::default()
     }
+}
+
+/// Whether it is more than what clients meet in a healthy cluster.
+fn is_failure(code: ErrorCode) -> bool {
+    use ErrorCode::{OffsetNotAvailable, OffsetOutOfRange, UnknownLeaderEpoch};
+    let is_usual = matches!(
+        code,
+        OffsetNotAvailable | OffsetOutOfRange | UnknownLeaderEpoch
+    );
+    code.is_error() && !is_usual && !is_about_the_leader(code)
 }
 
 fn is_about_the_leader(code: ErrorCode) -> bool {

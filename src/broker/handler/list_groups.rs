@@ -3,10 +3,8 @@
 use super::group;
 use crate::broker::authorize::{Operation, Resource, authorize};
 use crate::broker::context::Context;
-use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::{ListFilter, Listed};
-use crate::metadata::PartitionIndex;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 
@@ -23,7 +21,7 @@ pub(crate) async fn handle(
     };
     let may_all = authorize(cx, Operation::Describe, Resource::Cluster);
     let mut groups = Vec::new();
-    for partition in led(cx) {
+    for partition in cx.broker.coordinators.led(&cx.broker.metadata.image()) {
         let listed = cx.broker.coordinators.ask(partition, filter.clone());
         match listed.answer().await {
             Ok(listed) => groups.extend(
@@ -50,14 +48,6 @@ pub(crate) async fn handle(
         groups,
         ..ListGroupsResponse::default()
     }
-}
-
-fn led(cx: &Context) -> Vec<PartitionIndex> {
-    let image = cx.broker.metadata.load();
-    let topic = image.topics().by_name(GROUP_TOPIC);
-    let all = topic.into_iter().flat_map(|topic| topic.partitions());
-    let led = all.filter(|(_, partition)| partition.leader == Some(cx.broker.id));
-    led.map(|(index, _)| index).collect()
 }
 
 fn shown(one: &Listed) -> ListedGroup<'static> {

@@ -35,7 +35,7 @@ use crate::clock;
 use crate::metadata::{MetadataImage, is_internal};
 use crate::replica::Replica;
 use crate::replica::request::{
-    Acks, Batch, Done, Produce, Request, RequestError, Submission, Writer,
+    Acks, Batch, Done, Produce, Refusal, Request, RequestError, Submission, Writer,
 };
 use crate::replica::view::View;
 use crate::wire::Uuid;
@@ -381,6 +381,18 @@ fn answer(cx: &Context, plan: &Plan, wait: &Wait) -> Reply {
     let is_error = |part: &Part, outcome: &Option<Outcome>| {
         part.target.is_err() || !matches!(outcome, Some(Ok(_)))
     };
+    for (part, outcome) in plan.parts.iter().zip(&outcomes) {
+        if let Ok(replica) = &part.target {
+            let has_moved = matches!(
+                outcome,
+                Some(Err(RequestError::Refused(Refusal::NotLeader)))
+            );
+            let has_failed = is_error(part, outcome) && !has_moved;
+            let traffic = replica.traffic();
+            traffic.add(|flows| &flows.produces, 1);
+            traffic.add(|flows| &flows.failed_produces, has_failed.into());
+        }
+    }
     if plan.acks == 0 {
         let has_failed = plan
             .parts

@@ -15,7 +15,7 @@ use crate::metadata::record::{BrokerChange, Record};
 use crate::metadata::{
     BrokerEpoch, BrokerId, MetadataImage, PartitionImage, PartitionIndex, RecoveryState, TopicId,
 };
-use crate::telemetry::replication::Replication;
+use crate::telemetry::counters::Counters;
 
 /// Partitions that a line names.
 const NAMED_MAX: u64 = 5;
@@ -176,7 +176,7 @@ impl Consequences {
         }
     }
 
-    fn count(&self, why: Why, counters: &Replication) {
+    fn count(&self, why: Why, counters: &Counters) {
         let (isr, elections) = (&counters.isr, &counters.elections);
         isr.shrinks.add(self.shrunk.count);
         isr.expansions.add(self.grown.count);
@@ -408,7 +408,7 @@ mod tests {
         let mut after = before.clone();
         after.apply_records(records).unwrap();
         let found = Consequences::of(before, &after, records);
-        let counters = Replication::default();
+        let counters = Counters::default();
         found.count(Why::Leader, &counters);
         let (isr, elections) = (&counters.isr, &counters.elections);
         let counts = [
@@ -419,10 +419,7 @@ mod tests {
             &elections.unclean,
             &elections.leaderless,
         ];
-        (
-            found,
-            counts.map(crate::telemetry::replication::Counter::get),
-        )
+        (found, counts.map(crate::telemetry::counters::Counter::get))
     }
 
     #[test]

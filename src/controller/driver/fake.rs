@@ -17,7 +17,7 @@ use crate::controller::machine::MachineError;
 use crate::controller::{ControllerHandle, MetadataMachine, Prober, Settings, queues};
 use crate::metadata::record::{EndpointRecord, Entry};
 use crate::metadata::{BrokerEpoch, BrokerId, Publisher};
-use crate::telemetry::replication::Replication;
+use crate::telemetry::counters::Counters;
 
 /// The quorum and what a test does to it.
 pub(crate) struct Fake {
@@ -34,7 +34,7 @@ pub(crate) struct Fake {
     pub(crate) is_isolated: Cell<bool>,
     /// How long the next entry takes.
     pub(crate) delay_next: Cell<Duration>,
-    pub(crate) counters: Arc<Replication>,
+    pub(crate) counters: Arc<Counters>,
 }
 
 /// The driver's view of it.

@@ -180,6 +180,11 @@ impl ClassicGroup {
         }
     }
 
+    /// The number of members, and the generation.
+    pub fn size_and_epoch(&self) -> (usize, i32) {
+        (self.members.len(), self.generation)
+    }
+
     /// What the log is to tell of it.
     pub fn value(&self) -> ClassicValue {
         let protocol = self.protocol.as_deref().unwrap_or_default();

@@ -20,7 +20,7 @@ use super::offsets::{Expiry, Offsets};
 use super::record::{Fact, OffsetValue, Record};
 use super::request::{
     AskId, CommitOffsets, ConsumerHeartbeat, DeleteOffsets, FetchOffsets, FetchedOffsets,
-    Heartbeat, Join, Leave, ListFilter, Listed, Request, Response, Sync, TopicPartition,
+    Heartbeat, Join, Leave, ListFilter, Listed, Request, Response, Surveyed, Sync, TopicPartition,
 };
 
 /// Groups whose offsets are looked through before something else may have its turn.
@@ -106,6 +106,20 @@ impl Group {
             kind: Kind::none(id),
             offsets: Offsets::default(),
             is_kept: false,
+        }
+    }
+
+    fn surveyed(&self) -> Surveyed {
+        let (member_count, epoch) = match &self.kind {
+            Kind::Classic(group) => group.size_and_epoch(),
+            Kind::Consumer(group) => group.size_and_epoch(),
+        };
+        let offsets = self.offsets.iter().map(|(of, value)| (of, value.offset));
+        Surveyed {
+            listed: self.kind.listed(),
+            member_count,
+            epoch,
+            offsets: offsets.collect(),
         }
     }
 
@@ -224,7 +238,7 @@ impl Groups {
         self.noted(outcomes)
     }
 
-    /// Somebody asks. Only [`Request::List`] is about no group.
+    /// Somebody asks. Only [`Request::List`] and [`Request::Survey`] are about no group.
     pub fn ask(&mut self, cx: &Cx<'_>, ask: AskId, request: Request) -> Outcomes {
         let mut fx = Effects::default();
         let id = match request {
@@ -276,6 +290,11 @@ impl Groups {
             }
             Request::List(filter) => {
                 fx.answer(ask, Response::List(Ok(self.list(&filter))));
+                GroupId::from("")
+            }
+            Request::Survey(_) => {
+                let all = self.all.values().map(Group::surveyed);
+                fx.answer(ask, Response::Survey(Ok(all.collect())));
                 GroupId::from("")
             }
         };

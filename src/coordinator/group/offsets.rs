@@ -101,7 +101,7 @@ impl Offsets {
         self.committed.get(&of.topic)?.get(&of.partition)
     }
 
-    fn iter(&self) -> impl Iterator<Item = (TopicPartition, &OffsetValue)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (TopicPartition, &OffsetValue)> {
         self.committed.iter().flat_map(|(topic, partitions)| {
             partitions.iter().map(|(partition, value)| {
                 let of = TopicPartition {

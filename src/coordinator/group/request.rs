@@ -51,6 +51,8 @@ pub enum Request {
     DescribeConsumer(GroupId),
     /// Which groups are there?
     List(ListFilter),
+    /// Every group with its committed offsets, for the metrics.
+    Survey(Survey),
 }
 
 /// The answer to the request of the same name.
@@ -80,6 +82,8 @@ pub enum Response {
     DescribeConsumer(Result<ConsumerDescribed, GroupError>),
     /// To [`Request::List`].
     List(Result<Vec<Listed>, GroupError>),
+    /// To [`Request::Survey`].
+    Survey(Result<Vec<Surveyed>, GroupError>),
 }
 
 macro_rules! refusals {
@@ -118,7 +122,8 @@ refusals!(
     DeleteGroup,
     Describe,
     DescribeConsumer,
-    List
+    List,
+    Survey
 );
 
 /// A protocol that a member can speak (an assignor, for consumers), and what it says about itself in it.
@@ -480,6 +485,17 @@ pub struct Listed {
     pub kind: &'static str,
 }
 
+/// A group as the metrics show it.
+#[derive(Clone, Debug)]
+pub struct Surveyed {
+    pub listed: Listed,
+    pub member_count: usize,
+    /// Its generation or group epoch: rises with each rebalance.
+    pub epoch: i32,
+    /// By topic and partition.
+    pub offsets: Vec<(TopicPartition, i64)>,
+}
+
 impl Request {
     /// Whether it adds to what is on the way into the log. What a heartbeat of somebody who is in the group leads to has an
     /// end with the members, and one that is not heard costs the member its place.
@@ -496,7 +512,8 @@ impl Request {
             | Self::FetchOffsets(_)
             | Self::Describe(_)
             | Self::DescribeConsumer(_)
-            | Self::List(_) => false,
+            | Self::List(_)
+            | Self::Survey(_) => false,
         }
     }
 
@@ -521,7 +538,8 @@ impl Request {
             | Self::DeleteGroup(_)
             | Self::Describe(_)
             | Self::DescribeConsumer(_)
-            | Self::List(_) => 0,
+            | Self::List(_)
+            | Self::Survey(_) => 0,
         }
     }
 }
@@ -592,6 +610,9 @@ pub struct Describe(pub GroupId);
 /// [`Request::DescribeConsumer`].
 #[derive(Clone, Debug)]
 pub struct DescribeConsumer(pub GroupId);
+/// [`Request::Survey`].
+#[derive(Clone, Debug)]
+pub struct Survey;
 
 macro_rules! questions {
     ($($question:ty: $variant:ident($into:expr) -> $answer:ty;)*) => {
@@ -628,4 +649,5 @@ questions! {
     Describe: Describe(|it| it.0) -> Described;
     DescribeConsumer: DescribeConsumer(|it| it.0) -> ConsumerDescribed;
     ListFilter: List(|it| it) -> Vec<Listed>;
+    Survey: Survey(|it| it) -> Vec<Surveyed>;
 }

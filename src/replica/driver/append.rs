@@ -12,6 +12,7 @@ use ottla_storage::{LeaderEpoch, Offset};
 use super::super::core::effect::{self, Acks, Ticket};
 use super::super::request::{Batch, Done, RequestError, Writer};
 use super::{Driver, Log, Turn};
+use crate::telemetry::traffic::TopicTraffic;
 
 /// A batch that is to be appended with its neighbours.
 #[derive(Debug)]
@@ -37,6 +38,7 @@ impl Driver {
                 self.clock.wall(),
                 &self.config.policy,
                 &mut self.turn,
+                &self.traffic,
             );
             let log_start = log.log_start();
             self.moved(now);
@@ -93,6 +95,7 @@ fn append_one_group(
     now: WallMillis,
     policy: &Policy,
     turn: &mut Turn,
+    traffic: &TopicTraffic,
 ) -> usize {
     let mut count = 0;
     let mut group = log.begin();
@@ -125,7 +128,13 @@ fn append_one_group(
         count += 1;
     }
     match log.write(&group) {
-        Ok(()) => turn.appended_bytes += log.commit(group).bytes,
+        Ok(()) => {
+            let committed = log.commit(group);
+            turn.appended_bytes += committed.bytes;
+            let records = committed.log_end.since(committed.first_offset);
+            traffic.add(|flows| &flows.records_in, records.unwrap_or(0));
+            traffic.add(|flows| &flows.bytes_in, committed.bytes);
+        }
         Err(error) => {
             drop(group);
             for append in appends.iter_mut().take(count) {

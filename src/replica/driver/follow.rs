@@ -14,7 +14,7 @@ use super::super::core::effect::{self, Cut};
 use super::super::following::{Answer, FromLeader};
 use super::log::{Disposal, Log, bounds};
 use super::{Driver, LogBounds};
-use crate::telemetry::replication::Counter;
+use crate::telemetry::counters::Counter;
 
 impl Driver {
     pub(super) fn hear_leader(&mut self, now: MonoMillis, from: FromLeader) {
@@ -37,14 +37,15 @@ impl Driver {
                 if follower.must_restart(state.log_start, log.view().last_epoch()) {
                     return self.restart(now, state.log_start);
                 }
-                let mut result = Ok(());
+                let mut result = Ok(0);
                 if !records.is_empty() {
                     let appended = log.append_as_follower(&records, self.clock.wall());
-                    result = appended.map(|_| ());
+                    result = appended.map(|appended| appended.bytes);
                 }
                 let bounds = bounds(log);
-                if let Err(error) = result {
-                    self.say(&error);
+                match result {
+                    Ok(bytes) => self.traffic.add(|flows| &flows.replication_bytes_in, bytes),
+                    Err(error) => self.say(&error),
                 }
                 effect::Event::Replicated {
                     leader_epoch,

@@ -12,7 +12,7 @@ use crate::controller::command::{
 };
 use crate::metadata::record::EndpointRecord;
 use crate::metadata::{BrokerEpoch, Incarnation, PartitionImage, TopicId};
-use crate::telemetry::replication::Counter;
+use crate::telemetry::counters::Counter;
 
 const SHORT: Duration = Duration::from_millis(50);
 

@@ -33,6 +33,11 @@ impl ConsumerGroup {
         }
     }
 
+    /// The number of members, and the group epoch.
+    pub fn size_and_epoch(&self) -> (usize, i32) {
+        (self.facts.members().len(), self.facts.epoch())
+    }
+
     fn state(&self) -> &'static str {
         let target_epoch = self.facts.target_epoch();
         let mut members = self.facts.members().keys();

@@ -131,7 +131,12 @@ fn each_kind_of_bad_batch_has_its_error() {
             produce(&world, &client, 7, &zstd).await.error_code,
             ErrorCode::None
         );
-        assert_eq!(world.broker.metrics.unknown_server_errors(), 0);
+        let errors = world.broker.metrics.requests().errors;
+        assert!(
+            errors
+                .keys()
+                .all(|(_, code)| *code != ErrorCode::UnknownServerError)
+        );
     });
 }
 

@@ -1,5 +1,5 @@
-//! Counters of what replication and the logs went through since this process started. A node says them when it is sent SIGUSR1, and when
-//! it stops.
+//! Counters of what replication and the logs went through since this process started. `/metrics` serves them; a node also logs them
+//! on SIGUSR1 and when it stops.
 //!
 //! - Each event is counted by one node: leaders, in-sync sets and fences by the controller that decided them, truncations
 //!   by the node whose log was cut. A cluster's counts are the sums over its nodes.
@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_storage::compact::CleanerCounters;
+
+use super::traffic::Traffic;
 
 /// A count that only grows.
 #[derive(Debug, Default)]
@@ -28,7 +30,7 @@ impl Counter {
 
 /// The counters of one node.
 #[derive(Debug, Default)]
-pub struct Replication {
+pub struct Counters {
     /// Members that left and joined in-sync sets.
     pub isr: IsrChanges,
     /// Leaders that were elected, by how safe that was.
@@ -39,6 +41,8 @@ pub struct Replication {
     pub truncations: Truncations,
     /// Of the cleaner of this node's logs.
     pub cleaner: Arc<CleanerCounters>,
+    /// Records and bytes by topic.
+    pub traffic: Arc<Traffic>,
 }
 
 /// Changes of in-sync sets.
@@ -91,8 +95,8 @@ pub struct Truncations {
     pub offsets: Counter,
 }
 
-impl Replication {
-    /// Says all of them in two lines.
+impl Counters {
+    /// Logs those of replication and of the cleaner, a line each.
     pub fn say(&self) {
         let Self {
             isr,
@@ -100,6 +104,7 @@ impl Replication {
             fences,
             truncations,
             cleaner,
+            ..
         } = self;
         tracing::info!(
             isr_shrinks = isr.shrinks.get(),

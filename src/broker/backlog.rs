@@ -1,0 +1,98 @@
+//! What consumers have not read of the partitions that this broker leads: how many records, and how old the first is.
+//!
+//! The age takes a read of a batch header, which may wait for the disk, so lookups have threads of their own.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_storage::Offset;
+
+use super::Broker;
+use crate::clock;
+use crate::metadata::{PartitionIndex, TopicId};
+use crate::replica::Replica;
+use crate::replica::view::View;
+use crate::wire::backlog::{self, Backlog, Position};
+
+/// Threads that a disk that hangs can hold.
+pub(super) const LOOKUPS_MAX: usize = 2;
+/// After this wait for a thread the scrape has gone on without the answer.
+const START_WITHIN: Duration = Duration::from_secs(1);
+/// A log that takes longer to open is there for the next scrape.
+const OPEN_WITHIN: Duration = Duration::from_millis(300);
+
+/// Answers the call of another node; with no bytes if it can't be read.
+pub async fn answer(broker: Arc<Broker>, body: &[u8]) -> Vec<u8> {
+    let backlogs = async { look_up(broker, backlog::decode_call(body)?).await }.await;
+    backlogs
+        .as_deref()
+        .map(backlog::encode_answer)
+        .unwrap_or_default()
+}
+
+/// The backlog at each position. `None` if no thread is free.
+pub async fn look_up(broker: Arc<Broker>, positions: Vec<Position>) -> Option<Vec<Backlog>> {
+    let permit = broker.backlog_lookups.clone().acquire_owned();
+    let permit = tokio::time::timeout(START_WITHIN, permit)
+        .await
+        .ok()?
+        .ok()?;
+    let all = move || {
+        let _permit = permit;
+        open_unread(&broker, &positions);
+        positions
+            .iter()
+            .map(|position| at(&broker, position).unwrap_or_default())
+            .collect()
+    };
+    tokio::task::spawn_blocking(all).await.ok()
+}
+
+fn replica(broker: &Broker, position: &Position) -> Option<Arc<Replica>> {
+    let partition = PartitionIndex::from_wire(position.partition)?;
+    broker
+        .replicas
+        .find(TopicId::new(position.topic), partition)
+}
+
+/// Opens the closed logs that have records behind a position.
+fn open_unread(broker: &Broker, positions: &[Position]) {
+    let (image, deadline) = (broker.metadata.image(), clock::uptime() + OPEN_WITHIN);
+    let is_closed = |replica: &Arc<Replica>| matches!(**replica.view(), View::Closed);
+    let unread = |position: &Position| {
+        let replica = replica(broker, position).filter(is_closed)?;
+        let extent = broker.replicas.extent(&replica, &image)?;
+        (position.offset.max(extent.start.get()) < extent.end.get()).then_some(replica)
+    };
+    let opening: Vec<_> = positions.iter().filter_map(unread).collect();
+    for replica in &opening {
+        replica.ask_open();
+    }
+    while opening.iter().any(is_closed) && clock::uptime() < deadline {
+        std::thread::park_timeout(Duration::from_millis(5));
+    }
+}
+
+fn at(broker: &Broker, position: &Position) -> Option<Backlog> {
+    let replica = replica(broker, position)?;
+    let offset = Offset::from_wire(position.offset)?;
+    let extent = broker.replicas.extent(&replica, &broker.metadata.load())?;
+    let unread_from = offset.max(extent.start);
+    let age_ms = match &*replica.view_owned() {
+        View::Followed(_) | View::Refused(_) => return None,
+        View::Closed if unread_from < extent.end => None,
+        View::Led(led) if unread_from < extent.high_watermark => {
+            broker
+                .replicas
+                .home_of(&replica)
+                .filter(|dir| broker.replicas.answers(dir))?;
+            let written = led.log.timestamp_near(unread_from).ok().flatten();
+            written.map(|written| u64::try_from(clock::wall().millis_since(written)).unwrap_or(0))
+        }
+        View::Closed | View::Led(_) => Some(0),
+    };
+    Some(Backlog {
+        records: Some(extent.high_watermark.since(offset).unwrap_or(0)),
+        age_ms,
+    })
+}

@@ -1,0 +1,115 @@
+//! `ottla node log-level`: the loggers of running nodes. Each node is asked for itself, so it needs no controller.
+
+use std::io::{self, Write};
+
+use anyhow::{Result, bail};
+use serde::Serialize;
+
+use crate::cli::Reporting;
+use crate::cli::client::{Client, Topics};
+use crate::cli::configs::{self, Change, Kind};
+use crate::cli::output::{Report, Table, joined, print};
+use crate::telemetry::levels::{Level, ROOT};
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Options {
+    /// Levels to set until the next start: trace, debug, info, warn, error, or off (shown as FATAL); without LOGGER, for root
+    #[arg(value_name = "[LOGGER=]LEVEL", value_parser = level)]
+    levels: Vec<(String, Level)>,
+    /// Take back the level that was set for this logger (repeatable); root can only be set
+    #[arg(long, value_name = "LOGGER")]
+    reset: Vec<String>,
+    /// Only this node [default: all that are live]
+    #[arg(long, value_name = "N")]
+    id: Option<i32>,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Debug, Serialize)]
+struct Loggers {
+    loggers: Vec<Logger>,
+}
+
+#[derive(Debug, Serialize)]
+struct Logger {
+    node: i32,
+    name: String,
+    level: String,
+}
+
+fn level(text: &str) -> Result<(String, Level), &'static str> {
+    let (logger, level) = text.split_once('=').unwrap_or((ROOT, text));
+    let level =
+        Level::parse(level).ok_or("the levels are trace, debug, info, warn, error and off")?;
+    Ok((logger.to_owned(), level))
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let mut client = options.reporting.connect.client();
+    let mut brokers = client
+        .metadata(Topics::Named {
+            names: &[],
+            may_create: false,
+        })
+        .await?
+        .brokers;
+    if let Some(id) = options.id {
+        if !brokers.contains_key(&id) {
+            bail!(
+                "node {id} is not live; these are: {}",
+                joined(&brokers.keys().collect::<Vec<_>>())
+            );
+        }
+        brokers.retain(|node, _| *node == id);
+    }
+    let (mut loggers, mut outcome) = (Vec::new(), Ok(()));
+    // A node that is down is no reason to leave out the others.
+    for (node, broker) in brokers {
+        match on_node(
+            &mut Client::new(vec![broker.address], client.timeout()),
+            node,
+            &options,
+        )
+        .await
+        {
+            Ok(found) => loggers.extend(found),
+            Err(error) => outcome = outcome.and(Err(error)),
+        }
+    }
+    if !loggers.is_empty() {
+        print(&Loggers { loggers }, options.reporting.format())?;
+    }
+    outcome
+}
+
+async fn on_node(client: &mut Client, node: i32, options: &Options) -> Result<Vec<Logger>> {
+    let set = options
+        .levels
+        .iter()
+        .map(|(logger, level)| (logger.as_str(), Some(level.name().to_owned())));
+    let reset = options.reset.iter().map(|logger| (logger.as_str(), None));
+    let change = Change {
+        kind: Kind::Loggers,
+        name: node.to_string(),
+        configs: reset.chain(set).collect(),
+    };
+    if !change.configs.is_empty() {
+        configs::alter(client, &[change], false, "node").await?;
+    }
+    let levels = configs::all(client, Kind::Loggers, &node.to_string()).await?;
+    Ok(levels
+        .into_iter()
+        .map(|(name, level)| Logger { node, name, level })
+        .collect())
+}
+
+impl Report for Loggers {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut table = Table::new(&["NODE", "LOGGER", "LEVEL"]);
+        for logger in &self.loggers {
+            table.row([&logger.node, &logger.name, &logger.level]);
+        }
+        table.write(out)
+    }
+}

@@ -1,0 +1,131 @@
+//! The HTTP listener: metrics, health and dumps, on a thread of its own.
+//!
+//! - A connection carries one request and has a time limit; their number is bounded.
+//! - Probes are answered on this thread. Pages are made on others, so a large page or a slow disk holds up no probe.
+
+mod hosts;
+mod routes;
+
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+
+use crate::monitor::Monitor;
+use crate::net::Listener;
+use hosts::Hosts;
+use routes::Routes;
+
+const CONNECTIONS_MAX: usize = 256;
+const HEAD_BYTES_MAX: usize = 32 << 10;
+const HEAD_WITHIN: Duration = Duration::from_secs(5);
+const CONNECTION_WITHIN: Duration = Duration::from_secs(30);
+/// After a failed accept: the process has no descriptors left.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The running listener. Dropping it closes the port.
+#[derive(Debug)]
+pub struct HttpServer {
+    /// With the port that was bound.
+    pub address: SocketAddr,
+    running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+}
+
+impl HttpServer {
+    /// Serves `monitor` to requests that name an IP address, `localhost` or one of `hosts`.
+    ///
+    /// # Errors
+    /// The system refuses a thread or a descriptor.
+    pub fn start(
+        listener: Listener,
+        hosts: Vec<String>,
+        monitor: Arc<Monitor>,
+    ) -> io::Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .thread_name("http-pages")
+            .enable_all()
+            .build()?;
+        let (address, socket) = (listener.local_address(), listener.into_socket());
+        socket.set_nonblocking(true)?;
+        let socket = {
+            let _runtime = runtime.enter();
+            TcpListener::from_std(socket)?
+        };
+        let routes = Arc::new(Routes::new(Hosts::new(hosts), monitor));
+        let (stop, stopped) = oneshot::channel();
+        let run = move || {
+            runtime.block_on(async {
+                tokio::select! {
+                    () = accept(socket, routes) => {}
+                    _ = stopped => {}
+                }
+            });
+            // A page may wait for a disk that hangs.
+            runtime.shutdown_background();
+        };
+        let thread = std::thread::Builder::new()
+            .name("http".to_owned())
+            .spawn(run)?;
+        Ok(Self {
+            address,
+            running: Some((stop, thread)),
+        })
+    }
+}
+
+impl Drop for HttpServer {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.running.take() {
+            drop(stop);
+            // A panic has been reported by its thread.
+            let _ = thread.join();
+        }
+    }
+}
+
+async fn accept(listener: TcpListener, routes: Arc<Routes>) {
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
+                Ok((socket, peer)) => drop(connections.spawn(serve(socket, peer, routes.clone()))),
+                Err(error) => {
+                    tracing::debug!(%error, "could not accept an HTTP connection");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            },
+            Some(_) = connections.join_next() => {}
+        }
+    }
+}
+
+async fn serve(socket: TcpStream, peer: SocketAddr, routes: Arc<Routes>) {
+    let is_local = peer.ip().to_canonical().is_loopback()
+        || socket.local_addr().is_ok_and(|own| own.ip() == peer.ip());
+    let routes = &routes;
+    let service = service_fn(move |request: hyper::Request<_>| async move {
+        let (head, _) = request.into_parts();
+        Ok::<_, Infallible>(routes.answer(&head, is_local).await)
+    });
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEAD_WITHIN)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .keep_alive(false)
+        .half_close(true)
+        .serve_connection(TokioIo::new(socket), service);
+    match tokio::time::timeout(CONNECTION_WITHIN, connection).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::debug!(%peer, %error, "an HTTP connection failed"),
+        Err(_) => tracing::debug!(%peer, "an HTTP connection timed out"),
+    }
+}

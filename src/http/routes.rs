@@ -1,0 +1,183 @@
+//! From a path to its answer.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::hosts::Hosts;
+use crate::monitor::dump::DUMPS;
+use crate::monitor::{Health, Monitor, Names, Scope};
+
+/// Pages of one kind that are being made or sent.
+const PAGES_MAX: usize = 3;
+const TEXT: &str = "text/plain; charset=utf-8";
+const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
+const INDEX: &str = "\
+/metrics             metrics of this node, for Prometheus
+/metrics/partitions  those by topic and partition
+/livez               the process answers
+/startupz            it has started and recovered its logs
+/readyz              it is in sync: the next node may be restarted";
+
+type Response = hyper::Response<Full<Bytes>>;
+
+#[derive(Debug)]
+pub(super) struct Routes {
+    hosts: Hosts,
+    monitor: Arc<Monitor>,
+    /// Each kind has its own permits: alerts and bundles do not wait for slow readers of large pages.
+    node_pages: Arc<Semaphore>,
+    partition_pages: Arc<Semaphore>,
+    dumps: Arc<Semaphore>,
+}
+
+/// A page that holds its permit until it is sent.
+struct Page {
+    text: String,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Page {
+    fn as_ref(&self) -> &[u8] {
+        self.text.as_bytes()
+    }
+}
+
+impl Routes {
+    pub(super) fn new(hosts: Hosts, monitor: Arc<Monitor>) -> Self {
+        Self {
+            hosts,
+            monitor,
+            node_pages: Arc::new(Semaphore::new(PAGES_MAX)),
+            partition_pages: Arc::new(Semaphore::new(PAGES_MAX)),
+            dumps: Arc::new(Semaphore::new(PAGES_MAX)),
+        }
+    }
+
+    /// `is_local`: the client is on this machine.
+    pub(super) async fn answer(&self, request: &Parts, is_local: bool) -> Response {
+        if let Err(reason) = self.hosts.check(&request.headers) {
+            return text(StatusCode::FORBIDDEN, &reason);
+        }
+        if ![Method::GET, Method::HEAD].contains(&request.method) {
+            let mut refusal = text(StatusCode::METHOD_NOT_ALLOWED, "use GET or HEAD");
+            refusal
+                .headers_mut()
+                .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+            return refusal;
+        }
+        let query = request.uri.query().unwrap_or_default();
+        let page = match request.uri.path().trim_end_matches('/') {
+            "" => return text(StatusCode::OK, INDEX),
+            "/livez" => return probe(&self.monitor.liveness()),
+            "/startupz" => return probe(&self.monitor.startup()),
+            "/readyz" => return probe(&self.monitor.readiness()),
+            "/metrics" => self.metrics(Scope::Node, query).await,
+            "/metrics/partitions" => self.metrics(Scope::Partitions, query).await,
+            path => self.dump(path, is_local).await,
+        };
+        page.unwrap_or_else(|| text(StatusCode::SERVICE_UNAVAILABLE, "the node stops"))
+    }
+
+    async fn metrics(&self, scope: Scope, query: &str) -> Option<Response> {
+        let names = match query
+            .split('&')
+            .find_map(|pair| pair.strip_prefix("names="))
+        {
+            None | Some("all") => Names::All,
+            Some("ottla") => Names::Ottla,
+            Some("kafka") => Names::Kafka,
+            Some(_) => {
+                return Some(text(
+                    StatusCode::BAD_REQUEST,
+                    "names must be ottla, kafka or all",
+                ));
+            }
+        };
+        let permits = match scope {
+            Scope::Node => &self.node_pages,
+            Scope::Partitions => &self.partition_pages,
+        };
+        let permit = permits.clone().acquire_owned().await.ok()?;
+        let groups = self.monitor.groups().await;
+        self.page(permit, METRICS, move |monitor| {
+            monitor.metrics(scope, names, &groups)
+        })
+        .await
+    }
+
+    async fn dump(&self, path: &str, is_local: bool) -> Option<Response> {
+        let Some((_, dump)) = DUMPS
+            .into_iter()
+            .find(|(name, _)| path.strip_prefix("/debug/") == Some(name))
+        else {
+            return Some(text(
+                StatusCode::NOT_FOUND,
+                &format!("no such page; there are:\n{INDEX}"),
+            ));
+        };
+        if !is_local {
+            return Some(text(
+                StatusCode::FORBIDDEN,
+                "served to the node's own machine only: run `ottla debug bundle` there",
+            ));
+        }
+        let permit = self.dumps.clone().acquire_owned().await.ok()?;
+        self.page(permit, TEXT, dump).await
+    }
+
+    async fn page(
+        &self,
+        permit: OwnedSemaphorePermit,
+        content_type: &'static str,
+        make: impl FnOnce(&Monitor) -> String + Send + 'static,
+    ) -> Option<Response> {
+        let monitor = self.monitor.clone();
+        let page = tokio::task::spawn_blocking(move || Page {
+            text: make(&monitor),
+            _permit: permit,
+        });
+        Some(response(
+            StatusCode::OK,
+            content_type,
+            Bytes::from_owner(page.await.ok()?),
+        ))
+    }
+}
+
+fn probe(health: &Health) -> Response {
+    let status = if health.ok {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    };
+    response(
+        status,
+        "application/json",
+        format!("{}\n", serde_json::json!(health)).into(),
+    )
+}
+
+fn text(status: StatusCode, text: &str) -> Response {
+    response(status, TEXT, format!("{text}\n").into())
+}
+
+fn response(status: StatusCode, content_type: &'static str, body: Bytes) -> Response {
+    let mut response = Response::new(Full::new(body));
+    *response.status_mut() = status;
+    for (name, value) in [
+        (CONTENT_TYPE, content_type),
+        (CACHE_CONTROL, "no-store"),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ] {
+        response
+            .headers_mut()
+            .insert(name, HeaderValue::from_static(value));
+    }
+    response
+}

@@ -1,0 +1,153 @@
+//! What a node shows of itself: metrics, health, and its state for a bug report (docs/monitoring.md).
+//!
+//! - Everything is computed when it is asked for, from counters and published views. Nobody who serves clients waits for it.
+//! - It answers from the beginning of a start, with what exists by then.
+//! - Each partition is reported by its leader, each group by its coordinator, the cluster by its controller: sums over
+//!   nodes count nothing twice.
+
+mod catalog;
+mod cluster;
+mod counters;
+pub mod dump;
+mod groups;
+mod health;
+mod lag;
+mod logs;
+mod page;
+mod process;
+mod replication;
+mod requests;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use arc_swap::ArcSwap;
+use ottla_storage::time::WallMillis;
+
+use crate::broker::Broker;
+use crate::clock;
+use crate::config::NodeConfig;
+use crate::net::ConnectionCounts;
+use crate::quorum::Carriers;
+use crate::telemetry::counters::Counters;
+use catalog::Metric;
+use page::Page;
+
+pub use health::Health;
+pub use lag::GroupLag;
+pub use page::Names;
+
+/// The pages of metrics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// No series for a topic or a partition.
+    Node,
+    /// Only those.
+    Partitions,
+}
+
+/// The view into one node. The node fills it in as it starts.
+#[derive(Debug)]
+pub struct Monitor {
+    config: NodeConfig,
+    counters: Arc<Counters>,
+    started: WallMillis,
+    carriers: Carriers,
+    /// Set once the data directories are open.
+    logs_to_recover: OnceLock<usize>,
+    broker: OnceLock<Arc<Broker>>,
+    /// Set once clients are served.
+    listeners: OnceLock<Vec<Arc<ConnectionCounts>>>,
+    is_stopping: AtomicBool,
+    window: Mutex<requests::Window>,
+    closed_sizes: ArcSwap<logs::ClosedSizes>,
+}
+
+impl Monitor {
+    pub fn new(config: NodeConfig, counters: Arc<Counters>) -> Self {
+        Self {
+            carriers: Carriers::new(&config.peers),
+            config,
+            counters,
+            started: clock::wall(),
+            logs_to_recover: OnceLock::new(),
+            broker: OnceLock::new(),
+            listeners: OnceLock::new(),
+            is_stopping: AtomicBool::new(false),
+            window: Mutex::default(),
+            closed_sizes: ArcSwap::default(),
+        }
+    }
+
+    /// The data directories are open; so many logs were not closed in order.
+    pub fn opened(&self, logs_to_recover: usize) {
+        let _ = self.logs_to_recover.set(logs_to_recover);
+    }
+
+    /// The node belongs to a quorum, and has a broker.
+    pub fn joined(&self, broker: Arc<Broker>) {
+        let _ = self.broker.set(broker);
+    }
+
+    /// Clients are served on these listeners.
+    pub fn serving(&self, listeners: Vec<Arc<ConnectionCounts>>) {
+        let _ = self.listeners.set(listeners);
+    }
+
+    /// The node has begun to stop.
+    pub fn stopping(&self) {
+        self.is_stopping.store(true, Ordering::Release);
+    }
+
+    /// The groups that this node coordinates, with their lag. It asks other nodes, and waits a second for them at most.
+    pub async fn groups(&self) -> Vec<GroupLag> {
+        match self.broker.get().filter(|_| self.listeners.get().is_some()) {
+            Some(broker) => lag::of_groups(broker, &self.carriers).await,
+            None => Vec::new(),
+        }
+    }
+
+    /// A page in the text format of Prometheus. It may wait for a disk.
+    pub fn metrics(&self, scope: Scope, names: Names, groups: &[GroupLag]) -> String {
+        let mut page = Page::new(names);
+        match scope {
+            Scope::Node => self.of_node(&mut page, groups),
+            Scope::Partitions => self.of_partitions(&mut page, groups),
+        }
+        page.finish()
+    }
+
+    fn of_node(&self, page: &mut Page, groups: &[GroupLag]) {
+        page.add(Metric::Info, &[&self.config.node_id, &crate::VERSION], 1);
+        page.set(Metric::Ready, self.readiness().ok);
+        page.set(Metric::BrokerState, self.phase().broker_state());
+        process::write(page, self.started);
+        counters::of_node(page, &self.counters);
+        let Some(broker) = self.broker.get() else {
+            return;
+        };
+        let listeners = self.listeners.get().map_or(&[][..], Vec::as_slice);
+        requests::write(
+            page,
+            broker,
+            listeners,
+            &mut self.window.lock().unwrap_or_else(PoisonError::into_inner),
+        );
+        replication::of_node(page, broker);
+        cluster::of_node(page, broker);
+        groups::of_node(page, groups);
+        logs::of_directories(page, broker);
+    }
+
+    fn of_partitions(&self, page: &mut Page, groups: &[GroupLag]) {
+        let Some(broker) = self.broker.get() else {
+            return;
+        };
+        counters::of_topics(page, &self.counters);
+        replication::of_partitions(page, broker);
+        cluster::of_topics(page, broker);
+        groups::of_partitions(page, groups);
+        let sizes = logs::of_partitions(page, broker, &self.closed_sizes.load_full());
+        self.closed_sizes.store(Arc::new(sizes));
+    }
+}

@@ -1,0 +1,367 @@
+//! Every metric: its type, labels, names and meaning. docs/metrics.md is made of this table.
+//!
+//! Names that begin with `kafka_` are those of the JMX exporter and of `kafka_exporter`. A name, once released, stays.
+
+/// One row of the table.
+pub(super) struct Description {
+    #[cfg(test)]
+    section: &'static str,
+    pub(super) kind: &'static str,
+    pub(super) labels: &'static [&'static str],
+    pub(super) names: &'static [&'static str],
+    pub(super) help: &'static str,
+}
+
+pub(super) fn is_kafka_name(name: &str) -> bool {
+    name.starts_with("kafka_")
+}
+
+/// What a label is called under one of its metric's names.
+pub(super) fn label_under(name: &str, label: &'static str) -> &'static str {
+    match label {
+        _ if !is_kafka_name(name) => label,
+        "api" => "request",
+        "dir" => "logDirectory",
+        "group" => "consumergroup",
+        _ => label,
+    }
+}
+
+macro_rules! metrics {
+    ($($section:literal { $($metric:ident: $kind:ident [$($label:ident)*] $($name:ident)+ = $help:literal;)* })*) => {
+        #[derive(Clone, Copy, Debug)]
+        pub(super) enum Metric {
+            $($($metric,)*)*
+        }
+
+        impl Metric {
+            /// In the order of the variants.
+            pub(super) const ALL: &[Description] = &[$($(Description {
+                #[cfg(test)]
+                section: $section,
+                kind: stringify!($kind),
+                labels: &[$(stringify!($label)),*],
+                names: &[$(stringify!($name)),+],
+                help: $help,
+            },)*)*];
+        }
+    };
+}
+
+metrics! {
+    "Node" {
+        Info: gauge [node version] ottla_node_info
+            = "Always 1.";
+        Ready: gauge [] ottla_ready
+            = "1 while /readyz answers 200.";
+        BrokerState: gauge [] kafka_server_kafkaserver_brokerstate
+            = "1 starting, 2 recovering logs, 3 running, 7 stopping.";
+        StartTime: gauge [] process_start_time_seconds
+            = "When the process started, since 1970.";
+        Cpu: counter [] process_cpu_seconds_total
+            = "User and system CPU time.";
+        Memory: gauge [] process_resident_memory_bytes
+            = "Resident memory.";
+        OpenFds: gauge [] process_open_fds
+            = "Open file descriptors.";
+        MaxFds: gauge [] process_max_fds
+            = "The limit of file descriptors.";
+        CoreBusy: counter [core] ottla_core_busy_seconds_total
+            = "Time that a data core has worked; a rate of 1 is its limit.";
+        CoresIdle: gauge [] kafka_network_socketserver_networkprocessoravgidlepercent
+            kafka_network_socketserver_networkprocessoravgidle_percent
+            kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent
+            = "Recent idle share of the data cores, 0 to 1.";
+    }
+    "Requests and connections" {
+        Requests: counter [api] ottla_requests_total
+            = "Finished requests. Fetch is divided into FetchConsumer and FetchFollower.";
+        RequestErrors: counter [api error] ottla_request_errors_total kafka_network_requestmetrics_errors_total
+            = "Error codes in responses, which may have one for each partition.";
+        RequestTime: histogram [api] ottla_request_duration_seconds
+            = "From the read of a request to the last byte of its response.";
+        RequestParts: counter [api part] ottla_request_part_seconds_total
+            = "Time of requests by part: queue, local, remote, send.";
+        SlowRequests: counter [api] ottla_slow_requests_total
+            = "Requests that took request.slow.ms or longer.";
+        RequestBytes: counter [api] ottla_request_bytes_total
+            = "Bytes of requests.";
+        ResponseBytes: counter [api] ottla_response_bytes_total
+            = "Bytes of responses.";
+        KafkaRequests: counter [api] kafka_network_requestmetrics_requests_total
+            = "Finished requests. Fetch is the sum of FetchConsumer and FetchFollower.";
+        TotalMs: gauge [api quantile] kafka_network_requestmetrics_totaltimems
+            = "Whole time of recent requests, in milliseconds.";
+        QueueMs: gauge [api quantile] kafka_network_requestmetrics_requestqueuetimems
+            = "Queue time of recent requests, in milliseconds.";
+        LocalMs: gauge [api quantile] kafka_network_requestmetrics_localtimems
+            = "Local time of recent requests, in milliseconds.";
+        RemoteMs: gauge [api quantile] kafka_network_requestmetrics_remotetimems
+            = "Remote time of recent requests, in milliseconds.";
+        SendMs: gauge [api quantile] kafka_network_requestmetrics_responsesendtimems
+            = "Send time of recent requests, in milliseconds.";
+        WaitingFetches: gauge [] ottla_waiting_fetches
+            = "Fetches that wait for records.";
+        FetchSessions: gauge [] ottla_fetch_sessions kafka_server_fetchsessioncache_numincrementalfetchsessions
+            = "Cached incremental fetch sessions.";
+        Connections: gauge [listener] ottla_connections kafka_server_socket_server_metrics_connection_count
+            = "Open connections.";
+        Accepted: counter [listener] ottla_connections_accepted_total kafka_server_socket_server_metrics_connection_creation_total
+            = "Accepted connections.";
+        Refused: counter [listener] ottla_connections_refused_total
+            = "Connections closed at once for max.connections or max.connections.per.ip.";
+        AcceptRate: gauge [listener] kafka_server_socket_server_metrics_connection_creation_rate
+            = "Connections recently accepted per second.";
+        CloseRate: gauge [listener] kafka_server_socket_server_metrics_connection_close_rate
+            = "Connections recently closed per second.";
+    }
+    "Traffic" {
+        RecordsIn: counter [] ottla_records_in_total kafka_server_brokertopicmetrics_messagesin_total
+            = "Records appended as leader.";
+        BytesIn: counter [] ottla_in_bytes_total kafka_server_brokertopicmetrics_bytesin_total
+            = "Bytes appended as leader.";
+        BytesOut: counter [] ottla_out_bytes_total kafka_server_brokertopicmetrics_bytesout_total
+            = "Bytes of records sent to consumers.";
+        Produces: counter [] ottla_produces_total kafka_server_brokertopicmetrics_totalproducerequests_total
+            = "Produce requests, counted once for each partition led here.";
+        FailedProduces: counter [] ottla_failed_produces_total kafka_server_brokertopicmetrics_failedproducerequests_total
+            = "Writes to a partition that failed or timed out, other than for a leader change.";
+        Fetches: counter [] ottla_fetches_total kafka_server_brokertopicmetrics_totalfetchrequests_total
+            = "Fetch requests, counted once for each partition served here.";
+        FailedFetches: counter [] ottla_failed_fetches_total kafka_server_brokertopicmetrics_failedfetchrequests_total
+            = "Reads of a partition that failed, other than for a leader change or an offset out of range.";
+        ReplicationIn: counter [] ottla_replication_in_bytes_total kafka_server_brokertopicmetrics_replicationbytesin_total
+            = "Bytes appended as follower.";
+        ReplicationOut: counter [] ottla_replication_out_bytes_total kafka_server_brokertopicmetrics_replicationbytesout_total
+            = "Bytes of records sent to followers.";
+    }
+    "Replication" {
+        Replicas: gauge [] ottla_replicas kafka_server_replicamanager_partitioncount
+            = "Replicas on this node.";
+        OfflineReplicas: gauge [] ottla_offline_replicas kafka_server_replicamanager_offlinereplicacount
+            = "Replicas on this node whose log or directory has failed.";
+        Leaders: gauge [] ottla_leaders kafka_server_replicamanager_leadercount
+            = "Partitions led here.";
+        UnderReplicated: gauge [] ottla_under_replicated_partitions kafka_server_replicamanager_underreplicatedpartitions
+            = "Partitions led here with fewer replicas in sync than their replication factor.";
+        AtMinIsr: gauge [] ottla_at_min_isr_partitions kafka_server_replicamanager_atminisrpartitioncount
+            = "Partitions led here with exactly min.insync.replicas in sync.";
+        UnderMinIsr: gauge [] ottla_under_min_isr_partitions kafka_server_replicamanager_underminisrpartitioncount
+            = "Partitions led here with fewer than min.insync.replicas in sync: they refuse acks=all.";
+        Reassigning: gauge [] ottla_reassigning_partitions kafka_server_replicamanager_reassigningpartitions
+            = "Partitions led here that are being reassigned.";
+        FollowerLag: gauge [follower] ottla_follower_lag_records
+            = "Records that a follower lacks, summed over the partitions led here.";
+        MaxLag: gauge [clientId] kafka_server_replicafetchermanager_maxlag
+            = "The most records that a follower lacks of one partition. The leader reports it; in Kafka the follower does.";
+        IsrShrinks: counter [] ottla_isr_shrinks_total kafka_server_replicamanager_isrshrinks_total
+            = "Replicas that left an ISR. The controller counts them; in Kafka the leader does.";
+        IsrExpansions: counter [] ottla_isr_expansions_total kafka_server_replicamanager_isrexpands_total
+            = "Replicas that joined an ISR. The controller counts them; in Kafka the leader does.";
+        Elections: counter [kind] ottla_elections_total
+            = "Leader changes decided here as controller: clean, from_elr, unclean, leaderless.";
+        UncleanElections: counter [] kafka_controller_controllerstats_uncleanleaderelections_total
+            = "Leaders elected that may lack acknowledged records.";
+        Fences: counter [reason] ottla_fences_total
+            = "Brokers fenced here as controller: session, probe, asked, stop, restart.";
+        Truncations: counter [reason] ottla_truncations_total
+            = "Logs cut to match their leader: diverged, out_of_range, restarted.";
+        TruncatedRecords: counter [] ottla_truncated_records_total
+            = "Offsets that truncations removed.";
+    }
+    "Controller and quorum" {
+        Controller: gauge [] ottla_controller_active kafka_controller_kafkacontroller_activecontrollercount
+            = "1 on the node that leads the quorum.";
+        ActiveBrokers: gauge [] ottla_cluster_active_brokers kafka_controller_kafkacontroller_activebrokercount
+            = "Brokers that are not fenced; 0 except on the controller.";
+        FencedBrokers: gauge [] ottla_cluster_fenced_brokers kafka_controller_kafkacontroller_fencedbrokercount
+            = "Brokers that are registered and fenced; 0 except on the controller.";
+        Topics: gauge [] ottla_cluster_topics kafka_controller_kafkacontroller_globaltopiccount
+            = "Topics; 0 except on the controller.";
+        Partitions: gauge [] ottla_cluster_partitions kafka_controller_kafkacontroller_globalpartitioncount
+            = "Partitions; 0 except on the controller.";
+        OfflinePartitions: gauge [] ottla_cluster_offline_partitions kafka_controller_kafkacontroller_offlinepartitionscount
+            = "Partitions without a leader; 0 except on the controller.";
+        Imbalanced: gauge [] ottla_cluster_imbalanced_partitions kafka_controller_kafkacontroller_preferredreplicaimbalancecount
+            = "Partitions not led by their first replica; 0 except on the controller.";
+        Brokers: gauge [] kafka_brokers
+            = "Brokers that are not fenced; only on the controller.";
+        BrokerInfo: gauge [id address] kafka_broker_info
+            = "1 for each broker that is not fenced; only on the controller.";
+        FeatureLevel: gauge [] ottla_feature_level
+            = "The level of ottla.version that the cluster runs at.";
+        QuorumLeader: gauge [] ottla_quorum_leader kafka_server_raft_metrics_current_leader kafka_server_raftmetrics_current_leader
+            = "The id of the quorum's leader; -1 if none is known.";
+        QuorumTerm: gauge [] ottla_quorum_term kafka_server_raft_metrics_current_epoch kafka_server_raftmetrics_current_epoch
+            = "The latest term; it rises with each election.";
+        QuorumVoters: gauge [] ottla_quorum_voters kafka_server_raft_metrics_number_of_voters kafka_server_raftmetrics_number_of_voters
+            = "Voters of the quorum.";
+        QuorumEnd: gauge [] ottla_quorum_end_offset kafka_server_raft_metrics_log_end_offset kafka_server_raftmetrics_log_end_offset
+            = "The end of this node's metadata log.";
+        QuorumCommitted: gauge [] ottla_quorum_high_watermark kafka_server_raft_metrics_high_watermark kafka_server_raftmetrics_high_watermark
+            = "The end of what this node knows to be committed in the metadata log.";
+        QuorumLag: gauge [member] ottla_quorum_lag_entries
+            = "Entries of the metadata log that a member has not acknowledged; only on the controller.";
+    }
+    "Disks and the cleaner" {
+        DirSize: gauge [dir] ottla_log_dir_size_bytes
+            = "Size of a data directory's file system.";
+        DirFree: gauge [dir] ottla_log_dir_free_bytes
+            = "Space available on a data directory's file system.";
+        DirFull: gauge [dir] ottla_log_dir_full
+            = "1 while appends are refused for lack of space.";
+        DirOffline: gauge [dir] ottla_log_dir_offline kafka_log_logmanager_logdirectoryoffline
+            = "1 once a data directory has failed.";
+        OfflineDirs: gauge [] kafka_log_logmanager_offlinelogdirectorycount
+            = "Data directories that have failed.";
+        DirStall: gauge [dir] ottla_log_dir_stall_seconds
+            = "Age of the oldest file system call under way, as compared with log.dir.stall.ms.";
+        DirRecovering: gauge [dir] ottla_log_dir_recovering_logs
+            = "Logs that wait for their scan after an unclean stop.";
+        DiskRead: counter [] ottla_disk_read_bytes_total kafka_server_kafkaserver_linux_disk_read_bytes
+            = "Bytes that the process read from disks, not from the page cache.";
+        DiskWritten: counter [] ottla_disk_written_bytes_total kafka_server_kafkaserver_linux_disk_write_bytes
+            = "Bytes that the process caused to be written to disks.";
+        CleanerRounds: counter [] ottla_cleaner_rounds_total
+            = "Finished compactions.";
+        CleanerFailed: counter [] ottla_cleaner_failed_rounds_total
+            = "Compactions that were given up.";
+        CleanerRead: counter [] ottla_cleaner_read_bytes_total
+            = "Bytes that compaction read.";
+        CleanerWritten: counter [] ottla_cleaner_written_bytes_total
+            = "Bytes that compaction wrote.";
+        CleanerDropped: counter [] ottla_cleaner_dropped_records_total
+            = "Records that compaction removed.";
+        CleanerTime: gauge [] ottla_cleaner_last_round_seconds kafka_log_logcleaner_max_clean_time_secs
+            = "Duration of the last compaction.";
+        CleanerDirty: gauge [] ottla_cleaner_max_dirty_percent kafka_log_logcleanermanager_max_dirty_percent
+            = "The largest uncompacted share of a log, 0 to 100.";
+        Uncleanable: gauge [] ottla_cleaner_uncleanable_partitions kafka_log_logcleanermanager_uncleanable_partitions_count
+            = "Logs that can't be compacted; the node's log has the reason.";
+    }
+    "Groups" {
+        Groups: gauge [state] ottla_groups
+            = "Groups coordinated here.";
+        AllGroups: gauge [] kafka_coordinator_group_groupmetadatamanager_numgroups
+            = "Groups coordinated here, of both protocols.";
+        EmptyGroups: gauge [] kafka_coordinator_group_groupmetadatamanager_numgroupsempty
+            = "Groups without members.";
+        PreparingGroups: gauge [] kafka_coordinator_group_groupmetadatamanager_numgroupspreparingrebalance
+            = "Groups that wait for members to join.";
+        CompletingGroups: gauge [] kafka_coordinator_group_groupmetadatamanager_numgroupscompletingrebalance
+            = "Groups that wait for their assignment.";
+        StableGroups: gauge [] kafka_coordinator_group_groupmetadatamanager_numgroupsstable
+            = "Groups whose members have their assignment.";
+        GroupMembers: gauge [group] ottla_group_members kafka_consumergroup_members
+            = "Members of a group.";
+        GroupEpoch: gauge [group] ottla_group_epoch
+            = "The generation or group epoch; it rises with each rebalance.";
+        GroupLag: gauge [group] ottla_group_lag_records
+            = "Records behind the committed offsets, summed over partitions.";
+        GroupLagTime: gauge [group] ottla_group_lag_seconds
+            = "Age of the oldest record behind a committed offset; 0 if there is none.";
+        GroupUnknown: gauge [group] ottla_group_lag_unknown_partitions
+            = "Partitions left out of the group's lag because their leader did not answer, or can't tell the age.";
+    }
+    "Topics, on /metrics/partitions" {
+        TopicRecordsIn: counter [topic] ottla_topic_records_in_total kafka_server_brokertopicmetrics_messagesin_total
+            = "Records appended as leader.";
+        TopicBytesIn: counter [topic] ottla_topic_in_bytes_total kafka_server_brokertopicmetrics_bytesin_total
+            = "Bytes appended as leader.";
+        TopicBytesOut: counter [topic] ottla_topic_out_bytes_total kafka_server_brokertopicmetrics_bytesout_total
+            = "Bytes of records sent to consumers.";
+        TopicProduces: counter [topic] ottla_topic_produces_total kafka_server_brokertopicmetrics_totalproducerequests_total
+            = "Produce requests, counted once for each partition led here.";
+        TopicFailedProduces: counter [topic] ottla_topic_failed_produces_total kafka_server_brokertopicmetrics_failedproducerequests_total
+            = "Writes to a partition that failed or timed out, other than for a leader change.";
+        TopicFetches: counter [topic] ottla_topic_fetches_total kafka_server_brokertopicmetrics_totalfetchrequests_total
+            = "Fetch requests, counted once for each partition served here.";
+        TopicFailedFetches: counter [topic] ottla_topic_failed_fetches_total kafka_server_brokertopicmetrics_failedfetchrequests_total
+            = "Reads of a partition that failed, other than for a leader change or an offset out of range.";
+        TopicPartitions: gauge [topic] ottla_topic_partitions kafka_topic_partitions
+            = "Partitions of a topic; only on the controller.";
+    }
+    "Partitions, on /metrics/partitions" {
+        LogSize: gauge [topic partition] ottla_log_size_bytes kafka_log_log_size
+            = "Bytes of this node's replica.";
+        LogStart: gauge [topic partition] ottla_log_start_offset kafka_log_log_logstartoffset
+            = "The first offset of this node's replica.";
+        LogEnd: gauge [topic partition] ottla_log_end_offset kafka_log_log_logendoffset
+            = "The next offset of this node's replica.";
+        HighWatermark: gauge [topic partition] ottla_partition_high_watermark kafka_topic_partition_current_offset
+            = "The end of what consumers can read; on the leader.";
+        Oldest: gauge [topic partition] kafka_topic_partition_oldest_offset
+            = "The first offset; on the leader.";
+        Leader: gauge [topic partition] kafka_topic_partition_leader
+            = "The leader's id; on the leader.";
+        IsPreferred: gauge [topic partition] kafka_topic_partition_leader_is_preferred
+            = "1 if the first replica leads.";
+        ReplicaCount: gauge [topic partition] ottla_partition_replicas kafka_topic_partition_replicas kafka_cluster_partition_replicascount
+            = "Assigned replicas.";
+        IsrCount: gauge [topic partition] ottla_partition_in_sync_replicas kafka_topic_partition_in_sync_replica kafka_cluster_partition_insyncreplicascount
+            = "Replicas in the ISR.";
+        IsUnderReplicated: gauge [topic partition] kafka_topic_partition_under_replicated_partition kafka_cluster_partition_underreplicated
+            = "1 with fewer replicas in sync than the replication factor.";
+        IsAtMinIsr: gauge [topic partition] kafka_cluster_partition_atminisr
+            = "1 with exactly min.insync.replicas in sync.";
+        IsUnderMinIsr: gauge [topic partition] kafka_cluster_partition_underminisr
+            = "1 with fewer than min.insync.replicas in sync.";
+        ReplicaLag: gauge [topic partition follower] ottla_partition_follower_lag_records
+            = "Records that a follower lacks; on the leader.";
+    }
+    "Groups, on /metrics/partitions" {
+        Committed: gauge [group topic partition] ottla_group_partition_offset kafka_consumergroup_current_offset
+            = "The committed offset.";
+        Lag: gauge [group topic partition] ottla_group_partition_lag_records kafka_consumergroup_lag
+            = "The high watermark minus the committed offset, 0 at least.";
+        LagTime: gauge [group topic partition] ottla_group_partition_lag_seconds
+            = "Age of the record at the committed offset; 0 if there is none yet.";
+        CommittedSum: gauge [group topic] kafka_consumergroup_current_offset_sum
+            = "The sum of the committed offsets.";
+        LagSum: gauge [group topic] kafka_consumergroup_lag_sum
+            = "The sum of the partitions' lag in records.";
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fmt::Write as _;
+
+    use super::*;
+
+    /// `OTTLA_REGENERATE=1 cargo test --lib catalog` writes the tables.
+    #[test]
+    fn the_documentation_has_every_metric() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/metrics.md");
+        let found = std::fs::read_to_string(path).unwrap();
+        let mut page = found.split("\n## ").next().unwrap().to_owned();
+        for section in Metric::ALL.chunk_by(|one, next| one.section == next.section) {
+            let head = "| names | type | labels | meaning |\n|---|---|---|---|";
+            writeln!(page, "\n## {}\n\n{head}", section[0].section).unwrap();
+            for metric in section {
+                let labels = metric
+                    .labels
+                    .iter()
+                    .map(|label| label_under(metric.names[0], label));
+                let (names, labels) = (
+                    metric.names.join("`<br>`"),
+                    labels.collect::<Vec<_>>().join(", "),
+                );
+                writeln!(
+                    page,
+                    "| `{names}` | {} | {labels} | {} |",
+                    metric.kind, metric.help
+                )
+                .unwrap();
+            }
+        }
+        if std::env::var_os("OTTLA_REGENERATE").is_some() {
+            std::fs::write(path, page).unwrap();
+        } else {
+            assert!(
+                found == page,
+                "docs/metrics.md is out of date: run this test with OTTLA_REGENERATE=1"
+            );
+        }
+    }
+}

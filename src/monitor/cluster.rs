@@ -1,0 +1,83 @@
+//! Metrics of the quorum and of the cluster as a whole.
+
+use std::sync::Arc;
+
+use super::catalog::Metric;
+use super::page::Page;
+use crate::broker::Broker;
+use crate::config::Bracketed;
+
+/// Whether this node leads the quorum and hears a majority: a leader that is cut off keeps its title.
+pub(super) fn is_controller(broker: &Broker) -> bool {
+    let quorum = broker.admin.quorum.metrics();
+    let is_heard = |voter: &&_| {
+        let since = quorum
+            .replicas
+            .get(*voter)
+            .and_then(|replica| replica.since_answer);
+        **voter == quorum.node
+            || since.is_some_and(|since| since < broker.config.controller.session_timeout)
+    };
+    quorum.leader == Some(quorum.node)
+        && 2 * quorum.voters.keys().filter(is_heard).count() > quorum.voters.len()
+}
+
+pub(super) fn of_node(page: &mut Page, broker: &Broker) {
+    let (quorum, image) = (broker.admin.quorum.metrics(), broker.metadata.image());
+    page.set(Metric::FeatureLevel, image.feature_level());
+    page.set(
+        Metric::QuorumLeader,
+        quorum.leader.map_or(-1, |leader| leader.0.cast_signed()),
+    );
+    page.set(Metric::QuorumTerm, quorum.term.0);
+    page.set(Metric::QuorumVoters, quorum.voters.len());
+    page.set(Metric::QuorumEnd, quorum.log_end.0);
+    page.set(Metric::QuorumCommitted, quorum.high_watermark.0);
+    for (member, replica) in &quorum.replicas {
+        let end = replica.log_end.map_or(0, |end| end.0);
+        page.add(
+            Metric::QuorumLag,
+            &[&member.0],
+            quorum.log_end.0.saturating_sub(end),
+        );
+    }
+
+    let is_controller = is_controller(broker);
+    page.set(Metric::Controller, is_controller);
+    // The others report zeros, so that both `sum` and `max` are right.
+    let image = if is_controller { image } else { Arc::default() };
+    let (fenced, active): (Vec<_>, Vec<_>) = image.brokers().iter().partition(|one| one.is_fenced);
+    page.set(Metric::ActiveBrokers, active.len());
+    page.set(Metric::FencedBrokers, fenced.len());
+    if is_controller {
+        page.set(Metric::Brokers, active.len());
+    }
+    for (id, endpoint) in active
+        .iter()
+        .filter_map(|one| Some((one.id, one.endpoints.first()?)))
+    {
+        let address = format!("{}:{}", Bracketed(&endpoint.host), endpoint.port);
+        page.add(Metric::BrokerInfo, &[&id, &address], 1);
+    }
+    let (mut offline, mut imbalanced) = (0, 0);
+    for (_, partition) in image.topics().iter().flat_map(|topic| topic.partitions()) {
+        offline += u64::from(partition.leader.is_none());
+        imbalanced += u64::from(partition.leader.as_ref() != partition.replicas.first());
+    }
+    page.set(Metric::Topics, image.topics().count());
+    page.set(Metric::Partitions, image.topics().partition_count());
+    page.set(Metric::OfflinePartitions, offline);
+    page.set(Metric::Imbalanced, imbalanced);
+}
+
+pub(super) fn of_topics(page: &mut Page, broker: &Broker) {
+    if is_controller(broker) {
+        for topic in broker.metadata.image().topics().iter() {
+            page.add(
+                Metric::TopicPartitions,
+                &[topic.name()],
+                topic.partition_count(),
+            );
+        }
+    }
+}

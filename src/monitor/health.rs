@@ -1,0 +1,233 @@
+//! Whether a node has started, and whether it is ready. Neither answer waits for a disk or another node.
+//!
+//! Ready means that a rolling restart may go on to the next node. The metadata that say so are new enough, because they show
+//! this process's registration, which took the last process out of every in-sync set.
+
+use std::sync::atomic::Ordering;
+
+use ottla_raft::members::is_vote_due;
+use serde::Serialize;
+
+use super::Monitor;
+use crate::broker::Broker;
+use crate::metadata::image::Assignments;
+use crate::metadata::{BrokerId, MetadataImage, PartitionImage};
+use crate::quorum::node_id;
+
+/// Partitions that a reason names.
+const NAMED_MAX: usize = 5;
+
+/// How far a node is in its life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Phase {
+    Opening,
+    Joining,
+    Recovering,
+    Serving,
+    Stopping,
+}
+
+impl Phase {
+    /// The number of Kafka's `BrokerState`.
+    pub(super) fn broker_state(self) -> i32 {
+        match self {
+            Self::Opening | Self::Joining => 1,
+            Self::Recovering => 2,
+            Self::Serving => 3,
+            Self::Stopping => 7,
+        }
+    }
+}
+
+/// The answer to a probe.
+#[derive(Clone, Debug, Serialize)]
+pub struct Health {
+    pub ok: bool,
+    node: i32,
+    phase: Phase,
+    /// A sentence for people.
+    pub status: String,
+    logs_to_recover: usize,
+    logs_recovered: usize,
+}
+
+impl Monitor {
+    /// Always ok: a node that can't go on ends by itself, and a restart does not help one that is slow.
+    pub fn liveness(&self) -> Health {
+        Health {
+            ok: true,
+            ..self.startup()
+        }
+    }
+
+    /// Ok once clients are served and every log is recovered.
+    pub fn startup(&self) -> Health {
+        let (phase, total) = (
+            self.phase(),
+            self.logs_to_recover.get().copied().unwrap_or(0),
+        );
+        let done = self
+            .unrecovered()
+            .map_or(0, |left| total.saturating_sub(left));
+        Health {
+            ok: matches!(phase, Phase::Serving | Phase::Stopping),
+            node: self.config.node_id.get(),
+            phase,
+            status: match phase {
+                Phase::Opening => "opening the data directories".to_owned(),
+                Phase::Joining => "waiting for the quorum; the log says for which nodes".to_owned(),
+                Phase::Recovering => format!("recovered {done} of {total} logs"),
+                Phase::Serving => "serving".to_owned(),
+                Phase::Stopping => "stopping".to_owned(),
+            },
+            logs_to_recover: total,
+            logs_recovered: done,
+        }
+    }
+
+    /// Ok while the node serves, is known to the controller, and is in sync wherever it should be.
+    pub fn readiness(&self) -> Health {
+        let health = self.startup();
+        match self
+            .broker
+            .get()
+            .filter(|_| health.phase == Phase::Serving)
+            .map(|broker| check(broker))
+        {
+            Some(Ok(())) => health,
+            Some(Err(status)) => Health {
+                ok: false,
+                status,
+                ..health
+            },
+            None => Health {
+                ok: false,
+                ..health
+            },
+        }
+    }
+
+    pub(super) fn phase(&self) -> Phase {
+        if self.is_stopping.load(Ordering::Acquire) {
+            Phase::Stopping
+        } else if self.logs_to_recover.get().is_none() {
+            Phase::Opening
+        } else if self.listeners.get().is_none() {
+            Phase::Joining
+        } else if self.unrecovered() > Some(0) {
+            Phase::Recovering
+        } else {
+            Phase::Serving
+        }
+    }
+
+    /// The logs of a directory that failed are never scanned.
+    fn unrecovered(&self) -> Option<usize> {
+        let dirs = self.broker.get()?.replicas.directories().iter();
+        Some(
+            dirs.filter(|dir| dir.failure().is_none())
+                .map(|dir| dir.unrecovered().len())
+                .sum(),
+        )
+    }
+}
+
+fn check(broker: &Broker) -> Result<(), String> {
+    let image = broker.metadata.image();
+    let own = image.brokers().find(broker.id);
+    if !own.is_some_and(|own| own.is_active() && Some(own.epoch) == broker.epoch()) {
+        return Err("fenced by the controller".to_owned());
+    }
+    if !broker.has_controller() {
+        return Err("no contact with the controller".to_owned());
+    }
+    if awaits_vote(broker, &image) {
+        return Err("no vote in the quorum yet".to_owned());
+    }
+    let mut behind = image.topics().iter().flat_map(|topic| {
+        let behind = topic
+            .partitions()
+            .filter(|(_, partition)| is_behind(partition, broker.id));
+        behind.map(|(index, _)| (topic.name(), index))
+    });
+    let named: Vec<_> = behind
+        .by_ref()
+        .take(NAMED_MAX)
+        .map(|(topic, index)| format!("{topic}-{index}"))
+        .collect();
+    match behind.count() {
+        0 if named.is_empty() => Ok(()),
+        0 => Err(format!("not in sync: {}", named.join(", "))),
+        more => Err(format!("not in sync: {} and {more} more", named.join(", "))),
+    }
+}
+
+/// A node with a new disk serves before it votes. Stopping another voter until then may cost the majority.
+fn awaits_vote(broker: &Broker, image: &MetadataImage) -> bool {
+    let quorum = broker.admin.quorum.metrics();
+    let votes = |id| {
+        quorum
+            .voter_sets
+            .iter()
+            .all(|voters| voters.contains(&node_id(id)))
+    };
+    let live = image
+        .brokers()
+        .iter()
+        .filter(|one| !one.is_fenced)
+        .map(|one| one.id);
+    let waiting: Vec<_> = live
+        .filter(|id| !votes(*id) && image.assignments(*id) != Assignments::Nothing)
+        .collect();
+    waiting.contains(&broker.id)
+        && (quorum.voter_sets.len() > 1 || is_vote_due(quorum.voters.len(), waiting.len()))
+}
+
+/// A replica that a reassignment adds is not relied on yet. One that it removes is, until the others make up the replication
+/// factor without it.
+fn is_behind(partition: &PartitionImage, me: BrokerId) -> bool {
+    let is_replaced = partition.removing_replicas.contains(&me)
+        && partition.isr.len() >= partition.settled_count();
+    partition.is_settled(me) && !partition.isr.contains(&me) && !is_replaced
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_storage::LeaderEpoch;
+
+    use super::*;
+    use crate::metadata::PartitionEpoch;
+    use crate::metadata::image::RecoveryState;
+
+    #[test]
+    fn a_move_holds_up_readiness_only_for_replicas_that_are_relied_on() {
+        let ids = |ids: &[i32]| {
+            ids.iter()
+                .map(|id| BrokerId::from_wire(*id).unwrap())
+                .collect::<Vec<_>>()
+        };
+        let behind = |isr: &[i32]| {
+            let moving = PartitionImage {
+                replicas: ids(&[1, 2, 3, 4, 5]),
+                adding_replicas: ids(&[4, 5]),
+                removing_replicas: ids(&[2, 3]),
+                isr: ids(isr),
+                directories: Vec::new(),
+                elr: Vec::new(),
+                last_known_elr: Vec::new(),
+                leader: None,
+                leader_epoch: LeaderEpoch::ZERO,
+                partition_epoch: PartitionEpoch::ZERO,
+                recovery_state: RecoveryState::Recovered,
+            };
+            (1..=6)
+                .filter(|id| is_behind(&moving, ids(&[*id])[0]))
+                .collect::<Vec<_>>()
+        };
+        assert!(behind(&[1, 2, 3]).is_empty());
+        assert_eq!(behind(&[1, 2]), [3]);
+        assert!(behind(&[1, 2, 4]).is_empty());
+        assert_eq!(behind(&[2, 3, 4]), [1]);
+    }
+}

@@ -1,0 +1,180 @@
+//! Samples in the text format of Prometheus, version 0.0.4. They may come in any order; the page has each name in one piece.
+
+use std::fmt::{self, Display, Write as _};
+use std::time::Duration;
+
+use ottla_storage::Offset;
+
+use super::catalog::{Description, Metric, is_kafka_name, label_under};
+use crate::telemetry::histogram::Histogram;
+
+/// Which names a page has. Those of the process are always there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Names {
+    All,
+    Ottla,
+    Kafka,
+}
+
+impl Names {
+    fn has(self, name: &str) -> bool {
+        match self {
+            Self::All => true,
+            Self::Ottla => !is_kafka_name(name),
+            Self::Kafka => !name.starts_with("ottla_"),
+        }
+    }
+}
+
+/// The value of a sample. Durations are seconds.
+pub(super) trait Value: Copy {
+    fn number(self) -> impl Display;
+}
+
+macro_rules! values {
+    ($($($kind:ty)|+ => $number:expr,)*) => {
+        $($(impl Value for $kind {
+            fn number(self) -> impl Display {
+                $number(self)
+            }
+        })+)*
+    };
+}
+
+values! {
+    u16 | i32 | i64 | u64 | usize | f64 => std::convert::identity,
+    bool => u8::from,
+    Offset => Offset::get,
+    Duration => |time: Duration| time.as_secs_f64(),
+}
+
+/// Label values, in the order of the catalog.
+pub(super) type Labels<'a> = &'a [&'a dyn Display];
+
+/// The samples of one name.
+struct Family {
+    name: &'static str,
+    description: &'static Description,
+    text: String,
+}
+
+pub(super) struct Page {
+    /// By metric.
+    families: Vec<Vec<Family>>,
+}
+
+impl Page {
+    pub(super) fn new(wanted: Names) -> Self {
+        let families = |description: &'static Description| {
+            let names = description.names.iter().filter(|name| wanted.has(name));
+            names
+                .map(|name| Family {
+                    name,
+                    description,
+                    text: String::new(),
+                })
+                .collect()
+        };
+        Self {
+            families: Metric::ALL.iter().map(families).collect(),
+        }
+    }
+
+    /// Adds the sample of a metric without labels.
+    pub(super) fn set(&mut self, metric: Metric, value: impl Value) {
+        self.add(metric, &[], value);
+    }
+
+    pub(super) fn add(&mut self, metric: Metric, labels: Labels<'_>, value: impl Value) {
+        self.line(metric, "", labels, &value.number());
+    }
+
+    pub(super) fn histogram(&mut self, metric: Metric, label: &dyn Display, histogram: &Histogram) {
+        for (bound, count) in histogram.cumulative() {
+            self.line(metric, "_bucket", &[label, &bound.number()], &count);
+        }
+        self.line(metric, "_bucket", &[label, &"+Inf"], &histogram.count());
+        self.line(metric, "_sum", &[label], &histogram.sum().number());
+        self.line(metric, "_count", &[label], &histogram.count());
+    }
+
+    fn line(&mut self, metric: Metric, suffix: &str, labels: Labels<'_>, value: &dyn Display) {
+        for family in &mut self.families[metric as usize] {
+            // A string takes everything.
+            let _ = family.line(suffix, labels, value);
+        }
+    }
+
+    pub(super) fn finish(self) -> String {
+        self.families
+            .into_iter()
+            .flatten()
+            .map(|family| family.text)
+            .collect()
+    }
+}
+
+impl Family {
+    fn line(&mut self, suffix: &str, values: Labels<'_>, value: &dyn Display) -> fmt::Result {
+        let (name, text) = (self.name, &mut self.text);
+        let Description {
+            kind, labels, help, ..
+        } = self.description;
+        debug_assert_eq!(
+            values.len(),
+            labels.len() + usize::from(suffix == "_bucket"),
+            "{name}"
+        );
+        if text.is_empty() {
+            writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}")?;
+        }
+        text.extend([name, suffix]);
+        let mut before = "{";
+        for (label, value) in labels.iter().chain(&["le"]).zip(values) {
+            text.extend([before, label_under(name, label), "=\""]);
+            write!(Escaped(text), "{value}")?;
+            before = "\",";
+        }
+        text.push_str(if values.is_empty() { " " } else { "\"} " });
+        writeln!(text, "{value}")
+    }
+}
+
+/// Writes a label value. A group's name may be any text.
+struct Escaped<'a>(&'a mut String);
+
+impl fmt::Write for Escaped<'_> {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        for character in text.chars() {
+            match character {
+                '\\' | '"' => self.0.extend(['\\', character]),
+                '\n' => self.0.push_str("\\n"),
+                _ => self.0.push(character),
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sample_has_the_labels_of_each_name_and_its_values_are_escaped() {
+        let samples = |names| {
+            let mut page = Page::new(names);
+            page.add(Metric::GroupMembers, &[&"a\"b\\c\nd"], 2);
+            let page = page.finish();
+            page.lines()
+                .filter(|line| !line.starts_with('#'))
+                .map(str::to_owned)
+                .collect::<Vec<_>>()
+        };
+        let own = r#"ottla_group_members{group="a\"b\\c\nd"} 2"#;
+        let kafka = r#"kafka_consumergroup_members{consumergroup="a\"b\\c\nd"} 2"#;
+        assert_eq!(samples(Names::All), [own, kafka]);
+        assert_eq!(samples(Names::Ottla), [own]);
+        assert_eq!(samples(Names::Kafka), [kafka]);
+    }
+}

@@ -1,0 +1,54 @@
+//! Divides the time of a request into the parts of [`Served`]. They add up to the whole.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::broker::reply::Served;
+
+#[derive(Debug)]
+pub(super) struct Stopwatch {
+    served: Served,
+    /// The end of the time that is accounted for.
+    mark: Instant,
+}
+
+impl Stopwatch {
+    /// For a request that starts now, and whose last byte was read at `received`.
+    pub(super) fn start(frame: &[u8], received: Instant) -> Self {
+        let mark = Instant::now();
+        let served = Served {
+            api_key: frame.first_chunk().copied().map_or(-1, i16::from_be_bytes),
+            request_bytes: frame.len() as u64,
+            queue: mark - received,
+            ..Served::default()
+        };
+        Self { served, mark }
+    }
+
+    /// The handler has run until now.
+    pub(super) fn worked(&mut self) {
+        self.served.local += lap(&mut self.mark);
+    }
+
+    /// The handler has waited until now.
+    pub(super) fn waited(&mut self) {
+        self.served.remote += lap(&mut self.mark);
+    }
+
+    pub(super) fn answered(&mut self, response_bytes: u64) {
+        self.served.response_bytes = response_bytes;
+    }
+
+    pub(super) fn stop(mut self) -> Served {
+        Served {
+            send: lap(&mut self.mark),
+            ..self.served
+        }
+    }
+}
+
+fn lap(mark: &mut Instant) -> Duration {
+    let now = Instant::now();
+    now - std::mem::replace(mark, now)
+}

@@ -1,0 +1,76 @@
+//! Binds the node's HTTP listener. The default port may be taken: several nodes share a machine without configuration.
+
+use std::sync::Arc;
+
+use super::{Endings, StartError, hostname, names};
+use crate::config::{Bracketed, NodeConfig};
+use crate::http::HttpServer;
+use crate::monitor::Monitor;
+use crate::net::{Listener, SocketOptions};
+
+const BACKLOG: i32 = 128;
+
+#[derive(Debug)]
+pub(super) enum Http {
+    Off,
+    Serving(HttpServer),
+    /// The default address could not be bound.
+    Unbound(crate::net::StartError),
+}
+
+impl Http {
+    /// Called once the data directories are accepted, so that a refused start has one line.
+    pub(super) fn announce(&self) {
+        match self {
+            Self::Off => {}
+            Self::Serving(server) => {
+                tracing::info!("metrics and health at http://{}", server.address)
+            }
+            Self::Unbound(reason) => {
+                tracing::info!(%reason, "no metrics and no health over HTTP: give this node a port with --http");
+            }
+        }
+    }
+}
+
+pub(super) fn start(
+    config: &NodeConfig,
+    monitor: &Arc<Monitor>,
+    endings: &Endings,
+) -> Result<Http, StartError> {
+    let Some(http) = &config.http else {
+        return Ok(Http::Off);
+    };
+    let setting = format!(
+        "http.listener={}:{} (--http)",
+        Bracketed(&http.host),
+        http.port
+    );
+    let host = if http.host.is_empty() {
+        "::"
+    } else {
+        &http.host
+    };
+    let address = names::resolve((host, http.port), &setting, endings)?;
+    let options = SocketOptions {
+        backlog: BACKLOG,
+        ..SocketOptions::default()
+    };
+    let listener = match Listener::bind("HTTP".to_owned(), address, options) {
+        Ok(listener) => listener,
+        Err(source) if http.is_required => return Err(StartError::Bind { setting, source }),
+        Err(reason) => return Ok(Http::Unbound(reason)),
+    };
+    let own_peer = config
+        .peers
+        .iter()
+        .filter(|peer| peer.id == Some(config.node_id));
+    let listeners = config.listeners.iter().chain(&config.advertised);
+    let mut hosts = vec![hostname(), http.host.clone()];
+    hosts.extend(own_peer.map(|peer| peer.host.clone()));
+    hosts.extend(listeners.map(|listener| listener.host.clone()));
+    hosts.extend_from_slice(&http.allowed_hosts);
+    HttpServer::start(listener, hosts, monitor.clone())
+        .map(Http::Serving)
+        .map_err(StartError::Thread)
+}

@@ -1,0 +1,66 @@
+//! Tells systemd how the node is (`Type=notify`, `sd_notify(3)`). Without `NOTIFY_SOCKET` it does nothing.
+
+use std::io;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::time::Duration;
+
+use crate::clock;
+use crate::monitor::Monitor;
+
+const SOCKET: &str = "NOTIFY_SOCKET";
+pub(super) const READY: &str = "READY=1";
+pub(super) const STOPPING: &str = "STOPPING=1";
+/// After this time a node counts as started although it still waits. Whoever starts the nodes of a cluster one after the other
+/// would otherwise wait for the first, and the first for the others.
+const START_WITHIN: Duration = Duration::from_secs(10);
+const STATUS_EVERY: Duration = Duration::from_secs(1);
+
+/// Keeps the line of `systemctl status` current until it is dropped.
+#[derive(Debug)]
+pub(super) struct Systemd {
+    _running: SyncSender<()>,
+}
+
+impl Systemd {
+    pub(super) fn start(monitor: Arc<Monitor>) -> io::Result<Self> {
+        let (running, dropped) = sync_channel(0);
+        if std::env::var_os(SOCKET).is_some() {
+            std::thread::Builder::new()
+                .name("systemd".to_owned())
+                .spawn(move || report(&monitor, &dropped))?;
+        }
+        Ok(Self { _running: running })
+    }
+}
+
+pub(super) fn notify(state: &str) {
+    let Some(socket) = std::env::var_os(SOCKET) else {
+        return;
+    };
+    // The sd-notify crate lacks abstract names.
+    let address = match socket.as_encoded_bytes().strip_prefix(b"@") {
+        Some(name) => SocketAddr::from_abstract_name(name),
+        None => SocketAddr::from_pathname(&socket),
+    };
+    let send = |address| UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address);
+    if let Err(error) = address.and_then(send) {
+        tracing::warn!(%error, "could not notify systemd at {SOCKET}");
+    }
+}
+
+fn report(monitor: &Monitor, dropped: &Receiver<()>) {
+    let (mut shown, mut started_by) = (String::new(), Some(clock::uptime() + START_WITHIN));
+    while dropped.recv_timeout(STATUS_EVERY) == Err(RecvTimeoutError::Timeout) {
+        let status = monitor.readiness().status;
+        if status != shown {
+            notify(&format!("STATUS={status}"));
+            shown = status;
+        }
+        if started_by.take_if(|by| clock::uptime() >= *by).is_some() && !monitor.startup().ok {
+            notify(READY);
+        }
+    }
+}

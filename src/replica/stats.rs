@@ -1,0 +1,92 @@
+//! What metrics read of a replica, without its lock and without opening its log. No decision rests on it.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ottla_storage::{LeaderEpoch, Offset};
+
+use super::request::{FollowerFetch, Refusal};
+use super::view::{Led, View};
+use super::{Replica, Replicas};
+use crate::metadata::{BrokerId, MetadataImage};
+
+/// The last fetch of each follower.
+#[derive(Debug, Default)]
+pub(super) struct FollowerEnds(Mutex<Vec<(BrokerId, LeaderEpoch, Offset)>>);
+
+impl FollowerEnds {
+    pub(super) fn note(&self, fetch: &FollowerFetch) {
+        let mut ends = self.lock();
+        ends.retain(|(follower, ..)| *follower != fetch.follower);
+        ends.push((fetch.follower, fetch.leader_epoch, fetch.offset));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<(BrokerId, LeaderEpoch, Offset)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The offsets of a replica's log.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Extent {
+    pub start: Offset,
+    pub high_watermark: Offset,
+    pub end: Offset,
+}
+
+impl Replica {
+    /// The offsets that a follower lacks. One that has not fetched in this leader epoch lacks at least those of the epoch.
+    pub fn follower_lag(&self, led: &Led, follower: BrokerId) -> u64 {
+        let ends = self.follower_ends.lock();
+        let last = ends
+            .iter()
+            .find(|(id, epoch, _)| (*id, *epoch) == (follower, led.state.leader_epoch));
+        let end = last.map_or(led.state.epoch_start, |(.., end)| *end);
+        led.log.log_end().since(end).unwrap_or(0)
+    }
+}
+
+impl Replicas {
+    /// From the view of an open log, or from the journal. `None` if the log is offline or waits for recovery.
+    pub fn extent(&self, replica: &Replica, image: &MetadataImage) -> Option<Extent> {
+        // All of its log is committed, also beyond the high watermark that a crash has left in the journal.
+        let is_only_replica = || {
+            let key = replica.key();
+            let partition = image
+                .topics()
+                .by_id(key.topic)
+                .and_then(|topic| topic.partition(key.partition));
+            partition.is_some_and(|partition| partition.replicas.len() == 1)
+        };
+        let view = replica.view();
+        let (log, high_watermark) = match &**view {
+            View::Led(led) => (&led.log, led.high_watermark()),
+            View::Followed(followed) => (&followed.log, followed.high_watermark),
+            View::Refused(Refusal::Offline) => return None,
+            View::Closed | View::Refused(_) => {
+                return self.journaled_extent(replica, is_only_replica());
+            }
+        };
+        Some(Extent {
+            start: log.log_start(),
+            high_watermark,
+            end: log.log_end(),
+        })
+    }
+
+    fn journaled_extent(&self, replica: &Replica, is_only_replica: bool) -> Option<Extent> {
+        let dir = self.home_of(replica).filter(|dir| self.answers(dir))?;
+        let Some(state) = dir.log(Self::log_key(replica.key())) else {
+            return Some(Extent::default());
+        };
+        let extent = Extent {
+            start: state.log_start,
+            high_watermark: if is_only_replica {
+                state.log_end
+            } else {
+                state.high_watermark
+            },
+            end: state.log_end,
+        };
+        (!state.is_dirty).then_some(extent)
+    }
+}

@@ -1,0 +1,113 @@
+//! Records and bytes that go into and out of this node's logs, by topic and in total.
+//!
+//! The replicas of a topic share its counters, so none goes back when one partition moves away. They end with the last replica.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use super::counters::Counter;
+
+/// The counters of a topic, or of all topics.
+#[derive(Debug, Default)]
+pub struct Flows {
+    /// Appended as leader.
+    pub records_in: Counter,
+    /// Appended as leader.
+    pub bytes_in: Counter,
+    /// Sent to consumers.
+    pub bytes_out: Counter,
+    /// Appended as follower.
+    pub replication_bytes_in: Counter,
+    /// Sent to followers.
+    pub replication_bytes_out: Counter,
+    /// One for each partition of a request, as are the three below.
+    pub produces: Counter,
+    pub failed_produces: Counter,
+    pub fetches: Counter,
+    pub failed_fetches: Counter,
+}
+
+/// Picks one of the counters.
+pub type Flow = fn(&Flows) -> &Counter;
+
+/// The traffic of a node.
+#[derive(Debug, Default)]
+pub struct Traffic {
+    /// Includes topics that are gone.
+    pub total: Flows,
+    topics: Mutex<BTreeMap<Arc<str>, Weak<TopicTraffic>>>,
+}
+
+/// The traffic of one topic on this node.
+#[derive(Debug)]
+pub struct TopicTraffic {
+    pub topic: Arc<str>,
+    pub flows: Flows,
+    node: Arc<Traffic>,
+}
+
+impl Traffic {
+    /// The counters of a topic, new ones if it has none.
+    pub fn of(self: &Arc<Self>, topic: &Arc<str>) -> Arc<TopicTraffic> {
+        let mut topics = self.lock();
+        let known = topics.entry(topic.clone()).or_default();
+        known.upgrade().unwrap_or_else(|| {
+            let new = Arc::new(TopicTraffic {
+                topic: topic.clone(),
+                flows: Flows::default(),
+                node: self.clone(),
+            });
+            *known = Arc::downgrade(&new);
+            new
+        })
+    }
+
+    /// The topics that have a replica here, by name.
+    pub fn topics(&self) -> Vec<Arc<TopicTraffic>> {
+        self.lock().values().filter_map(Weak::upgrade).collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, Weak<TopicTraffic>>> {
+        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl TopicTraffic {
+    /// Counts for the topic and for the node.
+    pub fn add(&self, flow: Flow, count: u64) {
+        if count > 0 {
+            flow(&self.flows).add(count);
+            flow(&self.node.total).add(count);
+        }
+    }
+}
+
+impl Drop for TopicTraffic {
+    fn drop(&mut self) {
+        let mut topics = self.node.lock();
+        // A new replica may have replaced the entry meanwhile.
+        if topics
+            .get(&self.topic)
+            .is_some_and(|known| known.strong_count() == 0)
+        {
+            topics.remove(&self.topic);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_counts_until_its_last_replica_goes_and_the_total_for_ever() {
+        let (node, name) = (Arc::<Traffic>::default(), Arc::from("t"));
+        let (first, second) = (node.of(&name), node.of(&name));
+        first.add(|flows| &flows.bytes_in, 7);
+        drop(first);
+        assert_eq!(node.topics()[0].flows.bytes_in.get(), 7);
+        drop(second);
+        assert!(node.lock().is_empty());
+        assert_eq!(node.total.bytes_in.get(), 7);
+    }
+}
