@@ -1,0 +1,80 @@
+# docs/monitoring.md says what to do about each. The nodes of one job are taken for one cluster.
+groups:
+  - name: ottla
+    rules:
+      - alert: OttlaNodeDown
+        expr: up{job="ottla", page="node"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} does not answer"}
+      - alert: OttlaNodeNotReady
+        expr: ottla_ready == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} is not ready; /readyz says why"}
+      - alert: OttlaNoController
+        expr: count by (job) (up{job="ottla"}) unless on (job) ottla_controller_active == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The quorum has no leader"}
+      - alert: OttlaOfflinePartitions
+        expr: max by (job) (ottla_cluster_offline_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} partitions have no leader"}
+      - alert: OttlaUnderMinIsr
+        expr: sum by (job) (ottla_under_min_isr_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} partitions refuse writes with acks=all"}
+      - alert: OttlaUnderReplicated
+        expr: sum by (job) (ottla_under_replicated_partitions) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} partitions lack a replica"}
+      - alert: OttlaUncleanElection
+        # `increase` misses what a new process counts before its first scrape.
+        expr: >-
+          increase(ottla_elections_total{kind="unclean"}[10m]) > 0
+          or (ottla_elections_total{kind="unclean"} > 0 and on (job, instance) time() - process_start_time_seconds < 600)
+        labels: {severity: critical}
+        annotations: {summary: "A leader was elected that may lack acknowledged records"}
+      - alert: OttlaDiskFilling
+        expr: ottla_log_dir_free_bytes / ottla_log_dir_size_bytes < 0.15
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.dir }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free"}
+      - alert: OttlaDiskFull
+        expr: ottla_log_dir_full == 1
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.dir }} on {{ $labels.instance }} refuses writes"}
+      - alert: OttlaDiskFailed
+        expr: ottla_log_dir_offline == 1
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.dir }} on {{ $labels.instance }} is offline"}
+      - alert: OttlaGroupLagging
+        # One scrape without the lag must not restart the wait.
+        expr: max by (job, group) (last_over_time(ottla_group_lag_seconds[1m])) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind"}
+      - alert: OttlaProduceErrors
+        expr: rate(ottla_failed_produces_total[5m]) / rate(ottla_produces_total[5m]) > 0.01
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value | humanizePercentage }} of the writes to {{ $labels.instance }} fail"}
+      - alert: OttlaProduceSlow
+        expr: histogram_quantile(0.99, rate(ottla_request_duration_seconds_bucket{api="Produce"}[5m])) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The p99 of writes to {{ $labels.instance }} is {{ $value | humanizeDuration }}"}
+      - alert: OttlaCompactionStuck
+        expr: ottla_cleaner_uncleanable_partitions > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} logs on {{ $labels.instance }} can't be compacted"}
+      - alert: OttlaDescriptorsLow
+        expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) ottla_node_info
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"}
