@@ -9,7 +9,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use ottla_storage::time::MonoMillis;
 
 use super::Broker;
 use super::admin::NoAnswer;
@@ -47,8 +46,8 @@ pub struct Learned {
     pub(crate) is_librdkafka: Cell<bool>,
     /// Whether its last fetch was a follower's.
     pub(crate) is_follower: Cell<bool>,
-    /// Until when its fetches are expected to need the disk.
-    pub(crate) cold_until: Cell<Option<MonoMillis>>,
+    /// How many more of its fetches are expected to need the disk.
+    pub(crate) cold_fetches: Cell<u8>,
 }
 
 /// The principal of a connection without authentication, in Kafka's words.

@@ -14,10 +14,10 @@ use tokio::sync::{Semaphore, oneshot};
 use super::Admitted;
 use super::read::{self, Reading};
 use crate::broker::context::Context;
-use crate::clock;
 
-/// How long after a cold fetch the next ones of its connection are expected to be cold.
-const EXPECTED_FOR: Duration = Duration::from_secs(2);
+/// Fetches that are expected to be cold after one that was: more than one read-ahead serves. Loading records that are cached
+/// triples their cost, so a few evicted pages must not keep a fast reader on this path.
+const EXPECTED_COUNT: u8 = 32;
 /// After this time the core reads for itself: a disk that hangs is noticed by the core that it stops (see `vouch`).
 const PATIENCE: Duration = Duration::from_secs(1);
 const CHUNK_BYTES: usize = 64 << 10;
@@ -25,17 +25,14 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// Threads that wait for disks at once.
 static LOADERS: Semaphore = Semaphore::const_new(64);
 
+/// Whether this fetch is expected to be cold. Asked once for each.
 pub(super) fn is_expected(cx: &Context) -> bool {
-    cx.connection
-        .learned
-        .cold_until
-        .get()
-        .is_some_and(|until| until > clock::mono())
+    let left = &cx.connection.learned.cold_fetches;
+    left.replace(left.get().saturating_sub(1)) > 0
 }
 
 pub(super) fn expect_more(cx: &Context) {
-    let until = clock::mono().saturating_add(EXPECTED_FOR);
-    cx.connection.learned.cold_until.set(Some(until));
+    cx.connection.learned.cold_fetches.set(EXPECTED_COUNT);
 }
 
 /// Whether the reader is behind, and finding its records seems to have needed the disk.
