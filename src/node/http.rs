@@ -24,7 +24,7 @@ impl Http {
         match self {
             Self::Off => {}
             Self::Serving(server) => {
-                tracing::info!("metrics and health at http://{}", server.address)
+                tracing::info!("metrics and health at http://{}", server.address);
             }
             Self::Unbound(reason) => {
                 tracing::info!(%reason, "no metrics and no health over HTTP: give this node a port with --http");
