@@ -1,6 +1,6 @@
 //! What a node shows of itself: metrics, health, and its state for a bug report (docs/monitoring.md).
 //!
-//! - Everything is computed when it is asked for, from counters and published views. Nobody who serves clients waits for it.
+//! - Everything is computed when it is asked for, from counters and published views. No data core waits for it.
 //! - It answers from the beginning of a start, with what exists by then.
 //! - Each partition is reported by its leader, each group by its coordinator, the cluster by its controller: sums over
 //!   nodes count nothing twice.
@@ -42,7 +42,7 @@ pub use page::Names;
 pub enum Scope {
     /// No series for a topic or a partition.
     Node,
-    /// Only those.
+    /// The series by topic and partition.
     Partitions,
 }
 

@@ -44,8 +44,8 @@ impl Leaving {
     }
 }
 
-/// Whether some of so many live nodes without a vote are still to get one. From three voters on their number is odd, so one node may
-/// stay without.
+/// Whether any of `waiting_count` live non-voters will be promoted. Three or more voters are kept at an odd number, so one node may
+/// stay a non-voter.
 pub fn is_vote_due(voter_count: usize, waiting_count: usize) -> bool {
     waiting_count > usize::from(voter_count > 2 && voter_count % 2 == 1)
 }

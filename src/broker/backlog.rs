@@ -14,9 +14,9 @@ use crate::replica::Replica;
 use crate::replica::view::View;
 use crate::wire::backlog::{self, Backlog, Position};
 
-/// Threads that a disk that hangs can hold.
+/// Concurrent lookups, and so the most threads that a hung disk can block.
 pub(super) const LOOKUPS_MAX: usize = 2;
-/// After this wait for a thread the scrape has gone on without the answer.
+/// How long a lookup waits for a thread. By then its scrape has timed out.
 const START_WITHIN: Duration = Duration::from_secs(1);
 /// A log that takes longer to open is there for the next scrape.
 const OPEN_WITHIN: Duration = Duration::from_millis(300);
@@ -55,7 +55,7 @@ fn replica(broker: &Broker, position: &Position) -> Option<Arc<Replica>> {
         .find(TopicId::new(position.topic), partition)
 }
 
-/// Opens the closed logs that have records behind a position.
+/// Opens the closed logs that have unread records.
 fn open_unread(broker: &Broker, positions: &[Position]) {
     let (image, deadline) = (broker.metadata.image(), clock::uptime() + OPEN_WITHIN);
     let is_closed = |replica: &Arc<Replica>| matches!(**replica.view(), View::Closed);

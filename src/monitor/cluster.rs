@@ -7,7 +7,7 @@ use super::page::Page;
 use crate::broker::Broker;
 use crate::config::Bracketed;
 
-/// Whether this node leads the quorum and hears a majority: a leader that is cut off keeps its title.
+/// Whether this node leads the quorum and hears a majority: a leader that is cut off still reports itself as leader.
 pub(super) fn is_controller(broker: &Broker) -> bool {
     let quorum = broker.admin.quorum.metrics();
     let is_heard = |voter: &&_| {

@@ -14,7 +14,7 @@ use crate::metadata::image::Assignments;
 use crate::metadata::{BrokerId, MetadataImage, PartitionImage};
 use crate::quorum::node_id;
 
-/// Partitions that a reason names.
+/// The most out-of-sync partitions that a status lists.
 const NAMED_MAX: usize = 5;
 
 /// How far a node is in its life.

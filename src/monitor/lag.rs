@@ -16,7 +16,7 @@ use crate::metadata::{BrokerId, MetadataImage, PartitionIndex};
 use crate::quorum::{Carriers, node_id};
 use crate::wire::backlog::{Backlog, POSITIONS_MAX, Position, decode_answer, encode_call};
 
-/// A scrape every second has a timeout of a second.
+/// The time limit for all lookups: below the timeout of a scraper that comes every second.
 const WITHIN: Duration = Duration::from_millis(700);
 
 /// A group, and what it has not read.

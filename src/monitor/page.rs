@@ -100,7 +100,7 @@ impl Page {
 
     fn line(&mut self, metric: Metric, suffix: &str, labels: Labels<'_>, value: &dyn Display) {
         for family in &mut self.families[metric as usize] {
-            // A string takes everything.
+            // Writing to a string can't fail.
             let _ = family.line(suffix, labels, value);
         }
     }

@@ -48,7 +48,7 @@ impl Replica {
 impl Replicas {
     /// From the view of an open log, or from the journal. `None` if the log is offline or waits for recovery.
     pub fn extent(&self, replica: &Replica, image: &MetadataImage) -> Option<Extent> {
-        // All of its log is committed, also beyond the high watermark that a crash has left in the journal.
+        // A sole replica's whole log is committed, also beyond the high watermark that a crash has left in the journal.
         let is_only_replica = || {
             let key = replica.key();
             let partition = image
