@@ -20,8 +20,7 @@ use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
 
-#[cfg(unix)]
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt as _, PermissionsExt as _};
 
 /// The names in a file system.
 pub trait Fs: fmt::Debug + Send + Sync {
@@ -110,6 +109,8 @@ impl Fs for StdFs {
             Err(_) if dir.is_dir() => {}
             made => made?,
         }
+        // Commands may hold secrets, and files of an older release can be read by all. Some file systems have no modes.
+        let _ = std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o700));
         let parent = dir.parent().unwrap_or(dir);
         self.sync_dir(parent)
     }
@@ -119,6 +120,7 @@ impl Fs for StdFs {
             .read(true)
             .write(true)
             .create_new(true)
+            .mode(0o600)
             .open(path)?;
         Ok(Arc::new(StdFile(file)))
     }
