@@ -1,4 +1,4 @@
-//! What the cluster has agreed on: brokers, topics, partitions, configs, counters.
+//! What the cluster has agreed on: brokers, topics, partitions, configs, users, ACLs, quotas, counters.
 //!
 //! - M1: the image is a function of the log: equal index, equal digest, on every node, also through
 //!   snapshots.
@@ -8,10 +8,13 @@
 //! Facts come in as [`record`]s inside entries of the quorum's log; [`MetadataImage::apply`] is the
 //! only thing that changes an image, and an image that was published never changes.
 
+pub mod acl;
+pub mod credential;
 pub mod delta;
 pub mod ids;
 pub mod image;
 pub mod publisher;
+pub mod quota;
 pub mod record;
 pub mod snapshot;
 

@@ -8,6 +8,7 @@ mod elections;
 mod features;
 mod reassignments;
 mod replication;
+mod security;
 
 use std::collections::BTreeMap;
 
@@ -16,6 +17,7 @@ use ottla_storage::ids::DirectoryId;
 use crate::config::TopicConfigError;
 use crate::config::group_keys::GroupConfigError;
 use crate::config::key::ValueError;
+use crate::metadata::acl::{Acl, AclFilter};
 use crate::metadata::image::FeatureRange;
 use crate::metadata::record::EndpointRecord;
 use crate::metadata::{BrokerEpoch, BrokerId, Incarnation, Overrides, TopicId};
@@ -30,6 +32,7 @@ pub use replication::{
     AlterPartition, AlterPartitionError, AlterPartitionOne, AlteredPartition, AlteredPartitions,
     Heartbeat, HeartbeatAnswer,
 };
+pub use security::{AlterCredentials, AlterQuotas, CredentialChange, SecurityError};
 
 /// One request to the controller.
 #[derive(Clone, Debug)]
@@ -58,6 +61,14 @@ pub enum Command {
     AlterReassignments(AlterReassignments),
     /// Raise or lower the levels of features.
     UpdateFeatures(UpdateFeatures),
+    /// Add ACLs.
+    CreateAcls(Vec<Acl>),
+    /// Remove the ACLs that match one of the filters.
+    DeleteAcls(Vec<AclFilter>),
+    /// Set or delete the passwords of users.
+    AlterCredentials(AlterCredentials),
+    /// Set or remove client quotas.
+    AlterQuotas(AlterQuotas),
     /// Bring leaderships back to preferred replicas, and replicas off brokers that leave: the controller's own.
     /// Replicas are spread evenly only once their sizes are known.
     Balance(Option<LogSizes>),
@@ -87,6 +98,10 @@ impl Command {
             | Self::AlterReassignments(_)
             | Self::Balance(_)
             | Self::UpdateFeatures(_)
+            | Self::CreateAcls(_)
+            | Self::DeleteAcls(_)
+            | Self::AlterCredentials(_)
+            | Self::AlterQuotas(_)
             | Self::AlterConfigs(_) => false,
         }
     }
@@ -119,6 +134,14 @@ pub enum Outcome {
     AlterReassignments(Vec<Result<(), ReassignError>>),
     /// Of [`Command::UpdateFeatures`].
     UpdateFeatures(Result<(), FeatureError>),
+    /// Of [`Command::CreateAcls`].
+    CreateAcls(Result<(), SecurityError>),
+    /// Of [`Command::DeleteAcls`]: what each filter matched.
+    DeleteAcls(Vec<Vec<Acl>>),
+    /// Of [`Command::AlterCredentials`].
+    AlterCredentials(Vec<Result<(), SecurityError>>),
+    /// Of [`Command::AlterQuotas`].
+    AlterQuotas(Result<(), SecurityError>),
     /// Of [`Command::Balance`].
     Balance,
     /// Of [`Command::AllocateProducerIds`].

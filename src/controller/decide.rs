@@ -16,6 +16,7 @@ mod partitions;
 mod placement;
 mod producer_ids;
 mod reassignments;
+mod security;
 mod spread;
 mod topics;
 
@@ -159,6 +160,16 @@ pub fn decide(
         }
         Command::UpdateFeatures(command) => {
             features::update(image, command).map(Outcome::UpdateFeatures)
+        }
+        Command::CreateAcls(acls) => security::create_acls(image, acls).map(Outcome::CreateAcls),
+        Command::DeleteAcls(filters) => {
+            security::delete_acls(image, filters).map(Outcome::DeleteAcls)
+        }
+        Command::AlterCredentials(command) => {
+            security::alter_credentials(image, command).map(Outcome::AlterCredentials)
+        }
+        Command::AlterQuotas(command) => {
+            security::alter_quotas(image, command).map(Outcome::AlterQuotas)
         }
         Command::Balance(sizes) => {
             elections::balance(settings, image, sizes.as_ref()).map(|()| Outcome::Balance)

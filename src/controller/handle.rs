@@ -3,14 +3,15 @@
 use tokio::sync::{mpsc, oneshot};
 
 use crate::controller::command::{
-    AllocateError, AlterConfigs, AlterConfigsError, AlterPartition, AlterReassignments,
-    AlteredPartitions, AssignReplicas, AssignedReplicas, ChangeBroker, ChangeBrokerError,
-    CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics, CreatedTopic,
-    DeleteTopicError, DeleteTopics, DeletedTopic, ElectLeaders, FeatureError, Heartbeat,
-    HeartbeatAnswer, ProducerIdBlock, ReassignError, RegisterBroker, RegisterError, TopicElections,
-    UpdateFeatures,
+    AllocateError, AlterConfigs, AlterConfigsError, AlterCredentials, AlterPartition, AlterQuotas,
+    AlterReassignments, AlteredPartitions, AssignReplicas, AssignedReplicas, ChangeBroker,
+    ChangeBrokerError, CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics,
+    CreatedTopic, DeleteTopicError, DeleteTopics, DeletedTopic, ElectLeaders, FeatureError,
+    Heartbeat, HeartbeatAnswer, ProducerIdBlock, ReassignError, RegisterBroker, RegisterError,
+    SecurityError, TopicElections, UpdateFeatures,
 };
 use crate::controller::{Command, Outcome};
+use crate::metadata::acl::{Acl, AclFilter};
 use crate::metadata::{BrokerEpoch, BrokerId};
 
 /// Commands that may wait at once, of each kind. A full queue holds back the connections that ask.
@@ -189,6 +190,22 @@ typed! {
 typed! {
     /// Raises or lowers the levels of features.
     update_features, UpdateFeatures(UpdateFeatures) -> Result<(), FeatureError>
+}
+typed! {
+    /// Adds ACLs.
+    create_acls, CreateAcls(Vec<Acl>) -> Result<(), SecurityError>
+}
+typed! {
+    /// Removes the ACLs that match, and returns them by filter.
+    delete_acls, DeleteAcls(Vec<AclFilter>) -> Vec<Vec<Acl>>
+}
+typed! {
+    /// Sets or deletes the passwords of users.
+    alter_credentials, AlterCredentials(AlterCredentials) -> Vec<Result<(), SecurityError>>
+}
+typed! {
+    /// Sets or removes client quotas.
+    alter_quotas, AlterQuotas(AlterQuotas) -> Result<(), SecurityError>
 }
 typed! {
     /// Registers a broker's process: it is fenced until [`ControllerHandle::change_broker`].

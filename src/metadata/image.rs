@@ -5,6 +5,7 @@
 //! - `digest` is a function of the content, kept up to date with each change.
 //! - Clones share everything: maps are chunked behind `Arc`s, so a change copies a few small pieces.
 
+mod acls;
 mod apply;
 mod assignments;
 mod brokers;
@@ -12,19 +13,24 @@ mod configs;
 pub(crate) mod cow_map;
 mod digest;
 mod partition;
+mod quotas;
 mod topics;
+mod users;
 
 use std::collections::BTreeMap;
 
-use crate::metadata::record::{FEATURE, Record};
+use crate::metadata::record::{FEATURE, Record, SECURITY_SINCE};
 use crate::metadata::{BrokerEpoch, BrokerId, ImageVersion, TopicId};
 
+pub use acls::AclsImage;
 pub use apply::{ApplyOutcome, RecordError, Rejection};
 pub use assignments::{ASSIGNMENTS, Assignments};
 pub use brokers::{BrokerImage, BrokersImage, FeatureRange};
 pub use configs::{CLUSTER_ID, ConfigResource, ConfigsImage, Overrides};
 pub use partition::{PartitionImage, RecoveryState};
+pub use quotas::QuotasImage;
 pub use topics::{TopicImage, TopicsImage, squashed_name};
+pub use users::UsersImage;
 
 use digest::Digest;
 
@@ -37,6 +43,9 @@ pub struct MetadataImage {
     brokers: BrokersImage,
     topics: TopicsImage,
     configs: ConfigsImage,
+    users: UsersImage,
+    acls: AclsImage,
+    quotas: QuotasImage,
     next_broker_epoch: BrokerEpoch,
     next_producer_id: i64,
 }
@@ -75,6 +84,18 @@ impl MetadataImage {
     /// The dynamic configs.
     pub const fn configs(&self) -> &ConfigsImage {
         &self.configs
+    }
+
+    pub const fn users(&self) -> &UsersImage {
+        &self.users
+    }
+
+    pub const fn acls(&self) -> &AclsImage {
+        &self.acls
+    }
+
+    pub const fn quotas(&self) -> &QuotasImage {
+        &self.quotas
     }
 
     /// The number the next registration gets.
@@ -137,6 +158,12 @@ impl MetadataImage {
         digest.number(self.brokers.digest());
         digest.number(self.topics.digest());
         digest.number(self.configs.digest());
+        // Nodes of older releases compute the same digest, and stored snapshots have it.
+        if self.feature_level() >= SECURITY_SINCE {
+            digest.number(self.users.digest());
+            digest.number(self.acls.digest());
+            digest.number(self.quotas.digest());
+        }
         digest.finish()
     }
 
@@ -152,7 +179,35 @@ impl MetadataImage {
         self.brokers.to_records(&mut records);
         self.topics.to_records(&mut records);
         self.configs.to_records(&mut records);
+        records.extend(self.security_records(true));
         records
+    }
+
+    /// The facts that make all users, ACLs and quotas, or those that remove them.
+    pub(crate) fn security_records(&self, is_present: bool) -> impl Iterator<Item = Record> {
+        let credentials = self.users.iter();
+        let credentials = credentials.map(move |(user, hash, credential)| Record::Credential {
+            user: user.to_owned(),
+            hash,
+            credential: is_present.then(|| credential.clone()),
+        });
+        let administrator = self
+            .users
+            .administrator()
+            .map(|user| Record::Administrator {
+                user: is_present.then(|| user.to_owned()),
+            });
+        let acls = self.acls.iter().map(move |acl| Record::Acl {
+            acl: acl.clone(),
+            is_present,
+        });
+        let quotas = self.quotas.iter();
+        let quotas = quotas.map(move |(entity, key, value)| Record::Quota {
+            entity: entity.clone(),
+            key,
+            value: is_present.then_some(value),
+        });
+        credentials.chain(administrator).chain(acls).chain(quotas)
     }
 
     /// Puts back the counters that [`MetadataImage::to_records`] leaves out.

@@ -12,6 +12,10 @@ pub(super) mod v1;
 use rkyv::rancor;
 use rkyv::{Archive, Deserialize, Serialize};
 
+use crate::metadata::acl::Acl;
+use crate::metadata::credential::{Credential, ScramHash};
+use crate::metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
+
 /// For "ottla metadata".
 const MAGIC: [u8; 4] = *b"OTME";
 const FRAME_SIZE: usize = 16;
@@ -21,11 +25,13 @@ pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this build works with.
 pub const FEATURE_MIN: u16 = 1;
 /// The highest: the format versions of entries and snapshots are levels of this feature.
-pub const FEATURE_MAX: u16 = 3;
+pub const FEATURE_MAX: u16 = 4;
 /// The level from which on consumer groups can have configs.
 pub const GROUP_CONFIGS_SINCE: u16 = 2;
 /// The level from which on partitions can move to other brokers: every controller and every leader counts their replicas alike.
 pub const REASSIGNMENTS_SINCE: u16 = 3;
+/// The level from which on there are users, ACLs and quotas, and an authorizer is enforced.
+pub const SECURITY_SINCE: u16 = 4;
 
 /// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -89,6 +95,46 @@ pub enum Record {
         /// The first id that was not given out.
         next: i64,
     },
+    /// A user has this credential for a mechanism, or none. Since version 4, as those below.
+    Credential {
+        user: String,
+        hash: ScramHash,
+        credential: Option<Credential>,
+    },
+    /// This user is the first administrator, or nobody is.
+    Administrator { user: Option<String> },
+    /// An ACL exists, or does not.
+    Acl { acl: Acl, is_present: bool },
+    /// An entity has this quota, or none.
+    Quota {
+        entity: QuotaEntity,
+        key: QuotaKey,
+        value: Option<QuotaValue>,
+    },
+}
+
+impl Record {
+    const fn is_security(&self) -> bool {
+        matches!(
+            self,
+            Self::Credential { .. }
+                | Self::Administrator { .. }
+                | Self::Acl { .. }
+                | Self::Quota { .. }
+        )
+    }
+}
+
+/// What versions below [`SECURITY_SINCE`] can't hold.
+const NO_SECURITY: EncodeError = EncodeError::Unknown("users, ACLs or quotas");
+
+/// Refuses facts that readers of a level's format version do not know. Version 4 only appended variants, so the others have the same
+/// bytes in versions 2 to 4.
+pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeError> {
+    if level < SECURITY_SINCE && records.iter().any(Record::is_security) {
+        return Err(NO_SECURITY);
+    }
+    Ok(())
 }
 
 /// What a config belongs to.
@@ -255,7 +301,7 @@ pub enum EncodeError {
     #[error("the metadata are too large to encode")]
     TooLarge,
     /// The format version to write has no form for a fact: whoever decided it did not look at the feature level.
-    #[error("metadata of format version 1 have no {0}")]
+    #[error("metadata of this format version have no {0}")]
     Unknown(&'static str),
 }
 
@@ -265,6 +311,7 @@ impl Entry {
     /// # Errors
     /// The entry is beyond any legal size, or says what that version has no form for.
     pub fn encode(self, level: u16) -> Result<Vec<u8>, EncodeError> {
+        check_level(&self.records, level)?;
         let payload = if level < 2 {
             rkyv::to_bytes::<rancor::Error>(&v1::Entry::try_from(self)?)
         } else {

@@ -9,7 +9,7 @@ use rkyv::rancor;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::metadata::image::Rejection;
-use crate::metadata::record::{DecodeError, EncodeError, Record, frame, unframe, v1};
+use crate::metadata::record::{DecodeError, EncodeError, Record, check_level, frame, unframe, v1};
 use crate::metadata::{BrokerEpoch, ImageVersion, MetadataImage};
 
 /// For "ottla image".
@@ -54,6 +54,7 @@ pub enum LoadError {
 /// The image is beyond any legal size.
 pub fn encode(image: &MetadataImage) -> Result<Vec<u8>, EncodeError> {
     let (level, records) = (image.feature_level(), image.to_records());
+    check_level(&records, level)?;
     let payload = if level < 2 {
         rkyv::to_bytes::<rancor::Error>(&of(image, v1::older(records)?))
     } else {

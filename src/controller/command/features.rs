@@ -85,6 +85,11 @@ pub enum FeatureErrorKind {
         /// How many groups have configs.
         count: usize,
     },
+    /// The same for users, ACLs and quotas.
+    #[error(
+        "Users, ACLs and quotas would be deleted, and nobody would be denied anything: remove them first, or ask for an unsafe downgrade."
+    )]
+    LosesSecurity,
     /// A release that works at the lower level would give them replicas, or let them in again.
     #[error(
         "{count} brokers are drained or decommissioned: `ottla broker recommission` takes that back."

@@ -13,6 +13,7 @@ use crate::controller::decide::{Decision, Settings};
 use crate::metadata::image::{Assignments, FeatureRange};
 use crate::metadata::record::{
     FEATURE, FEATURE_MAX, FEATURE_MIN, GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE, Record,
+    SECURITY_SINCE,
 };
 use crate::metadata::{ConfigResource, MetadataImage};
 
@@ -115,6 +116,13 @@ fn update_one(
                 return Err(FeatureErrorKind::Loses { count });
             }
             records = removals;
+            if wanted < SECURITY_SINCE {
+                let removals: Vec<Record> = image.security_records(false).collect();
+                if !removals.is_empty() && change == FeatureChange::SafeDowngrade {
+                    return Err(FeatureErrorKind::LosesSecurity);
+                }
+                records.extend(removals);
+            }
         }
     }
     records.push(level_of(wanted));

@@ -304,6 +304,10 @@ impl<Q, P> Driver<Q, P> {
             Command::AssignReplicas(_) => Why::Directory,
             Command::Balance(_) => Why::Preferred,
             Command::ElectLeaders(_)
+            | Command::CreateAcls(_)
+            | Command::DeleteAcls(_)
+            | Command::AlterCredentials(_)
+            | Command::AlterQuotas(_)
             | Command::AlterReassignments(_)
             | Command::CreateTopics(_)
             | Command::DeleteTopics(_)

@@ -53,6 +53,7 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
         (Record::Config { resource, .. }, Record::Config { resource: next, .. }) => {
             resource == next
         }
+        (Record::Administrator { .. }, Record::Credential { .. }) => true,
         _ => false,
     }
 }
@@ -87,6 +88,21 @@ pub(super) fn estimated_size(record: &Record) -> usize {
             };
             name + key.len() + value.as_ref().map_or(0, String::len)
         }
+        Record::Credential {
+            user, credential, ..
+        } => {
+            let keys = credential
+                .as_ref()
+                .map(|one| one.salt.len() + one.stored_key.len() + one.server_key.len());
+            user.len() + keys.unwrap_or(0)
+        }
+        Record::Administrator { user } => user.as_ref().map_or(0, String::len),
+        Record::Acl { acl, .. } => acl.name.len() + acl.principal.len() + acl.host.len(),
+        Record::Quota { entity, .. } => entity
+            .parts()
+            .filter_map(|(_, name)| name.to_wire())
+            .map(str::len)
+            .sum(),
         Record::BrokerRemoval { .. } | Record::TopicRemoval { .. } | Record::ProducerIds { .. } => {
             0
         }

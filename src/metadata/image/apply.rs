@@ -138,6 +138,30 @@ impl MetadataImage {
                 self.next_producer_id = *next;
                 Ok(())
             }
+            Record::Credential {
+                user,
+                hash,
+                credential,
+            } => {
+                self.users.set(user, *hash, credential.as_ref());
+                Ok(())
+            }
+            Record::Administrator { user } => {
+                self.users.set_administrator(user.as_deref());
+                Ok(())
+            }
+            Record::Acl { acl, is_present } => {
+                if *is_present {
+                    self.acls.insert(acl);
+                } else {
+                    self.acls.remove(acl);
+                }
+                Ok(())
+            }
+            Record::Quota { entity, key, value } => {
+                self.quotas.set(entity, *key, *value);
+                Ok(())
+            }
         }
     }
 

@@ -137,6 +137,10 @@ impl TryFrom<Newest> for Record {
                 broker_epoch,
                 next,
             },
+            Newest::Credential { .. }
+            | Newest::Administrator { .. }
+            | Newest::Acl { .. }
+            | Newest::Quota { .. } => return Err(super::NO_SECURITY),
         })
     }
 }

@@ -1,0 +1,108 @@
+//! Users, ACLs and quotas become facts, from the feature level on that has them. What is so already makes no fact.
+
+use std::collections::BTreeSet;
+
+use crate::controller::command::{AlterCredentials, AlterQuotas, SecurityError};
+use crate::controller::decide::Decision;
+use crate::metadata::MetadataImage;
+use crate::metadata::acl::{Acl, AclFilter};
+use crate::metadata::credential::ScramHash;
+use crate::metadata::record::{Record, SECURITY_SINCE};
+
+fn check_level(image: &MetadataImage) -> Result<(), SecurityError> {
+    match image.feature_level() {
+        0 => Err(SecurityError::Incomplete),
+        level if level < SECURITY_SINCE => Err(SecurityError::Level(level)),
+        _ => Ok(()),
+    }
+}
+
+/// The facts, unless the level is too low for them.
+fn at_level(
+    image: &MetadataImage,
+    records: impl Iterator<Item = Record>,
+) -> Decision<Result<(), SecurityError>> {
+    let outcome = check_level(image);
+    Decision::last(records.filter(|_| outcome.is_ok()).collect(), outcome)
+}
+
+pub(super) fn create_acls(
+    image: &MetadataImage,
+    acls: &[Acl],
+) -> Decision<Result<(), SecurityError>> {
+    let new = acls.iter().filter(|acl| !image.acls().contains(acl));
+    let new: BTreeSet<&Acl> = new.collect();
+    at_level(image, new.into_iter().map(|acl| acl_record(acl, true)))
+}
+
+/// The outcome is what each filter matched. An ACL that two filters match is in both lists.
+pub(super) fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decision<Vec<Vec<Acl>>> {
+    let matched = filters.iter().map(|filter| {
+        let acls = image.acls().iter().filter(|acl| filter.matches(acl));
+        acls.cloned().collect()
+    });
+    let matched: Vec<Vec<Acl>> = matched.collect();
+    let gone: BTreeSet<&Acl> = matched.iter().flatten().collect();
+    let records = gone.into_iter().map(|acl| acl_record(acl, false));
+    Decision::last(records.collect(), matched)
+}
+
+fn acl_record(acl: &Acl, is_present: bool) -> Record {
+    let acl = acl.clone();
+    Record::Acl { acl, is_present }
+}
+
+pub(super) fn alter_credentials(
+    image: &MetadataImage,
+    command: &AlterCredentials,
+) -> Decision<Vec<Result<(), SecurityError>>> {
+    let users = image.users();
+    let mut records = Vec::new();
+    let results = command.changes.iter().map(|change| {
+        check_level(image)?;
+        let (user, hash) = (&change.user, change.hash);
+        if command.is_first_administrator {
+            if !users.is_empty() {
+                return Ok(());
+            }
+            if records.is_empty() {
+                records.push(Record::Administrator {
+                    user: Some(user.clone()),
+                });
+            }
+        }
+        if change.credential.is_none() {
+            users
+                .find(user, hash)
+                .ok_or(SecurityError::NoSuchCredential)?;
+            let mut others = ScramHash::ALL.into_iter().filter(|other| *other != hash);
+            let is_last = others.all(|other| users.find(user, other).is_none());
+            // A later user of that name must not inherit the role.
+            if is_last && users.administrator() == Some(user) {
+                records.push(Record::Administrator { user: None });
+            }
+        }
+        records.push(Record::Credential {
+            user: user.clone(),
+            hash,
+            credential: change.credential.clone(),
+        });
+        Ok(())
+    });
+    let results = results.collect();
+    Decision::last(records, results)
+}
+
+pub(super) fn alter_quotas(
+    image: &MetadataImage,
+    command: &AlterQuotas,
+) -> Decision<Result<(), SecurityError>> {
+    let changes = command.changes.iter().filter(|(entity, key, value)| {
+        !command.validate_only && image.quotas().find(entity.clone(), *key) != *value
+    });
+    let records = changes.cloned();
+    at_level(
+        image,
+        records.map(|(entity, key, value)| Record::Quota { entity, key, value }),
+    )
+}

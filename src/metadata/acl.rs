@@ -1,0 +1,194 @@
+//! Access control entries, and the filters that select them. Names and numbers are Kafka's.
+//!
+//! The types are part of format version 4 of the metadata: variants keep their order.
+
+use std::fmt;
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+/// The only name of the resource type [`ResourceType::Cluster`].
+pub const CLUSTER_NAME: &str = "kafka-cluster";
+/// As a literal name every resource of a type; as a host every host.
+pub const WILDCARD: &str = "*";
+/// The code of "any" in a filter's resource type, pattern type, operation and permission.
+pub const ANY: i8 = 1;
+/// The code of [`PatternFilter::Match`].
+pub const MATCH: i8 = 2;
+
+/// An enum with Kafka's number and name for each variant.
+macro_rules! coded {
+    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident $code:literal,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Archive, Serialize, Deserialize)]
+        pub enum $name {
+            $($(#[$variant_doc])* $variant,)*
+        }
+
+        impl $name {
+            pub const ALL: &[Self] = &[$(Self::$variant,)*];
+
+            /// The number in requests and responses.
+            pub const fn code(self) -> i8 {
+                match self {
+                    $(Self::$variant => $code,)*
+                }
+            }
+
+            pub fn from_code(code: i8) -> Option<Self> {
+                Self::ALL.iter().copied().find(|one| one.code() == code)
+            }
+
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => stringify!($variant),)*
+                }
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.pad(self.name())
+            }
+        }
+    };
+}
+
+coded! {
+    /// What a request does to a resource.
+    Operation {
+        /// In an ACL: every operation.
+        All 2,
+        Read 3,
+        Write 4,
+        Create 5,
+        Delete 6,
+        Alter 7,
+        Describe 8,
+        /// What only brokers do: fetch as a follower.
+        ClusterAction 9,
+        DescribeConfigs 10,
+        AlterConfigs 11,
+        /// Get a producer id without a transactional id.
+        IdempotentWrite 12,
+        CreateTokens 13,
+        DescribeTokens 14,
+        TwoPhaseCommit 15,
+    }
+}
+
+coded! {
+    /// The kind of thing that an ACL protects.
+    ResourceType {
+        Topic 2,
+        Group 3,
+        Cluster 4,
+        TransactionalId 5,
+        DelegationToken 6,
+        User 7,
+    }
+}
+
+coded! {
+    /// How an ACL's name is compared with a resource's.
+    PatternType {
+        /// The names are equal, or the ACL's is [`WILDCARD`].
+        Literal 3,
+        /// The resource's name begins with the ACL's.
+        Prefixed 4,
+    }
+}
+
+coded! {
+    /// What an ACL says about the requests that it matches.
+    Permission {
+        Deny 2,
+        Allow 3,
+    }
+}
+
+/// One rule. The order of the fields sorts the rules of one pattern by principal.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Archive, Serialize, Deserialize)]
+pub struct Acl {
+    pub resource_type: ResourceType,
+    pub pattern_type: PatternType,
+    pub name: String,
+    /// `User:alice`, or `User:*` for everybody.
+    pub principal: String,
+    /// The client's IP address, a CIDR range, or [`WILDCARD`].
+    pub host: String,
+    pub operation: Operation,
+    pub permission: Permission,
+}
+
+impl Acl {
+    /// Whether its pattern covers the resource of that name.
+    fn covers(&self, name: &str) -> bool {
+        match self.pattern_type {
+            PatternType::Literal => self.name == name || self.name == WILDCARD,
+            PatternType::Prefixed => name.starts_with(&self.name),
+        }
+    }
+}
+
+impl fmt::Display for Acl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let prefixed = match self.pattern_type {
+            PatternType::Literal => "",
+            PatternType::Prefixed => " (prefixed)",
+        };
+        write!(
+            f,
+            "{} {} from {} to {} {}:{}{prefixed}",
+            self.permission,
+            self.principal,
+            self.host,
+            self.operation,
+            self.resource_type,
+            self.name
+        )
+    }
+}
+
+/// Which patterns a filter selects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PatternFilter {
+    /// Those with the filter's name, of either type.
+    Any,
+    /// Those that apply to a resource with the filter's name.
+    Match,
+    /// Those with the filter's name and this type.
+    Exactly(PatternType),
+}
+
+/// Selects ACLs; `None` matches every value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AclFilter {
+    pub resource_type: Option<ResourceType>,
+    pub pattern: PatternFilter,
+    pub name: Option<String>,
+    pub principal: Option<String>,
+    pub host: Option<String>,
+    pub operation: Option<Operation>,
+    pub permission: Option<Permission>,
+}
+
+impl AclFilter {
+    pub fn matches(&self, acl: &Acl) -> bool {
+        fn is<T: PartialEq>(wanted: Option<&T>, found: &T) -> bool {
+            wanted.is_none_or(|wanted| wanted == found)
+        }
+        let name = self.name.as_ref();
+        let is_pattern = match self.pattern {
+            PatternFilter::Any => is(name, &acl.name),
+            PatternFilter::Match => name.is_none_or(|name| acl.covers(name)),
+            PatternFilter::Exactly(kind) => kind == acl.pattern_type && is(name, &acl.name),
+        };
+        is_pattern
+            && is(self.resource_type.as_ref(), &acl.resource_type)
+            && is(self.principal.as_ref(), &acl.principal)
+            && is(self.host.as_ref(), &acl.host)
+            && is(self.operation.as_ref(), &acl.operation)
+            && is(self.permission.as_ref(), &acl.permission)
+    }
+}

@@ -1,0 +1,59 @@
+//! What the cluster keeps of a user's password: enough to check it, not enough to log in (RFC 5802).
+//!
+//! The types are part of format version 4 of the metadata: variants keep their order.
+
+use std::fmt;
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+/// The hash function of a SCRAM mechanism.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Archive, Serialize, Deserialize)]
+pub enum ScramHash {
+    Sha256,
+    Sha512,
+}
+
+impl ScramHash {
+    pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
+
+    /// The mechanism's number in requests and responses.
+    pub const fn code(self) -> i8 {
+        match self {
+            Self::Sha256 => 1,
+            Self::Sha512 => 2,
+        }
+    }
+
+    pub fn from_code(code: i8) -> Option<Self> {
+        Self::ALL.into_iter().find(|hash| hash.code() == code)
+    }
+
+    /// The name of the SASL mechanism.
+    pub const fn mechanism(self) -> &'static str {
+        match self {
+            Self::Sha256 => "SCRAM-SHA-256",
+            Self::Sha512 => "SCRAM-SHA-512",
+        }
+    }
+}
+
+/// A salted password for one mechanism.
+#[derive(Clone, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct Credential {
+    pub salt: Vec<u8>,
+    /// Rounds of PBKDF2.
+    pub iterations: u32,
+    /// Checks a client's proof.
+    pub stored_key: Vec<u8>,
+    /// Proves the server to the client.
+    pub server_key: Vec<u8>,
+}
+
+// By hand: salt and keys allow guessing the password offline, so no log or dump shows them.
+impl fmt::Debug for Credential {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Credential")
+            .field("iterations", &self.iterations)
+            .finish_non_exhaustive()
+    }
+}

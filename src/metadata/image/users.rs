@@ -1,0 +1,73 @@
+//! The users that log in with a password, and which of them is the first administrator.
+
+use std::sync::Arc;
+
+use crate::metadata::credential::{Credential, ScramHash};
+use crate::metadata::image::cow_map::CowMap;
+use crate::metadata::image::digest::Digest;
+
+/// Credentials by user and mechanism. A user exists while it has one.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct UsersImage {
+    credentials: CowMap<(Arc<str>, ScramHash), Arc<Credential>>,
+    administrator: Option<Arc<str>>,
+    /// Of the credentials.
+    digest: u64,
+}
+
+impl UsersImage {
+    pub fn find(&self, user: &str, hash: ScramHash) -> Option<&Arc<Credential>> {
+        self.credentials.find(&(user.into(), hash))
+    }
+
+    /// Every credential, by user and mechanism.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, ScramHash, &Credential)> {
+        let all = self.credentials.iter();
+        all.map(|((user, hash), credential)| (&**user, *hash, &**credential))
+    }
+
+    pub const fn is_empty(&self) -> bool {
+        self.credentials.len() == 0
+    }
+
+    /// The user that came with the cluster's first start: a super user for as long as it exists.
+    pub fn administrator(&self) -> Option<&str> {
+        self.administrator.as_deref()
+    }
+
+    pub(super) fn set(&mut self, user: &str, hash: ScramHash, credential: Option<&Credential>) {
+        let key = (user.into(), hash);
+        let old = match credential {
+            Some(credential) => self.credentials.insert(key, Arc::new(credential.clone())),
+            None => self.credentials.remove(&key),
+        };
+        let of = |one: Option<&Credential>| one.map_or(0, |one| item_digest(user, hash, one));
+        self.digest = self
+            .digest
+            .wrapping_sub(of(old.as_deref()))
+            .wrapping_add(of(credential));
+    }
+
+    pub(super) fn set_administrator(&mut self, user: Option<&str>) {
+        self.administrator = user.map(Arc::from);
+    }
+
+    pub(super) fn digest(&self) -> u64 {
+        let administrator = self.administrator().map_or(0, |user| {
+            let mut digest = Digest::new(7);
+            digest.text(user);
+            digest.finish()
+        });
+        self.digest.wrapping_add(administrator)
+    }
+}
+
+/// Without the keys: digests are shown in dumps and logs.
+fn item_digest(user: &str, hash: ScramHash, credential: &Credential) -> u64 {
+    let mut digest = Digest::new(6);
+    digest.text(user);
+    digest.signed(hash.code().into());
+    digest.number(credential.iterations.into());
+    digest.bytes(&credential.salt);
+    digest.finish()
+}

@@ -1,0 +1,119 @@
+//! Whom a quota is for, and what it limits. Names are Kafka's.
+//!
+//! The types are part of format version 4 of the metadata: variants keep their order.
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+/// The entity types of requests.
+pub const USER: &str = "user";
+pub const CLIENT_ID: &str = "client-id";
+pub const IP: &str = "ip";
+
+/// One user, client id or address, or the default for each one without a quota of its own.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Archive, Serialize, Deserialize)]
+pub enum EntityName {
+    Default,
+    Named(String),
+}
+
+impl EntityName {
+    /// In requests the default is null.
+    pub fn from_wire(name: Option<&str>) -> Self {
+        name.map_or(Self::Default, |name| Self::Named(name.to_owned()))
+    }
+
+    pub fn to_wire(&self) -> Option<&str> {
+        match self {
+            Self::Default => None,
+            Self::Named(name) => Some(name),
+        }
+    }
+}
+
+/// A user, a client id, both together, or an address.
+#[derive(
+    Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Archive, Serialize, Deserialize,
+)]
+pub struct QuotaEntity {
+    pub user: Option<EntityName>,
+    pub client_id: Option<EntityName>,
+    pub ip: Option<EntityName>,
+}
+
+impl QuotaEntity {
+    /// The entity types that it has, each with its name.
+    pub fn parts(&self) -> impl Iterator<Item = (&'static str, &EntityName)> {
+        let all = [
+            (USER, &self.user),
+            (CLIENT_ID, &self.client_id),
+            (IP, &self.ip),
+        ];
+        all.into_iter()
+            .filter_map(|(kind, name)| Some((kind, name.as_ref()?)))
+    }
+
+    /// The place of an entity type; `None` if there is no such type.
+    pub fn part_mut(&mut self, kind: &str) -> Option<&mut Option<EntityName>> {
+        match kind {
+            USER => Some(&mut self.user),
+            CLIENT_ID => Some(&mut self.client_id),
+            IP => Some(&mut self.ip),
+            _ => None,
+        }
+    }
+}
+
+/// What a quota limits, on each broker.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Archive, Serialize, Deserialize,
+)]
+pub enum QuotaKey {
+    /// Bytes of produce requests a second.
+    ProducerByteRate,
+    /// Bytes of fetch responses a second.
+    ConsumerByteRate,
+    /// Time spent in handlers, in percent of one core.
+    RequestPercentage,
+    /// Partitions created or deleted a second.
+    ControllerMutationRate,
+    /// New connections of an address a second.
+    ConnectionCreationRate,
+}
+
+impl QuotaKey {
+    pub const ALL: [Self; 5] = [
+        Self::ProducerByteRate,
+        Self::ConsumerByteRate,
+        Self::RequestPercentage,
+        Self::ControllerMutationRate,
+        Self::ConnectionCreationRate,
+    ];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::ProducerByteRate => "producer_byte_rate",
+            Self::ConsumerByteRate => "consumer_byte_rate",
+            Self::RequestPercentage => "request_percentage",
+            Self::ControllerMutationRate => "controller_mutation_rate",
+            Self::ConnectionCreationRate => "connection_creation_rate",
+        }
+    }
+
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|key| key.name() == name)
+    }
+}
+
+/// A finite number above zero, kept as its bits so that facts can be compared exactly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct QuotaValue(u64);
+
+impl QuotaValue {
+    pub fn new(value: f64) -> Option<Self> {
+        (value.is_finite() && value > 0.0).then(|| Self(value.to_bits()))
+    }
+
+    pub const fn get(self) -> f64 {
+        f64::from_bits(self.0)
+    }
+}
