@@ -9,6 +9,7 @@ pub mod alter_partition;
 pub mod apply;
 mod aside;
 pub mod assign_replicas;
+mod audit;
 pub mod authorize;
 pub mod backlog;
 pub mod contact;
@@ -26,6 +27,7 @@ pub mod metrics;
 mod partitions;
 pub mod pauses;
 pub mod purgatory;
+pub mod quota;
 mod recently_live;
 pub mod reply;
 mod timer;
@@ -41,6 +43,7 @@ use crate::config::{LiveConfig, NodeConfig};
 use crate::coordinator::Coordinators;
 use crate::metadata::{BrokerEpoch, BrokerId, ImageVersion, Publisher};
 use crate::replica::Replicas;
+use crate::security::Security;
 use crate::throttle::Throttle;
 use admin::Admin;
 use aside::Aside;
@@ -49,6 +52,7 @@ use fetch_session::SessionCache;
 use metrics::Metrics;
 use pauses::Pauses;
 use purgatory::Purgatory;
+use quota::Quotas;
 use recently_live::RecentlyLive;
 use vouch::Pulses;
 use workers::Workers;
@@ -85,12 +89,16 @@ pub struct Broker {
     pub pauses: Pauses,
     /// When the controller last said that this broker is alive.
     pub contact: Contact,
+    /// Who may connect, and who may do what.
+    pub security: Arc<Security>,
     /// Counts and times of requests.
     pub metrics: Metrics,
     /// The version of the metadata that this broker's replicas have taken in.
     pub applied: watch::Sender<ImageVersion>,
     /// The registration of this process, once it has one.
     pub registration: watch::Sender<Option<BrokerEpoch>>,
+    /// What clients have used of their quotas.
+    pub quotas: Quotas,
     sessions: Mutex<SessionCache>,
     workers: Workers,
     aside: Aside,
@@ -106,6 +114,7 @@ impl Broker {
         metadata: Publisher,
         admin: Admin,
         replicas: Arc<Replicas>,
+        security: Arc<Security>,
     ) -> Self {
         let registration = admin.registration();
         let pauses = Pauses::new(config.controller.session_timeout);
@@ -125,6 +134,8 @@ impl Broker {
             leader_throttle: throttle(config.live.leader_rate),
             follower_throttle: throttle(config.live.follower_rate),
             id: config.node_id,
+            security,
+            quotas: Quotas::new(config.quota),
             metrics: Metrics::new(config.live.slow_request_ms),
             live: watch::Sender::new(config.live.clone()),
             config,

@@ -15,13 +15,18 @@ mod file;
 pub mod group;
 pub mod group_keys;
 mod http;
+mod jaas;
 pub mod key;
 pub mod layers;
 mod listener;
 mod live;
 mod node;
+pub mod sasl;
+pub mod security;
+mod security_keys;
 mod source;
 mod suggest;
+pub mod tls;
 mod topic;
 pub mod topic_keys;
 mod units;
@@ -34,8 +39,10 @@ pub(crate) use listener::Bracketed;
 pub use listener::{Endpoint, Listener, Peer, SecurityProtocol};
 pub use live::LiveConfig;
 pub use node::{
-    BrokerConfig, ControllerConfig, NetworkConfig, NodeConfig, ReplicaConfig, StorageConfig,
+    BrokerConfig, ControllerConfig, NetworkConfig, NodeConfig, QuotaWindows, ReplicaConfig,
+    StorageConfig,
 };
+pub use security::{Secret, SecurityConfig};
 pub use source::{ConfigError, Origin, Sources, StaticConfig, StaticValue};
 pub(crate) use topic::min_insync_replicas;
 pub use topic::{

@@ -26,6 +26,7 @@ use crate::config::NodeConfig;
 use crate::metadata::{BrokerEpoch, BrokerId, Publisher};
 use crate::replica::ReplicaKey;
 use crate::replica::following::{self, FetchOrder, FetchOrders};
+use crate::security::ClientSecurity;
 use crate::throttle::Throttle;
 
 /// What every fetch needs.
@@ -33,6 +34,7 @@ struct Settings {
     me: BrokerId,
     /// The listener over which brokers replicate.
     listener: String,
+    security: ClientSecurity,
     metadata: Publisher,
     broker_epoch: Box<dyn Fn() -> Option<BrokerEpoch> + Send + Sync>,
     throttle: Arc<Throttle>,
@@ -63,6 +65,7 @@ impl Fetchers {
     /// The system refuses a thread or a timer.
     pub fn start(
         config: &NodeConfig,
+        security: ClientSecurity,
         metadata: Publisher,
         (broker_epoch, throttle): (
             Box<dyn Fn() -> Option<BrokerEpoch> + Send + Sync>,
@@ -78,6 +81,7 @@ impl Fetchers {
         let settings = Settings {
             me: config.node_id,
             listener: config.inter_broker_listener.clone(),
+            security,
             metadata,
             broker_epoch,
             throttle,

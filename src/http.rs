@@ -3,6 +3,7 @@
 //! - A connection carries one request and has a time limit; their number is bounded.
 //! - Probes are answered on this thread. Pages are made on others, so a large page or a slow disk holds up no probe.
 
+mod guard;
 mod hosts;
 mod routes;
 
@@ -16,12 +17,16 @@ use std::time::Duration;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
+use crate::config::HttpConfig;
 use crate::monitor::Monitor;
 use crate::net::Listener;
+use crate::security::{Security, tls};
+use guard::{Client, Guard};
 use hosts::Hosts;
 use routes::Routes;
 
@@ -37,6 +42,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub struct HttpServer {
     /// With the port that was bound.
     pub address: SocketAddr,
+    /// `http` or `https`.
+    pub scheme: &'static str,
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
@@ -49,6 +56,7 @@ impl HttpServer {
         listener: Listener,
         hosts: Vec<String>,
         monitor: Arc<Monitor>,
+        (config, security): (HttpConfig, Arc<Security>),
     ) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .thread_name("http-pages")
@@ -60,7 +68,12 @@ impl HttpServer {
             let _runtime = runtime.enter();
             TcpListener::from_std(socket)?
         };
-        let routes = Arc::new(Routes::new(Hosts::new(hosts), monitor));
+        let scheme = if config.has_tls { "https" } else { "http" };
+        let routes = Arc::new(Routes::new(
+            Hosts::new(hosts),
+            Guard { security, config },
+            monitor,
+        ));
         let (stop, stopped) = oneshot::channel();
         let run = move || {
             runtime.block_on(async {
@@ -77,6 +90,7 @@ impl HttpServer {
             .spawn(run)?;
         Ok(Self {
             address,
+            scheme,
             running: Some((stop, thread)),
         })
     }
@@ -109,12 +123,39 @@ async fn accept(listener: TcpListener, routes: Arc<Routes>) {
 }
 
 async fn serve(socket: TcpStream, peer: SocketAddr, routes: Arc<Routes>) {
-    let is_local = peer.ip().to_canonical().is_loopback()
-        || socket.local_addr().is_ok_and(|own| own.ip() == peer.ip());
-    let routes = &routes;
+    let mut client = Client {
+        address: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
+        is_local: peer.ip().to_canonical().is_loopback()
+            || socket.local_addr().is_ok_and(|own| own.ip() == peer.ip()),
+        certified: None,
+    };
+    let policy = &routes.guard.security.http;
+    let Some(encryption) = &policy.encryption else {
+        return answer(socket, &client, &routes).await;
+    };
+    let accepted = tokio::time::timeout(HEAD_WITHIN, policy.aside(encryption.accept(socket))).await;
+    let reason = match accepted {
+        Ok(Some(Ok(stream))) => match encryption.principal(&stream) {
+            Ok(certified) => {
+                client.certified = certified;
+                return answer(stream, &client, &routes).await;
+            }
+            Err(refusal) => refusal.0,
+        },
+        Ok(Some(Err(error))) if error.kind() == io::ErrorKind::InvalidData => {
+            format!("TLS: {}", tls::explain(&error))
+        }
+        // A check of the port, or a client that has left.
+        _ => return,
+    };
+    tracing::warn!(%peer, reason, "authentication failed over HTTP");
+}
+
+async fn answer(socket: impl AsyncRead + AsyncWrite + Unpin, client: &Client, routes: &Routes) {
+    let peer = client.address;
     let service = service_fn(move |request: hyper::Request<_>| async move {
         let (head, _) = request.into_parts();
-        Ok::<_, Infallible>(routes.answer(&head, is_local).await)
+        Ok::<_, Infallible>(routes.answer(&head, client).await)
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -17,6 +17,7 @@ pub mod net;
 pub mod node;
 pub mod quorum;
 pub mod replica;
+pub mod security;
 pub mod telemetry;
 pub mod throttle;
 pub mod wire;

@@ -29,6 +29,7 @@ use crate::clock;
 use crate::config::NodeConfig;
 use crate::net::ConnectionCounts;
 use crate::quorum::Carriers;
+use crate::security::ClientSecurity;
 use crate::telemetry::counters::Counters;
 use catalog::Metric;
 use page::Page;
@@ -64,9 +65,9 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    pub fn new(config: NodeConfig, counters: Arc<Counters>) -> Self {
+    pub fn new(config: NodeConfig, counters: Arc<Counters>, to_quorum: &ClientSecurity) -> Self {
         Self {
-            carriers: Carriers::new(&config.peers),
+            carriers: Carriers::new(&config.peers, to_quorum),
             config,
             counters,
             started: clock::wall(),

@@ -2,8 +2,9 @@
 //!
 //! - A connection stays on the core that it was dealt to; nothing on its path wakes another thread.
 //! - Everything that waits is bounded: connections, requests and bytes in flight, pieces of a write.
-//! - What a request means is the `Service`'s business; this module knows frames and order.
+//! - What a request means is the `Service`'s business; this module knows frames and order, and who sent them.
 
+mod admit;
 mod buffer;
 mod by_ip;
 pub mod connection;
@@ -14,9 +15,11 @@ mod output;
 mod pace;
 pub mod peer;
 mod sendfile;
+mod session;
 mod stopwatch;
+mod stream;
 
-pub use by_ip::ConnectionQuota;
+pub use by_ip::{ConnectionQuota, ConnectionRules};
 pub use connection::ConnectionLimits;
 pub use core::CoreStart;
 pub use listener::{

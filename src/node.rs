@@ -1,6 +1,6 @@
 //! The composition root: the only place that knows every component, and the order in which they start and stop.
 //!
-//! Start: bind the listeners (a port in use must cost nothing else), serve HTTP, lock and read the data directories, start the
+//! Start: read certificates and secrets, bind the listeners (a port in use must cost nothing else), serve HTTP, lock and read the data directories, start the
 //! quorum and the controller on their thread, register this broker, start the data plane, let the broker in.
 //! Stop: the same backwards; logs are flushed and closed before the marker of a clean stop is written.
 //!
@@ -29,12 +29,16 @@ use crate::net::{Listener, SocketOptions};
 use crate::quorum::QuorumError;
 use crate::replica::replicas::Outbound;
 use crate::replica::{ReplicaMap, Replicas, following, isr_change, worker};
+use crate::security::access::is_enforced;
+use crate::security::{Security, SetupError};
 use crate::telemetry::counters::Counters;
 
 mod cleaner;
+mod connection_rules;
 mod data_plane;
 mod desk;
 mod directories;
+mod first_administrator;
 mod http;
 mod log_sizes;
 mod memory;
@@ -94,6 +98,9 @@ pub enum StartError {
     /// A listener's threads.
     #[error(transparent)]
     Listen(#[from] crate::net::StartError),
+    /// A certificate, a key or a secret.
+    #[error(transparent)]
+    Security(#[from] SetupError),
     /// A data directory.
     #[error(transparent)]
     Directory(#[from] ottla_storage::log_dir::StartError),
@@ -234,11 +241,16 @@ impl Node {
     pub fn start(config: NodeConfig, disks: &Disks) -> Result<Self, StartError> {
         let (ending, endings) = Endings::new();
         let (publisher, counters) = (Publisher::default(), Arc::<Counters>::default());
-        let monitor = Arc::new(Monitor::new(config.clone(), counters.clone()));
+        let security = Security::start(&config, &publisher)?;
+        let monitor = Arc::new(Monitor::new(
+            config.clone(),
+            counters.clone(),
+            &security.to_quorum,
+        ));
         let systemd = Systemd::start(monitor.clone()).map_err(StartError::Thread)?;
         let listeners = bind(&config, &ending)?;
         let quorum_listener = bind_quorum(&config, &ending)?;
-        let http = http::start(&config, &monitor, &ending)?;
+        let http = http::start(&config, &monitor, &security, &ending)?;
         let endpoints = advertised(&config, &listeners);
         let map = Arc::new(ReplicaMap::default());
         let directories = Directories::start(&config, &disks.storage, &map)?;
@@ -254,7 +266,7 @@ impl Node {
             disks,
             &directories,
             (&publisher, &counters),
-            quorum_listener,
+            (quorum_listener, &security),
             ending.clone(),
         );
         let quorum = match quorum {
@@ -279,12 +291,18 @@ impl Node {
             outbound,
         ));
         let registration = registration(&config, endpoints, &directories);
-        let side = quorum.controller(&config, &publisher);
+        let side = quorum.controller(&config, &publisher, &security);
         let registration = Registration {
             cluster_id: side.admin.cluster_id.clone(),
             command: registration,
         };
-        let broker = Arc::new(Broker::new(config.clone(), publisher, side.admin, replicas));
+        let broker = Arc::new(Broker::new(
+            config.clone(),
+            publisher,
+            side.admin,
+            replicas,
+            security.clone(),
+        ));
         monitor.joined(broker.clone());
         quorum.serve(Desk::new(side.service, broker.clone()));
         let channel = broker.admin.channel().clone();
@@ -321,8 +339,14 @@ impl Node {
             let (metadata, registration) = (broker.metadata.clone(), broker.registration.clone());
             let epoch = Box::new(move || *registration.borrow());
             let throttle = broker.follower_throttle.clone();
-            Fetchers::start(&config, metadata, (epoch, throttle), ordered)
-                .map_err(StartError::Thread)?
+            Fetchers::start(
+                &config,
+                security.to_brokers.clone(),
+                metadata,
+                (epoch, throttle),
+                ordered,
+            )
+            .map_err(StartError::Thread)?
         };
         let data_plane = DataPlane::start(&broker, &counters.cleaner)?;
         lifecycle.ready();
@@ -342,10 +366,10 @@ impl Node {
             _http: http,
             _systemd: systemd,
         };
-        let served = match node.quorum.wait_for(live) {
-            Ok(()) => node.data_plane.serve(&node.config, listeners),
-            Err(error) => Err(error),
-        };
+        let served = node.quorum.wait_for(live).and_then(|()| {
+            first_administrator::create(&node.broker, &node.quorum)?;
+            node.data_plane.serve(&node.config, listeners)
+        });
         match served {
             Ok(listeners) => {
                 node.monitor.serving(listeners);
@@ -417,8 +441,14 @@ impl Node {
     }
 }
 
-/// Warns if this node was given a `min.insync.replicas` or a cluster id that has no effect, because the cluster has its own.
+/// Warns of settings that have no effect in this cluster: an authorizer below its level, a cluster id or `min.insync.replicas` where it has its own.
 fn warn_of_overruled(config: &NodeConfig, image: &MetadataImage, cluster_id: &str) {
+    if config.security.authorizer.is_some() && !is_enforced(image) {
+        tracing::error!(
+            "authorizer.class.name protects nothing yet: whoever is let in may read, write and delete everything until `ottla cluster upgrade`; \
+             its --dry-run lists who would be denied"
+        );
+    }
     if let Some(given) = config
         .values
         .cluster_id()

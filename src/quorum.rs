@@ -29,6 +29,7 @@ use crate::config::Peer;
 use crate::metadata::BrokerId;
 use crate::net::{ConnectionLimits, ConnectionQuota, Guard, Listener, ListenerConfig, Server};
 
+use crate::security::{ClientSecurity, Policy};
 use bootstrap::{Asked, Step, Waiting};
 use hello::{Hello, PeersDigest};
 use transport::Peers;
@@ -110,6 +111,10 @@ pub struct QuorumConfig {
     pub identity: Arc<dyn ClusterIdentity>,
     /// Who is to leave the quorum, as this node's metadata say now.
     pub leaving: WhoLeaves,
+    /// What this node's listener asks of the others.
+    pub policy: Arc<Policy>,
+    /// How it connects to theirs.
+    pub dialling: ClientSecurity,
 }
 
 /// Names the nodes that are to leave the quorum.
@@ -194,11 +199,12 @@ impl QuorumMember {
             peers: PeersDigest::of(&config.peers),
         };
         let doors = Doors::new(me);
-        let serve = |listener| Server::start_guarded(listener, &listener_config(), GUARD, &doors);
+        let limits = listener_config(config.policy.clone());
+        let serve = |listener| Server::start_guarded(listener, &limits, GUARD, &doors);
         let server = listener.map(serve).transpose()?;
         let asking = Asking {
             peers: config.peers.clone(),
-            connections: Peers::new(&config.peers),
+            connections: Peers::new(&config.peers, &config.dialling),
             doors: doors.clone(),
         };
         let mut search = Search {
@@ -429,8 +435,9 @@ pub fn node_id(broker: BrokerId) -> NodeId {
     NodeId(u64::from(broker.get().unsigned_abs()))
 }
 
-fn listener_config() -> ListenerConfig {
+fn listener_config(policy: Arc<Policy>) -> ListenerConfig {
     ListenerConfig {
+        policy,
         core_count: 1,
         quota: Arc::new(ConnectionQuota::new(
             CONNECTION_COUNT_MAX,

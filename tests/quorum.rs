@@ -130,6 +130,8 @@ impl Lab {
                 .build();
             runtime.unwrap().block_on(async {
                 let config = QuorumConfig {
+ policy: Arc::default(),
+ dialling: ottla::security::ClientSecurity::default(),
                     node: id(at),
                     directory: directory(&dir),
                     peers,

@@ -24,6 +24,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("telemetry", &[]),
     ("metadata", &[]),
     ("config", &["metadata"]),
+    ("security", &["config", "metadata", "clock"]),
     ("balance", &["metadata"]),
     ("throttle", &["metadata", "clock"]),
     (
@@ -49,6 +50,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "broker",
         &[
             "wire",
+            "security",
             "coordinator",
             "replica",
             "metadata",
@@ -59,10 +61,14 @@ const ARROWS: &[(&str, &[&str])] = &[
             "telemetry",
         ],
     ),
-    ("net", &["wire", "broker", "config", "clock", "telemetry"]),
+    (
+        "net",
+        &["wire", "security", "broker", "config", "clock", "telemetry"],
+    ),
     (
         "monitor",
         &[
+            "security",
             "wire",
             "net",
             "quorum",
@@ -75,17 +81,24 @@ const ARROWS: &[(&str, &[&str])] = &[
             "telemetry",
         ],
     ),
-    ("http", &["monitor", "net"]),
+    (
+        "http",
+        &["monitor", "net", "security", "config", "metadata"],
+    ),
     (
         "fetcher",
         &[
-            "wire", "net", "replica", "metadata", "config", "throttle", "clock",
+            "security", "wire", "net", "replica", "metadata", "config", "throttle", "clock",
         ],
     ),
-    ("quorum", &["wire", "net", "broker", "metadata", "config"]),
+    (
+        "quorum",
+        &["wire", "security", "net", "broker", "metadata", "config"],
+    ),
     (
         "node",
         &[
+            "security",
             "http",
             "monitor",
             "quorum",
@@ -105,6 +118,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
+            "security",
             "wire",
             "net",
             "config",
@@ -123,6 +137,9 @@ const PURE: &[&str] = &[
     "src/balance",
     "src/wire/",
     "src/metadata/ids.rs",
+    "src/metadata/acl.rs",
+    "src/metadata/credential.rs",
+    "src/metadata/quota.rs",
     "src/metadata/record.rs",
     "src/metadata/image",
     "src/metadata/delta.rs",
@@ -131,6 +148,12 @@ const PURE: &[&str] = &[
     "src/controller/decide",
     "src/controller/sessions",
     "src/broker/lifecycle.rs",
+    "src/broker/quota/bucket.rs",
+    "src/security/authorizer",
+    "src/security/messages.rs",
+    "src/security/scram",
+    "src/security/subject",
+    "src/security/token",
     "src/replica/core",
     "src/coordinator/group",
     "src/fetcher/session.rs",
@@ -345,7 +368,7 @@ fn every_invariant_is_cited_by_a_test() {
 
 fn is_invariant(word: &str) -> bool {
     let mut characters = word.chars();
-    let letter = characters.next().is_some_and(|c| "SRQMWC".contains(c));
+    let letter = characters.next().is_some_and(|c| "SRQMWCA".contains(c));
     let digits = characters.as_str();
     letter && !digits.is_empty() && digits.len() <= 2 && digits.chars().all(|c| c.is_ascii_digit())
 }
@@ -452,6 +475,7 @@ fn sources_hold_no_markers_and_only_ascii() {
 fn settings_are_called_used_if_somebody_reads_them() {
     const TABLES: &[&str] = &[
         "src/config/broker_keys.rs",
+        "src/config/security_keys.rs",
         "src/config/unused_keys.rs",
         "src/config/topic_keys.rs",
         "src/config/source.rs",
@@ -470,9 +494,7 @@ fn settings_are_called_used_if_somebody_reads_them() {
         });
         let is_read = code.contains(&format!("\"{}\"", key.name))
             || of_topics.any(|topic| topic.key.effect == Effect::Used);
-        // Its one reader says at each start that it protects nothing.
-        let is_warned_of = key.name == "authorizer.class.name";
-        if is_read != (key.effect == Effect::Used) && !is_warned_of {
+        if is_read != (key.effect == Effect::Used) {
             found.push(format!("{}: called {:?}", key.name, key.effect));
         }
     }

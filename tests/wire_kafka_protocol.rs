@@ -90,6 +90,17 @@ foreign_recode! {
         DescribeLogDirs DescribeLogDirsRequest DescribeLogDirsResponse,
         CreatePartitions CreatePartitionsRequest CreatePartitionsResponse,
         ElectLeaders ElectLeadersRequest ElectLeadersResponse,
+        AlterUserScramCredentials
+            AlterUserScramCredentialsRequest AlterUserScramCredentialsResponse,
+        DescribeUserScramCredentials
+            DescribeUserScramCredentialsRequest DescribeUserScramCredentialsResponse,
+        AlterClientQuotas AlterClientQuotasRequest AlterClientQuotasResponse,
+        DescribeClientQuotas DescribeClientQuotasRequest DescribeClientQuotasResponse,
+        SaslAuthenticate SaslAuthenticateRequest SaslAuthenticateResponse,
+        DeleteAcls DeleteAclsRequest DeleteAclsResponse,
+        CreateAcls CreateAclsRequest CreateAclsResponse,
+        DescribeAcls DescribeAclsRequest DescribeAclsResponse,
+        SaslHandshake SaslHandshakeRequest SaslHandshakeResponse,
         FindCoordinator FindCoordinatorRequest FindCoordinatorResponse,
         IncrementalAlterConfigs IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse,
         AlterPartitionReassignments

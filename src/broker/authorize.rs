@@ -1,44 +1,9 @@
-//! Who may do what. Allows everything until the security work; every request passes here already.
+//! How handlers ask whether the connection's principal may. The rules are in [`crate::security::authorizer`].
 
 use super::context::Context;
-
-/// What a request does to a resource, in Kafka's words.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Operation {
-    /// Fetch records.
-    Read,
-    /// Append records.
-    Write,
-    /// Make a new resource.
-    Create,
-    /// Remove a resource or its records.
-    Delete,
-    /// Change a resource.
-    Alter,
-    /// Look at a resource.
-    Describe,
-    /// Look at configs.
-    DescribeConfigs,
-    /// Change configs.
-    AlterConfigs,
-    /// What only brokers do.
-    ClusterAction,
-    /// Use idempotent producer ids.
-    IdempotentWrite,
-}
-
-/// What a request is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Resource<'a> {
-    /// The cluster as a whole.
-    Cluster,
-    /// One topic, by name.
-    Topic(&'a str),
-    /// A transactional id.
-    TransactionalId(&'a str),
-    /// A consumer group.
-    Group(&'a str),
-}
+pub use crate::metadata::acl::Operation;
+use crate::security::authorizer::Caller;
+pub use crate::security::authorizer::Resource;
 
 /// What can be done to a group.
 pub const GROUP_OPERATIONS: &[Operation] = &[
@@ -72,33 +37,38 @@ pub const TOPIC_OPERATIONS: &[Operation] = &[
     Operation::AlterConfigs,
 ];
 
-impl Operation {
-    /// Kafka's number of the operation.
-    const fn code(self) -> u32 {
-        match self {
-            Self::Read => 3,
-            Self::Write => 4,
-            Self::Create => 5,
-            Self::Delete => 6,
-            Self::Alter => 7,
-            Self::Describe => 8,
-            Self::ClusterAction => 9,
-            Self::DescribeConfigs => 10,
-            Self::AlterConfigs => 11,
-            Self::IdempotentWrite => 12,
-        }
+fn caller(cx: &Context) -> Caller<'_> {
+    Caller {
+        principal: &cx.connection.principal,
+        address: cx.connection.peer.ip(),
     }
+}
+
+/// Whether the principal may do `operation` to `resource`. A denial is logged.
+pub fn authorize(cx: &Context, operation: Operation, resource: Resource<'_>) -> bool {
+    cx.broker
+        .security
+        .access
+        .authorize(caller(cx), operation, resource)
+}
+
+/// The same without a log line: for what only filters a listing, or has an alternative.
+pub fn permits(cx: &Context, operation: Operation, resource: Resource<'_>) -> bool {
+    cx.broker
+        .security
+        .access
+        .permits(caller(cx), operation, resource)
+}
+
+/// Whether there is any topic that the principal may write to.
+pub fn may_write_any_topic(cx: &Context) -> bool {
+    cx.broker.security.access.may_write_any_topic(caller(cx))
 }
 
 /// Those of `operations` that the principal may do, one bit each.
 pub fn allowed_operations(cx: &Context, resource: Resource<'_>, operations: &[Operation]) -> i32 {
     let allowed = operations
         .iter()
-        .filter(|operation| authorize(cx, **operation, resource));
+        .filter(|operation| permits(cx, **operation, resource));
     allowed.fold(0, |bits, operation| bits | (1 << operation.code()))
-}
-
-/// Whether the connection's principal may do `operation` to `resource`.
-pub fn authorize(_cx: &Context, _operation: Operation, _resource: Resource<'_>) -> bool {
-    true
 }

@@ -7,14 +7,17 @@ use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::BytesMut;
 
 use super::Broker;
 use super::admin::NoAnswer;
 use super::core::Core;
+use super::quota::{Allowance, amount};
 use super::reply::{CloseReason, FileSlice, Holding, Reply, Response};
 use crate::controller::ControllerError;
+use crate::metadata::quota::QuotaKey;
 use crate::wire::api::ApiKey;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::frame;
@@ -37,6 +40,26 @@ pub struct ConnectionContext {
     pub is_forwarded: bool,
     /// What the connection's earlier requests have shown.
     pub learned: Learned,
+    /// Shared with the threads that answer its long requests.
+    pub allowance: Arc<Allowance>,
+}
+
+impl ConnectionContext {
+    pub fn new(listener: Arc<str>, peer: SocketAddr, principal: Arc<str>) -> Self {
+        Self {
+            listener,
+            peer,
+            principal,
+            is_forwarded: false,
+            learned: Learned::default(),
+            allowance: Arc::default(),
+        }
+    }
+
+    /// For requests that this node makes in its own name.
+    pub fn of_node(principal: &str) -> Self {
+        Self::new("".into(), ([0, 0, 0, 0], 0).into(), principal.into())
+    }
 }
 
 /// What handlers remember of a connection.
@@ -49,9 +72,6 @@ pub struct Learned {
     /// How many more of its fetches are expected to need the disk.
     pub(crate) cold_fetches: Cell<u8>,
 }
-
-/// The principal of a connection without authentication, in Kafka's words.
-pub const ANONYMOUS: &str = "User:ANONYMOUS";
 
 /// What a handler knows besides its request.
 #[derive(Clone, Debug)]
@@ -123,7 +143,11 @@ impl Context {
         files: Vec<FileSlice>,
         body: impl FnOnce(&mut Writer),
     ) -> Reply {
+        let throttle = self.throttle(&files);
         let encoded = frame::encode_response(self.api, version, self.correlation_id, |writer| {
+            if let Some(wait) = throttle {
+                writer.set_throttle(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX));
+            }
             body(writer);
             for &(code, count) in writer.error_codes() {
                 self.broker.metrics.count_errors(self.api, code, count);
@@ -139,6 +163,21 @@ impl Context {
                 source,
             }),
         }
+    }
+
+    /// Charges for a response with these records; how long the client must wait after it.
+    fn throttle(&self, records: &[FileSlice]) -> Option<Duration> {
+        if self.api == ApiKey::Fetch {
+            if self.connection.learned.is_follower.get() {
+                return None;
+            }
+            let bytes = records.iter().map(|slice| u64::from(slice.len)).sum();
+            self.meter()
+                .charge(QuotaKey::ConsumerByteRate, amount(bytes));
+        }
+        // The time of this request is known only once it has left: it counts for the next.
+        self.meter().charge(QuotaKey::RequestPercentage, 0.0);
+        self.connection.allowance.wait()
     }
 
     /// The end of a connection whose client sent a body that is none.

@@ -8,19 +8,23 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
 use super::Broker;
 use super::aside::Aside;
+use super::audit;
 use super::context::{Body, ConnectionContext, Context};
 use super::core::Core;
 use super::handler;
 use super::metrics::RequestKind;
-use super::reply::{CloseReason, Holding, Reply, Response, Served, Service};
+use super::quota::{Meter, amount};
+use super::reply::{CloseReason, Holding, Reply, Served, Service};
+use crate::metadata::quota::QuotaKey;
 use crate::wire::api::ApiKey;
 use crate::wire::frame::encode_request;
-use crate::wire::header::RequestHeader;
+use crate::wire::header::{RequestHeader, decode_response_header};
 use crate::wire::messages::{self, Request};
 use crate::wire::private;
 use crate::wire::reader::Reader;
@@ -86,6 +90,28 @@ impl Service for Dispatcher {
         self.broker
             .metrics
             .count(kind, served, peer, client_id.as_deref());
+        if matches!(kind, RequestKind::Api(_)) {
+            let meter = Meter {
+                broker: &self.broker,
+                connection: &self.connection,
+                client_id: client_id.as_deref(),
+            };
+            meter.record(
+                QuotaKey::RequestPercentage,
+                served.local.as_secs_f64() * 100.0,
+            );
+        }
+    }
+
+    fn authenticated(&mut self, principal: Arc<str>) {
+        let connection = Rc::make_mut(&mut self.connection);
+        connection.principal = principal;
+        // The quotas that it knew were another user's.
+        connection.allowance = Arc::default();
+    }
+
+    fn throttle(&self) -> Option<Duration> {
+        self.connection.allowance.wait()
     }
 }
 
@@ -130,14 +156,20 @@ impl Dispatcher {
         let body = Body { frame, start };
         if !is_served {
             handler::unserved(&cx, &body)
-        } else if is_for_controller(cx.api)
-            && !cx.connection.is_forwarded
-            && !is_answered_here(&cx, &body)
-        {
-            Reply::held(by_controller(cx, body))
+        } else if audit::is_recorded(&cx) {
+            audit::answer(cx, body, route)
         } else {
-            here_or_aside(cx, body)
+            route(cx, body)
         }
+    }
+}
+
+/// To the controller, to another thread, or to the handler here.
+fn route(cx: Context, body: Body) -> Reply {
+    if is_for_controller(cx.api) && !cx.connection.is_forwarded && !is_answered_here(&cx, &body) {
+        Reply::held(by_controller(cx, body))
+    } else {
+        here_or_aside(cx, body)
     }
 }
 
@@ -163,6 +195,9 @@ fn is_long(cx: &Context, body: &Body) -> bool {
         | ApiKey::DescribeTopicPartitions
         | ApiKey::DescribeGroups
         | ApiKey::ConsumerGroupDescribe
+        | ApiKey::DescribeAcls
+        | ApiKey::DescribeClientQuotas
+        | ApiKey::DescribeUserScramCredentials
         | ApiKey::ListGroups => true,
         _ if body.frame.len() >= LONG_REQUEST_SIZE => true,
         ApiKey::Metadata => handler::metadata::is_long(cx, body),
@@ -193,6 +228,10 @@ pub fn is_for_controller(api: ApiKey) -> bool {
             | ApiKey::DescribeQuorum
             | ApiKey::UpdateFeatures
             | ApiKey::UnregisterBroker
+            | ApiKey::CreateAcls
+            | ApiKey::DeleteAcls
+            | ApiKey::AlterClientQuotas
+            | ApiKey::AlterUserScramCredentials
     )
 }
 
@@ -203,6 +242,11 @@ fn is_answered_here(cx: &Context, body: &Body) -> bool {
             handler::incremental_alter_configs::is_about_loggers(cx, body)
         }
         ApiKey::UpdateFeatures => handler::update_features::is_refused_here(cx, body),
+        // A controller of an older release could not say why it can't be.
+        ApiKey::CreateAcls
+        | ApiKey::DeleteAcls
+        | ApiKey::AlterClientQuotas
+        | ApiKey::AlterUserScramCredentials => handler::security::is_level_too_low(cx),
         _ => false,
     }
 }
@@ -220,11 +264,21 @@ async fn by_controller(mut cx: Context, body: Body) -> Reply {
 
 /// The answer of another node, whose header repeats the client's own number.
 fn passed_back(cx: &Context, answer: &[u8]) -> Reply {
+    // The controller keeps the quota of mutations, and these answers begin with how long the client has to wait for it.
+    if matches!(
+        cx.api,
+        ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions
+    ) {
+        let mut reader = Reader::new(answer);
+        let wait =
+            decode_response_header(&mut reader, cx.api, cx.version).and_then(|_| reader.i32());
+        let wait = wait.ok().and_then(|millis| u64::try_from(millis).ok());
+        cx.connection
+            .allowance
+            .throttle(Duration::from_millis(wait.unwrap_or(0)));
+    }
     match private::encode_answer(cx.correlation_id, private::answer_body(answer)) {
-        Ok(segments) => Reply::Ready(Response {
-            segments,
-            files: Vec::new(),
-        }),
+        Ok(segments) => Reply::Ready(segments.into()),
         Err(error) => Reply::Close(CloseReason::Answer(error)),
     }
 }
@@ -248,7 +302,11 @@ macro_rules! handle {
 
 fn dispatch(cx: Context, body: Body) -> Reply {
     match cx.api {
-        ApiKey::Produce => handler::produce::start(cx, body),
+        ApiKey::Produce => {
+            cx.meter()
+                .charge(QuotaKey::ProducerByteRate, amount(body.frame.len() as u64));
+            handler::produce::start(cx, body)
+        }
         ApiKey::Fetch => handler::fetch::start(cx, body),
         ApiKey::ListOffsets => handle!(cx, body, list_offsets::ListOffsetsRequest),
         ApiKey::FindCoordinator => {
@@ -336,6 +394,29 @@ fn dispatch(cx: Context, body: Body) -> Reply {
         ApiKey::AlterReplicaLogDirs => {
             handle!(cx, body, alter_replica_log_dirs::AlterReplicaLogDirsRequest)
         }
+        ApiKey::SaslHandshake => handle!(cx, body, sasl_handshake::SaslHandshakeRequest),
+        ApiKey::DescribeAcls => handle!(cx, body, describe_acls::DescribeAclsRequest),
+        ApiKey::CreateAcls => handle!(cx, body, create_acls::CreateAclsRequest),
+        ApiKey::DeleteAcls => handle!(cx, body, delete_acls::DeleteAclsRequest),
+        ApiKey::SaslAuthenticate => handle!(cx, body, sasl_authenticate::SaslAuthenticateRequest),
+        ApiKey::DescribeClientQuotas => handle!(
+            cx,
+            body,
+            describe_client_quotas::DescribeClientQuotasRequest
+        ),
+        ApiKey::AlterClientQuotas => {
+            handle!(cx, body, alter_client_quotas::AlterClientQuotasRequest)
+        }
+        ApiKey::DescribeUserScramCredentials => handle!(
+            cx,
+            body,
+            describe_user_scram_credentials::DescribeUserScramCredentialsRequest
+        ),
+        ApiKey::AlterUserScramCredentials => handle!(
+            cx,
+            body,
+            alter_user_scram_credentials::AlterUserScramCredentialsRequest
+        ),
         ApiKey::DescribeLogDirs => handle!(cx, body, describe_log_dirs::DescribeLogDirsRequest),
     }
 }

@@ -16,6 +16,7 @@ use ottla_storage::FileRange;
 use ottla_storage::fs::File;
 
 pub use crate::replica::request::Holding;
+use crate::security::users::Refusal;
 use crate::wire::api::ApiKey;
 use crate::wire::header::HeaderError;
 use crate::wire::reader::DecodeError;
@@ -51,6 +52,14 @@ pub struct Response {
     pub segments: Segments,
     /// What the external pieces name.
     pub files: Vec<FileSlice>,
+}
+
+impl From<Segments> for Response {
+    /// One that names no file.
+    fn from(segments: Segments) -> Self {
+        let files = Vec::new();
+        Self { segments, files }
+    }
 }
 
 /// A request that is not decided yet. It stays on its connection's core.
@@ -136,6 +145,12 @@ pub enum CloseReason {
     /// The same, among nodes.
     #[error("answer to another node: {0}")]
     Answer(EncodeError),
+    /// The client has not proven who it is.
+    #[error("authentication failed: {0}")]
+    Refused(Refusal),
+    /// The client did not log in again in time.
+    #[error("the SASL session has ended")]
+    SessionEnded,
 }
 
 /// A finished request, and where its time went.
@@ -168,4 +183,12 @@ pub trait Service: 'static {
 
     /// Called for each request whose response has left, or that has none.
     fn finished(&self, _served: &Served) {}
+
+    /// The requests from now on are this principal's; until then they were anonymous.
+    fn authenticated(&mut self, _principal: Arc<str>) {}
+
+    /// How long no further request may start, because the client has used up a quota.
+    fn throttle(&self) -> Option<Duration> {
+        None
+    }
 }

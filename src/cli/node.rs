@@ -33,13 +33,13 @@ pub(super) struct Start {
     /// This node's id (node.id); needed with more than one peer
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     id: Option<i32>,
-    /// Where clients connect (listeners) [default: 127.0.0.1:9092, or :9092 if --advertise names another host]
+    /// Where clients connect (listeners), with `SSL://` or `SASL_SSL://` in front to secure it [default: 127.0.0.1:9092, or :9092 if --advertise names another host]
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
     /// The address that clients are told (advertised.listeners), where it is another one
     #[arg(long, value_name = "HOST:PORT")]
     advertise: Option<HostPort>,
-    /// Where metrics and health are served (http.listener), or off [default: 127.0.0.1:9644, if it is free]
+    /// Where metrics and health are served (http.listener), with https:// in front for TLS, or off [default: 127.0.0.1:9644, if it is free]
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
     /// The failure domain of this node (broker.rack)
@@ -51,6 +51,12 @@ pub(super) struct Start {
     /// The voters of the metadata quorum (controller.quorum.voters); without it, this node alone
     #[arg(long, value_name = "ID@HOST:PORT,...")]
     peers: Option<String>,
+    /// A file with a secret that all nodes share and prove to each other (cluster.secret.file)
+    #[arg(long, value_name = "FILE")]
+    secret_file: Option<String>,
+    /// A file with the password of the user `admin`, who is created if the cluster has no user (admin.password.file)
+    #[arg(long, value_name = "FILE")]
+    admin_password_file: Option<String>,
     /// A setting under its Kafka name (repeatable); goes before the environment and the file
     #[arg(short, long, value_name = "KEY=VALUE")]
     config: Vec<KeyValue>,
@@ -150,11 +156,20 @@ impl Start {
         if let Some(id) = self.id {
             set("node.id", id.to_string());
         }
-        if let Some(listen) = &self.listen {
-            set("listeners", format!("PLAINTEXT://{listen}"));
+        let listen = self.listen.as_deref();
+        let listen = listen.map(|listen| listen.split_once("://").unwrap_or(("PLAINTEXT", listen)));
+        if let Some((name, address)) = listen {
+            set("listeners", format!("{name}://{address}"));
         }
         if let Some(advertise) = &self.advertise {
-            set("advertised.listeners", format!("PLAINTEXT://{advertise}"));
+            let name = listen.map_or("PLAINTEXT", |(name, _)| name);
+            set("advertised.listeners", format!("{name}://{advertise}"));
+        }
+        if let Some(file) = &self.secret_file {
+            set("cluster.secret.file", file.clone());
+        }
+        if let Some(file) = &self.admin_password_file {
+            set("admin.password.file", file.clone());
         }
         if let Some(http) = &self.http {
             set("http.listener", http.clone());

@@ -3,32 +3,38 @@
 //! - Sorted by name. Keys of Kafka that ottla does not act on are in [`unused_keys`]; what ottla will act on and does
 //!   not yet stands here as unused, so that nobody relies on it.
 //! - Different from Kafka on purpose: `node.id`, `listeners` and `log.dir` have defaults that work
-//!   without a file (loopback only, because nothing authenticates yet); `min.insync.replicas`,
+//!   without a file (loopback only, because nothing authenticates by default); `min.insync.replicas`,
 //!   `default.replication.factor`, `offsets.topic.replication.factor` and `num.network.threads` have none, because they
 //!   are derived; `offsets.topic.segment.bytes` is no smaller than a topic's may be; of assignors there are the broker's own;
 //!   `group.consumer.assignment.interval.ms` is 0, because members should not wait for an assignment that takes no time.
 
 use crate::config::key::{ConfigKey, Effect, Kind, Update, Valid};
-use crate::config::unused_keys;
+use crate::config::{security_keys, unused_keys};
 use crate::metadata::image::{ASSIGNMENTS, Assignments};
 
 /// The broker key called `name`, used or not.
 pub fn find(name: &str) -> Option<ConfigKey> {
     match BROKER_KEYS.binary_search_by(|key| key.name.cmp(name)) {
         Ok(at) => BROKER_KEYS.get(at).copied(),
-        Err(_) => unused_keys::find(name),
+        Err(_) => security_keys::find(name).or_else(|| unused_keys::find(name)),
     }
+}
+
+/// As [`find`], for a name given at start, which may have the prefix of a listener.
+pub fn find_given(name: &str) -> Option<ConfigKey> {
+    find(name).or_else(|| security_keys::find_prefixed(name))
 }
 
 /// Every broker key, used or not, by name.
 pub fn all() -> Vec<ConfigKey> {
     let mut keys: Vec<ConfigKey> = BROKER_KEYS.to_vec();
+    keys.extend(security_keys::SECURITY_KEYS);
     keys.extend(unused_keys::all());
     keys.sort_by_key(|key| key.name);
     keys
 }
 
-/// Every broker key that ottla acts on, by name.
+/// The broker keys that ottla acts on, by name, apart from those in [`security_keys`].
 pub static BROKER_KEYS: &[ConfigKey] = &[
     ConfigKey {
         name: "advertised.listeners",

@@ -83,7 +83,10 @@ pub fn broker_entries(layers: &Layers<'_>, replication_factor: usize) -> Vec<Con
         source: ConfigSource::Static,
         synonyms: Vec::new(),
         kind: Kind::Password,
-        documentation: "A key that ottla does not know; it was given at start and has no effect.",
+        documentation: broker_keys::find_given(name).map_or(
+            "A key that ottla does not know; it was given at start and has no effect.",
+            |key| key.doc,
+        ),
     });
     known.chain(tolerated).collect()
 }

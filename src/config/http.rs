@@ -17,6 +17,12 @@ pub struct HttpConfig {
     pub is_required: bool,
     /// `http.allowed.hosts`.
     pub allowed_hosts: Vec<String>,
+    /// The address began with `https://`.
+    pub has_tls: bool,
+    /// Whether probes are answered without a login.
+    pub is_health_anonymous: bool,
+    /// The same for metrics.
+    pub are_metrics_anonymous: bool,
 }
 
 impl HttpConfig {
@@ -24,14 +30,17 @@ impl HttpConfig {
     pub(super) fn resolve(typed: &Typed<'_>) -> Result<Option<Self>, ConfigError> {
         const KEY: &str = "http.listener";
         const HOSTS: &str = "http.allowed.hosts";
+        const ANONYMOUS: &str = "http.anonymous";
         let address = typed.text(KEY).unwrap_or_default();
         if address.eq_ignore_ascii_case("off") {
             return Ok(None);
         }
-        let (host, port) = host_port(&address).ok_or_else(|| {
+        let secure = address.strip_prefix("https://");
+        let bare = secure.or_else(|| address.strip_prefix("http://"));
+        let (host, port) = host_port(bare.unwrap_or(&address)).ok_or_else(|| {
             conflict(
                 KEY,
-                format!("{address:?} is no address: write HOST:PORT, :PORT or off (--http)"),
+                format!("{address:?} is no address: write HOST:PORT, :PORT, https://HOST:PORT or off (--http)"),
             )
         })?;
         let allowed_hosts = typed.items(HOSTS);
@@ -41,7 +50,20 @@ impl HttpConfig {
                 format!("{name:?} is no host name: leave out the scheme and the port"),
             ));
         }
+        let anonymous = typed.items(ANONYMOUS);
+        if let Some(name) = anonymous
+            .iter()
+            .find(|name| !["health", "metrics"].contains(&name.as_str()))
+        {
+            return Err(conflict(
+                ANONYMOUS,
+                format!("{name:?} is neither health nor metrics"),
+            ));
+        }
         Ok(Some(Self {
+            has_tls: secure.is_some(),
+            is_health_anonymous: anonymous.iter().any(|name| name == "health"),
+            are_metrics_anonymous: anonymous.iter().any(|name| name == "metrics"),
             host,
             port,
             is_required: typed.0.fixed.text(KEY).is_some(),

@@ -7,19 +7,43 @@ use crate::config::ConfigError;
 use crate::config::key::list_items;
 use crate::metadata::BrokerId;
 
-/// How bytes travel on a listener.
+/// Whether a listener encrypts, and whether its clients log in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SecurityProtocol {
-    /// As they are.
     Plaintext,
+    Ssl,
+    SaslPlaintext,
+    SaslSsl,
 }
 
 impl SecurityProtocol {
+    /// The protocol of that name, in any case.
+    pub fn parse(name: &str) -> Option<Self> {
+        match name.trim().to_ascii_uppercase().as_str() {
+            "PLAINTEXT" => Some(Self::Plaintext),
+            "SSL" => Some(Self::Ssl),
+            "SASL_PLAINTEXT" => Some(Self::SaslPlaintext),
+            "SASL_SSL" => Some(Self::SaslSsl),
+            _ => None,
+        }
+    }
+
     /// Kafka's number of the protocol, in broker registrations.
     pub const fn wire_code(self) -> i16 {
         match self {
             Self::Plaintext => 0,
+            Self::Ssl => 1,
+            Self::SaslPlaintext => 2,
+            Self::SaslSsl => 3,
         }
+    }
+
+    pub const fn has_tls(self) -> bool {
+        matches!(self, Self::Ssl | Self::SaslSsl)
+    }
+
+    pub const fn has_sasl(self) -> bool {
+        matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
 }
 
@@ -133,24 +157,23 @@ pub(super) fn parse_listeners(
     Ok(listeners)
 }
 
-fn protocol_of(name: &str, protocol_map: &str) -> Result<SecurityProtocol, ConfigError> {
+/// What the map says of a listener; without an entry, the protocol that it is called like.
+pub(super) fn protocol_of(name: &str, protocol_map: &str) -> Result<SecurityProtocol, ConfigError> {
     const KEY: &str = "listener.security.protocol.map";
     let mapped = list_items(protocol_map)
         .into_iter()
         .filter_map(|item| item.split_once(':'))
         .find(|(mapped, _)| mapped.eq_ignore_ascii_case(name))
-        .map(|(_, protocol)| protocol.to_ascii_uppercase());
-    match mapped.as_deref() {
-        Some("PLAINTEXT") => Ok(SecurityProtocol::Plaintext),
-        Some(other) => Err(conflict(
-            KEY,
-            format!("listener {name}: {other} is not supported yet"),
-        )),
-        None => Err(conflict(
-            KEY,
-            format!("no security protocol for the listener {name}"),
-        )),
-    }
+        .map(|(_, protocol)| protocol);
+    SecurityProtocol::parse(mapped.unwrap_or(name)).ok_or_else(|| {
+        let reason = match mapped {
+            Some(other) => format!(
+                "listener {name}: {other} is not one of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL"
+            ),
+            None => format!("no security protocol for the listener {name}"),
+        };
+        conflict(KEY, reason)
+    })
 }
 
 /// `id@host:port,...`.
@@ -217,12 +240,16 @@ pub(super) fn everywhere(advertised: &str) -> String {
 pub(super) fn is_local(advertised: &str) -> bool {
     let is_local = |item: &str| {
         let address = item.split_once("://").map_or(item, |(_, address)| address);
-        host_port(address).is_some_and(|(host, _)| {
-            let address = host.parse::<IpAddr>();
-            host == "localhost" || address.is_ok_and(|address| address.is_loopback())
-        })
+        host_port(address).is_some_and(|(host, _)| is_loopback(&host))
     };
     list_items(advertised).into_iter().all(is_local)
+}
+
+pub(super) fn is_loopback(host: &str) -> bool {
+    host == "localhost"
+        || host
+            .parse::<IpAddr>()
+            .is_ok_and(|address| address.is_loopback())
 }
 
 pub(super) fn conflict(key: &'static str, reason: String) -> ConfigError {

@@ -14,6 +14,8 @@ use crate::config::{ConfigError, ConfigSource, Layers, broker_keys};
 /// The room for the keys of one round of the log cleaner.
 const CLEANER_MEMORY: &str = "log.cleaner.dedupe.buffer.size";
 
+const BY_HOST: &str = "max.connections.per.ip.overrides";
+
 /// What the running node reads anew.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LiveConfig {
@@ -21,6 +23,10 @@ pub struct LiveConfig {
     pub connections_max: u32,
     /// The most connections at once from one address.
     pub connections_per_ip_max: u32,
+    /// Hosts with another limit than that; `None` if the setting can't be read.
+    pub connections_by_host: Option<Vec<(String, u32)>>,
+    /// The most new connections of a listener a second.
+    pub connection_rate: Option<u32>,
     /// How logs are compacted; `None` if they are not.
     pub cleaner: Option<CleanerConfig>,
     /// Whether somebody chose the cleaner's memory: the default is cut to what the machine has.
@@ -46,6 +52,14 @@ impl LiveConfig {
         Self {
             connections_max: typed.number("max.connections").unwrap_or(u32::MAX),
             connections_per_ip_max: typed.number("max.connections.per.ip").unwrap_or(u32::MAX),
+            connections_by_host: typed
+                .items(BY_HOST)
+                .iter()
+                .map(|item| host_count(item))
+                .collect(),
+            connection_rate: typed
+                .number("max.connection.creation.rate")
+                .filter(|rate| (1..i32::MAX.unsigned_abs()).contains(rate)),
             cleaner: cleaner(&typed),
             is_cleaner_memory_given: broker_keys::find(CLEANER_MEMORY)
                 .is_some_and(|key| layers.broker_value(&key).1 != ConfigSource::Default),
@@ -63,6 +77,9 @@ impl LiveConfig {
     /// # Errors
     /// Names the key to change.
     pub fn check(self) -> Result<Self, ConfigError> {
+        if self.connections_by_host.is_none() {
+            return Err(conflict(BY_HOST, "must be a list of host:count".to_owned()));
+        }
         // A round that can't hold the keys of anything never ends its work.
         let bytes_per_thread = self
             .cleaner
@@ -76,6 +93,14 @@ impl LiveConfig {
         }
         Ok(self)
     }
+}
+
+fn host_count(item: &str) -> Option<(String, u32)> {
+    let (host, count) = item.rsplit_once(':')?;
+    Some((
+        host.trim().trim_matches(['[', ']']).to_owned(),
+        count.trim().parse().ok()?,
+    ))
 }
 
 /// Bytes a second; the largest number is no limit.

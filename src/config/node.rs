@@ -7,16 +7,20 @@ use crate::config::group::{
     Assignor, ConsumerGroupConfig, GroupConfig, GroupTopicConfig, MigrationPolicy,
 };
 use crate::config::key::NOT_ZERO;
-use crate::config::listener::{conflict, parse_listeners, parse_peers, parse_servers};
+use crate::config::listener::{conflict, parse_listeners, parse_peers, parse_servers, protocol_of};
+use crate::config::security::Listeners;
 use crate::config::{
-    ConfigError, Endpoint, HttpConfig, Layers, Listener, LiveConfig, Peer, SecurityProtocol,
-    Sources, StaticConfig, broker_keys, topic_keys,
+    ConfigError, Endpoint, HttpConfig, Layers, Listener, LiveConfig, Peer, SecurityConfig, Sources,
+    StaticConfig, broker_keys, topic_keys,
 };
 use crate::metadata::BrokerId;
 use crate::metadata::image::ASSIGNMENTS;
 
 /// What those look for who come with Kafka's controllers and brokers in processes of their own.
 const BOTH_ROLES: &str = "a node of ottla is broker and controller, whatever process.roles says";
+
+/// The name of the quorum's listener, unless `controller.listener.names` gives another.
+const QUORUM_LISTENER: &str = "CONTROLLER";
 
 /// Everything a node is told at start.
 #[derive(Clone, Debug)]
@@ -53,6 +57,10 @@ pub struct NodeConfig {
     pub controller: ControllerConfig,
     /// Consumer groups.
     pub group: GroupConfig,
+    /// TLS, logins and access rules.
+    pub security: SecurityConfig,
+    /// For how long unused quota is saved up.
+    pub quota: QuotaWindows,
     /// What may change later, as it is at the start.
     pub live: LiveConfig,
     /// Every value as it was given, for `DescribeConfigs` and topic defaults.
@@ -76,6 +84,17 @@ pub struct NetworkConfig {
     pub bytes_in_flight_max: Option<u64>,
     /// Data-plane cores; `None` is one per CPU.
     pub cores: Option<u32>,
+}
+
+/// For how long unused quota is saved up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QuotaWindows {
+    /// What a new client may use at once.
+    pub first: Duration,
+    /// Of byte rates and request time.
+    pub saved: Duration,
+    /// Of controller mutations.
+    pub mutations: Duration,
 }
 
 /// Directories and what is done to them in the background.
@@ -175,7 +194,7 @@ impl NodeConfig {
             .map(|name| name.to_ascii_uppercase())
             .collect();
         // The usual name of a quorum listener needs no entry in the map.
-        let map = format!("{map},CONTROLLER:PLAINTEXT");
+        let map = format!("{map},{QUORUM_LISTENER}:PLAINTEXT");
         let given = typed.text("listeners").unwrap_or_default();
         let (quorum, listeners): (Vec<Listener>, Vec<Listener>) =
             parse_listeners("listeners", &given, &map)?
@@ -191,13 +210,26 @@ impl NodeConfig {
         check_retention(&typed.0)?;
         let inter_broker_listener = inter_broker_listener(&typed, &listeners)?;
         let storage = typed.storage()?;
+        let (http, peers) = (HttpConfig::resolve(&typed)?, typed.peers()?);
+        let quorum_name = quorum
+            .first()
+            .map_or(QUORUM_LISTENER, |listener| &listener.name);
+        let all = Listeners {
+            clients: &listeners,
+            inter_broker: &inter_broker_listener,
+            quorum: (quorum_name, protocol_of(quorum_name, &map)?),
+            has_https: http.as_ref().is_some_and(|http| http.has_tls),
+            has_peers: !peers.is_empty(),
+        };
         let config = Self {
+            security: SecurityConfig::resolve(&values, &all)?,
+            quota: typed.quota_windows(),
             node_id: typed.node_id()?,
             rack: typed.text("broker.rack"),
             inter_broker_listener,
             quorum_listener: quorum.into_iter().next(),
-            http: HttpConfig::resolve(&typed)?,
-            peers: typed.peers()?,
+            http,
+            peers,
             metadata_dir: match typed.text("metadata.log.dir") {
                 Some(dir) => PathBuf::from(dir),
                 None => storage.dirs.first().cloned().unwrap_or_default(),
@@ -256,8 +288,16 @@ impl NodeConfig {
 
     /// Logs which settings have no effect, or one that may surprise.
     pub fn report_unused(&self) {
-        if let Some(open) = self.unprotected() {
-            tracing::error!("{open}");
+        let open = self.open_listeners();
+        if !open.is_empty() {
+            tracing::error!(
+                "NO AUTHENTICATION on {}: whoever reaches it is let in. docs/security.md says how to close it; open.to.all=true says that \
+                 this is meant",
+                open.join(", ")
+            );
+        }
+        for warning in self.security_warnings() {
+            tracing::warn!("{warning}");
         }
         for (key, origin) in self.values.unused() {
             tracing::warn!(key, %origin, "this configuration key has no effect in ottla");
@@ -278,24 +318,17 @@ impl NodeConfig {
         }
     }
 
-    /// What to say to whoever believes that an authorizer protects this node.
-    fn unprotected(&self) -> Option<String> {
-        const KEY: &str = "authorizer.class.name";
-        let authorizer = self.values.text(KEY).filter(|name| !name.is_empty())?;
-        let open = |listener: &&Listener| listener.protocol == SecurityProtocol::Plaintext;
-        let open: Vec<String> = self
-            .listeners
-            .iter()
-            .filter(open)
-            .map(ToString::to_string)
-            .collect();
-        (!open.is_empty()).then(|| {
-            format!(
-                "{KEY}={authorizer} protects nothing: ottla authorises nobody yet, and whoever reaches {} may read, write and \
-                 delete everything",
-                open.join(", ")
-            )
-        })
+    /// Where the quorum's listener is: where `listeners` says, else at the address that `--peers` gives for this node. A node alone has none.
+    pub fn quorum_address(&self) -> Option<(&str, u16)> {
+        let listener = self
+            .quorum_listener
+            .as_ref()
+            .filter(|_| !self.peers.is_empty());
+        let own = || self.peers.iter().find(|peer| peer.id == Some(self.node_id));
+        match listener {
+            Some(listener) => Some((&listener.host, listener.port)),
+            None => own().map(|peer| (peer.host.as_str(), peer.port)),
+        }
     }
 
     /// Brokers with one `ZooKeeper` are one cluster in Kafka: here each would begin its own.
@@ -514,6 +547,18 @@ impl Typed<'_> {
         })
     }
 
+    fn quota_windows(&self) -> QuotaWindows {
+        let count = |key| self.number::<u32>(key).unwrap_or(0).max(1);
+        let seconds = |key| Duration::from_secs(count(key).into());
+        let first = seconds("quota.window.size.seconds");
+        QuotaWindows {
+            first,
+            saved: first * (count("quota.window.num") - 1).max(1),
+            mutations: seconds("controller.quota.window.size.seconds")
+                * count("controller.quota.window.num"),
+        }
+    }
+
     fn network(&self) -> NetworkConfig {
         NetworkConfig {
             request_size_max: self.number("socket.request.max.bytes").unwrap_or(u32::MAX),
@@ -724,17 +769,6 @@ mod tests {
             config.quorum_listener.map(|listener| listener.port),
             Some(9093)
         );
-    }
-
-    /// It was one warning among those of keys without an effect.
-    #[test]
-    fn nobody_believes_in_an_authorizer_that_is_not_there() {
-        let config = |name| load(&[("authorizer.class.name", name)]).unwrap();
-        let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-        let said = config(class).unprotected().unwrap();
-        assert!(said.contains(class) && said.contains("PLAINTEXT://127.0.0.1:9092"));
-        assert_eq!(config("").unprotected(), None);
-        assert_eq!(load(&[]).unwrap().unprotected(), None);
     }
 
     /// Kafka's files for controllers and for brokers alone.

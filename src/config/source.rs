@@ -9,7 +9,6 @@ use crate::config::{broker_keys, file, listener, suggest};
 
 /// Keys of older Kafkas, and prefixes of plugins' keys: kept like unused keys, never typos.
 const TOLERATED: &[&str] = &[
-    "allow.everyone.if.no.acl.found",
     "authorizer.",
     "auto.include.jmx.reporter",
     "broker.id.generation.enable",
@@ -37,12 +36,22 @@ const TOLERATED: &[&str] = &[
 /// Names after `OTTLA_` that are not configuration keys: they belong to the command line.
 const NOT_KEYS: &[&str] = &[
     "BOOTSTRAP",
+    "COMMAND_CONFIG",
     "CONFIG",
     "CONFIG_FILE",
     "LOG",
     "LOG_FORMAT",
     "OUTPUT",
+    "MECHANISM",
+    "PASSWORD",
+    "PASSWORD_FILE",
     "PROFILE",
+    "TLS",
+    "TLS_CA",
+    "TLS_CERT",
+    "TLS_KEY",
+    "TOKEN_FILE",
+    "USER",
     "VERSION",
 ];
 
@@ -247,7 +256,7 @@ impl StaticConfig {
     pub fn unused(&self) -> impl Iterator<Item = (&str, &Origin)> {
         self.iter()
             .filter(|(key, _)| {
-                broker_keys::find(key).is_none_or(|key| key.effect == Effect::Unused)
+                broker_keys::find_given(key).is_none_or(|key| key.effect == Effect::Unused)
             })
             .map(|(key, value)| (key, &value.origin))
     }

@@ -59,7 +59,9 @@ pub(super) async fn connect(
         unacknowledged: Some(settings.request_timeout),
     };
     let address = (endpoint.host.as_str(), endpoint.port);
-    Ok(Arc::new(PeerConnection::open(address, limits).await?))
+    Ok(Arc::new(
+        PeerConnection::open(address, limits, &settings.security).await?,
+    ))
 }
 
 /// Fetches; the answer begins with its header.

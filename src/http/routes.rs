@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
+use hyper::header::{
+    ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
+};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::guard::{Client, Guard, Kind, Verdict};
 use super::hosts::Hosts;
 use crate::monitor::dump::DUMPS;
 use crate::monitor::{Health, Monitor, Names, Scope};
@@ -29,6 +32,7 @@ type Response = hyper::Response<Full<Bytes>>;
 #[derive(Debug)]
 pub(super) struct Routes {
     hosts: Hosts,
+    pub(super) guard: Guard,
     monitor: Arc<Monitor>,
     /// Each kind has its own permits: alerts and bundles do not wait for slow readers of large pages.
     node_pages: Arc<Semaphore>,
@@ -49,9 +53,10 @@ impl AsRef<[u8]> for Page {
 }
 
 impl Routes {
-    pub(super) fn new(hosts: Hosts, monitor: Arc<Monitor>) -> Self {
+    pub(super) fn new(hosts: Hosts, guard: Guard, monitor: Arc<Monitor>) -> Self {
         Self {
             hosts,
+            guard,
             monitor,
             node_pages: Arc::new(Semaphore::new(PAGES_MAX)),
             partition_pages: Arc::new(Semaphore::new(PAGES_MAX)),
@@ -59,8 +64,7 @@ impl Routes {
         }
     }
 
-    /// `is_local`: the client is on this machine.
-    pub(super) async fn answer(&self, request: &Parts, is_local: bool) -> Response {
+    pub(super) async fn answer(&self, request: &Parts, client: &Client) -> Response {
         if let Err(reason) = self.hosts.check(&request.headers) {
             return text(StatusCode::FORBIDDEN, &reason);
         }
@@ -72,14 +76,39 @@ impl Routes {
             return refusal;
         }
         let query = request.uri.query().unwrap_or_default();
-        let page = match request.uri.path().trim_end_matches('/') {
+        let path = request.uri.path().trim_end_matches('/');
+        let kind = match path {
+            "" | "/livez" | "/startupz" | "/readyz" => Kind::Health,
+            "/metrics" | "/metrics/partitions" => Kind::Metrics,
+            _ => Kind::Other,
+        };
+        let has_reasons = match self.guard.judge(&request.headers, client, kind).await {
+            Verdict::Allowed => true,
+            Verdict::StatusOnly => false,
+            Verdict::Denied(reason) => return text(StatusCode::FORBIDDEN, &reason),
+            Verdict::Unauthenticated => {
+                let mut refusal = text(
+                    StatusCode::UNAUTHORIZED,
+                    "log in with a user's password, a token or a certificate",
+                );
+                let challenge =
+                    HeaderValue::from_static("Basic realm=\"ottla\", charset=\"UTF-8\"");
+                refusal.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+                return refusal;
+            }
+        };
+        let probe = |health: &Health| probe(health, has_reasons);
+        let page = match path {
             "" => return text(StatusCode::OK, INDEX),
             "/livez" => return probe(&self.monitor.liveness()),
             "/startupz" => return probe(&self.monitor.startup()),
             "/readyz" => return probe(&self.monitor.readiness()),
             "/metrics" => self.metrics(Scope::Node, query).await,
             "/metrics/partitions" => self.metrics(Scope::Partitions, query).await,
-            path => self.dump(path, is_local).await,
+            path => {
+                self.dump(path, client.is_local || self.guard.has_logins())
+                    .await
+            }
         };
         page.unwrap_or_else(|| text(StatusCode::SERVICE_UNAVAILABLE, "the node stops"))
     }
@@ -111,7 +140,7 @@ impl Routes {
         .await
     }
 
-    async fn dump(&self, path: &str, is_local: bool) -> Option<Response> {
+    async fn dump(&self, path: &str, is_trusted: bool) -> Option<Response> {
         let Some((_, dump)) = DUMPS
             .into_iter()
             .find(|(name, _)| path.strip_prefix("/debug/") == Some(name))
@@ -121,7 +150,7 @@ impl Routes {
                 &format!("no such page; there are:\n{INDEX}"),
             ));
         };
-        if !is_local {
+        if !is_trusted {
             return Some(text(
                 StatusCode::FORBIDDEN,
                 "served to the node's own machine only: run `ottla debug bundle` there",
@@ -150,17 +179,18 @@ impl Routes {
     }
 }
 
-fn probe(health: &Health) -> Response {
+fn probe(health: &Health, has_reasons: bool) -> Response {
     let status = if health.ok {
         StatusCode::OK
     } else {
         StatusCode::SERVICE_UNAVAILABLE
     };
-    response(
-        status,
-        "application/json",
-        format!("{}\n", serde_json::json!(health)).into(),
-    )
+    let body = if has_reasons {
+        serde_json::json!(health)
+    } else {
+        serde_json::json!({ "ok": health.ok })
+    };
+    response(status, "application/json", format!("{body}\n").into())
 }
 
 fn text(status: StatusCode, text: &str) -> Response {

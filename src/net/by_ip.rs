@@ -1,38 +1,101 @@
-//! How many connections a node's clients may have, and how many each address has.
+//! How many connections a node's clients may have and open, and how many each address has.
+//!
+//! As in Kafka (KIP-612), a connection above its address's rate waits for up to a second, and is closed if that is not enough.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-/// The most connections of a listener, and of one address there. New limits count for new connections: none is closed for them.
-#[derive(Debug)]
-pub struct ConnectionQuota {
-    count_max: AtomicUsize,
-    per_ip_max: AtomicUsize,
+use arc_swap::ArcSwap;
+
+use crate::broker::quota::Bucket;
+use crate::clock;
+
+/// For how long an unused rate of connections is saved up, and how long a connection waits at most.
+const WINDOW: Duration = Duration::from_secs(1);
+/// Addresses whose rates are kept before those with nothing to remember are forgotten.
+const SWEEP_FROM: usize = 1_024;
+
+/// The limits of each listener. New limits count for new connections: none is closed for them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ConnectionRules {
+    /// `max.connections`.
+    pub count_max: usize,
+    /// `max.connections.per.ip`.
+    pub per_ip_max: usize,
+    /// `max.connections.per.ip.overrides`.
+    pub count_by_ip: HashMap<IpAddr, usize>,
+    /// `max.connection.creation.rate`.
+    pub rate: Option<f64>,
+    /// The quota `connection_creation_rate` of each address without one of its own.
+    pub per_ip_rate: Option<f64>,
+    pub rate_by_ip: HashMap<IpAddr, f64>,
 }
 
+/// The rules in force.
+#[derive(Debug)]
+pub struct ConnectionQuota(ArcSwap<ConnectionRules>);
+
 impl ConnectionQuota {
-    /// `max.connections` and `max.connections.per.ip`.
-    pub const fn new(count_max: usize, per_ip_max: usize) -> Self {
-        Self {
-            count_max: AtomicUsize::new(count_max),
-            per_ip_max: AtomicUsize::new(per_ip_max),
-        }
+    /// With limits on counts only.
+    pub fn new(count_max: usize, per_ip_max: usize) -> Self {
+        Self(ArcSwap::from_pointee(ConnectionRules {
+            count_max,
+            per_ip_max,
+            ..ConnectionRules::default()
+        }))
     }
 
-    /// Changes both.
-    pub fn set(&self, count_max: usize, per_ip_max: usize) {
-        self.count_max.store(count_max, Ordering::Relaxed);
-        self.per_ip_max.store(per_ip_max, Ordering::Relaxed);
+    pub fn set(&self, rules: ConnectionRules) {
+        self.0.store(Arc::new(rules));
     }
 
     pub(super) fn count_max(&self) -> usize {
-        self.count_max.load(Ordering::Relaxed)
+        self.0.load().count_max
+    }
+}
+
+/// How fast the connections of one listener have come.
+#[derive(Debug, Default)]
+pub(super) struct Rates {
+    all: Option<Bucket>,
+    by_ip: HashMap<IpAddr, Bucket>,
+    sweep_at: usize,
+}
+
+impl Rates {
+    /// Counts a connection of any address; how long the listener must pause before the next.
+    pub(super) fn pause(&mut self, quota: &ConnectionQuota) -> Duration {
+        let Some(rate) = quota.0.load().rate else {
+            return Duration::ZERO;
+        };
+        let now = clock::uptime();
+        let bucket = self
+            .all
+            .get_or_insert_with(|| Bucket::new(now, WINDOW, WINDOW));
+        bucket.take(now, 1.0 / rate)
     }
 
-    fn per_ip_max(&self) -> usize {
-        self.per_ip_max.load(Ordering::Relaxed)
+    /// Counts a connection of `ip`: how long it must wait, or `None` if that is too long.
+    pub(super) fn delay(&mut self, quota: &ConnectionQuota, ip: IpAddr) -> Option<Duration> {
+        let rules = quota.0.load();
+        let Some(rate) = rules.rate_by_ip.get(&ip).copied().or(rules.per_ip_rate) else {
+            return Some(Duration::ZERO);
+        };
+        let now = clock::uptime();
+        if self.by_ip.len() >= self.sweep_at {
+            self.by_ip
+                .retain(|_, bucket| bucket.balance(now) < WINDOW.as_secs_f64());
+            self.sweep_at = SWEEP_FROM.max(2 * self.by_ip.len());
+        }
+        let bucket = self
+            .by_ip
+            .entry(ip)
+            .or_insert_with(|| Bucket::new(now, WINDOW, WINDOW));
+        let cost = 1.0 / rate;
+        // One that is closed is not counted, or a client that retries would never get in.
+        (bucket.balance(now) - cost >= -WINDOW.as_secs_f64()).then(|| bucket.take(now, cost))
     }
 }
 
@@ -60,9 +123,16 @@ impl ByIp {
 
     /// Counts another connection of `ip`, if it may have one.
     pub(super) fn admit(self: &Arc<Self>, ip: IpAddr) -> Option<OfIp> {
+        let rules = self.quota.0.load();
         let mut counts = self.counts();
         let count = counts.get(&ip).copied().unwrap_or(0);
-        if count >= self.quota.per_ip_max() {
+        if count
+            >= rules
+                .count_by_ip
+                .get(&ip)
+                .copied()
+                .unwrap_or(rules.per_ip_max)
+        {
             return None;
         }
         counts.insert(ip, count + 1);

@@ -5,6 +5,7 @@
 //! - Back-pressure is not reading: a connection reads only while its requests in flight are below
 //!   their limits in count and bytes, and so are its answers, so a client that does not read them stops itself.
 //! - It has its turn as the others of its core have: after some time, or so many bytes, they are next, whatever it has sent.
+//! - A client over its quota gets its answers, and no further request is read or started until the quota has caught up (KIP-219).
 //! - An idle connection holds no buffer.
 //! - A connection ends with one log line if the client broke the protocol, quietly if it left.
 
@@ -21,14 +22,16 @@ use std::task::{Context, Poll, Wake, Waker, ready};
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
-use tokio::net::TcpStream;
 use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, Sleep};
 
+use super::admit::Admitted;
 use super::buffer::{Budget, LARGE, Pool, SMALL, Share};
 use super::output::{Output, Progress};
 use super::pace::Pace;
+use super::session::Session;
 use super::stopwatch::Stopwatch;
+use super::stream::Stream;
 use crate::broker::reply::{CloseReason, Holding, Pending, Reply, Response, Service};
 use crate::wire::frame::{self, FrameError};
 
@@ -41,6 +44,8 @@ const TURN_TIME: Duration = Duration::from_micros(500);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// How much longer than what has come of its first long frame a connection's buffer is.
 const GROWTH: usize = 4;
+/// The first two bytes of a TLS client.
+const TLS_HELLO: u32 = 0x1603;
 
 /// What a connection may use.
 #[derive(Clone, Copy, Debug)]
@@ -78,11 +83,25 @@ pub(crate) enum End {
 
 impl End {
     /// Whether the client broke the protocol, which an operator wants to know.
-    pub(crate) fn is_fault(&self) -> bool {
+    fn is_fault(&self) -> bool {
         match self {
             Self::LeftInFrame | Self::Stalled { .. } | Self::Frame(_) => true,
-            Self::Closed(reason) => *reason != CloseReason::UnacknowledgedProduceFailed,
+            Self::Closed(reason) => !matches!(
+                reason,
+                CloseReason::UnacknowledgedProduceFailed | CloseReason::SessionEnded
+            ),
             Self::Left | Self::Stopping | Self::Idle | Self::Socket(_) => false,
+        }
+    }
+
+    /// The one line of a connection's end.
+    pub(super) fn log(&self, peer: SocketAddr) {
+        match self {
+            Self::Frame(FrameError::TooLarge { size, .. }) if size >> 16 == TLS_HELLO => {
+                tracing::warn!(%peer, reason = "the client speaks TLS, and this listener does not", "closed a connection");
+            }
+            _ if self.is_fault() => tracing::warn!(%peer, reason = %self, "closed a connection"),
+            _ => tracing::debug!(%peer, reason = %self, "connection ended"),
         }
     }
 }
@@ -208,8 +227,9 @@ fn give_way(cx: &mut Context<'_>) {
 }
 
 pub(crate) struct Connection<S> {
-    socket: TcpStream,
-    peer: SocketAddr,
+    stream: Stream,
+    /// Set if the listener has logins.
+    session: Option<Rc<Session>>,
     service: S,
     shared: Rc<Shared>,
     /// The connection's own bytes in flight, within the node's.
@@ -233,21 +253,24 @@ pub(crate) struct Connection<S> {
     freed: Option<Pin<Box<OwnedNotified>>>,
     stopping: Pin<Box<OwnedNotified>>,
     idle: Pin<Box<Sleep>>,
+    /// Until it ends no request starts, because of a quota.
+    throttle: Option<Pin<Box<Sleep>>>,
     active: Instant,
     last_read: Instant,
 }
 
 impl<S: Service> Connection<S> {
-    pub(crate) fn new(
-        (socket, peer): (TcpStream, SocketAddr),
+    pub(super) fn new(
+        Admitted { stream, session }: Admitted,
         service: S,
         shared: Rc<Shared>,
-        stopping: OwnedNotified,
+        stopping: Pin<Box<OwnedNotified>>,
     ) -> Self {
         let active = Instant::now();
         Self {
-            socket,
-            peer,
+            stream,
+            session,
+            throttle: None,
             service,
             budget: shared.budget.child(shared.limits.in_flight_bytes),
             buffer: BytesMut::new(),
@@ -260,7 +283,7 @@ impl<S: Service> Connection<S> {
             sending: VecDeque::new(),
             end: None,
             freed: None,
-            stopping: Box::pin(stopping),
+            stopping,
             idle: Box::pin(tokio::time::sleep_until(active + shared.idle())),
             active,
             last_read: active,
@@ -268,14 +291,9 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Serves the connection until it ends, and says why if someone should know.
-    pub(crate) async fn serve(mut self) {
-        let end = std::future::poll_fn(|cx| self.poll(cx)).await;
-        if end.is_fault() {
-            tracing::warn!(peer = %self.peer, reason = %end, "closed a connection");
-        } else {
-            tracing::debug!(peer = %self.peer, reason = %end, "connection ended");
-        }
+    /// Serves the connection until it ends.
+    pub(crate) async fn serve(mut self) -> End {
+        std::future::poll_fn(|cx| self.poll(cx)).await
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
@@ -325,7 +343,7 @@ impl<S: Service> Connection<S> {
                 End::Left | End::LeftInFrame | End::Stalled { .. } | End::Idle | End::Socket(_),
             ) => true,
             Some(End::Stopping | End::Frame(_) | End::Closed(_)) => {
-                self.slots.is_empty() && self.output.is_empty()
+                self.slots.is_empty() && self.output.is_empty() && !self.stream.has_unsent()
             }
         }
     }
@@ -333,13 +351,18 @@ impl<S: Service> Connection<S> {
     /// Cuts frames off the buffer and starts their requests; whether there was any.
     fn start_frames(&mut self, turn: &Turn) -> bool {
         let mut progress = false;
-        while self.may_start() && !(progress && turn.is_over()) {
+        while self.heed_session_and_quota() && !(progress && turn.is_over()) {
             match self.next_frame() {
                 Ok(Some((frame, share))) => {
                     progress = true;
                     let holding: Holding = Arc::new(share);
                     let mut stopwatch = Stopwatch::start(&frame, self.last_read);
-                    let reply = self.service.start_holding(frame, holding.clone());
+                    let own = self
+                        .session
+                        .as_ref()
+                        .and_then(|session| session.intercept(&frame));
+                    let reply =
+                        own.unwrap_or_else(|| self.service.start_holding(frame, holding.clone()));
                     stopwatch.worked();
                     let state = State::from(reply);
                     let is_last = matches!(state, State::Close(_));
@@ -361,11 +384,34 @@ impl<S: Service> Connection<S> {
                 }
             }
         }
+        self.release_buffer();
+        progress
+    }
+
+    fn release_buffer(&mut self) {
         if self.buffer.is_empty() && self.buffer.capacity() > 0 {
             let buffer = std::mem::take(&mut self.buffer);
             self.shared.pool.borrow_mut().put(buffer);
         }
-        progress
+    }
+
+    /// Acts on what the last requests have changed; whether the next one may start.
+    fn heed_session_and_quota(&mut self) -> bool {
+        match self
+            .session
+            .as_ref()
+            .and_then(|session| session.take_news())
+        {
+            Some(Ok(principal)) => self.service.authenticated(principal),
+            Some(Err(refusal)) => self.end = Some(CloseReason::Refused(refusal).into()),
+            None => {}
+        }
+        if self.throttle.is_none()
+            && let Some(wait) = self.service.throttle()
+        {
+            self.throttle = Some(Box::pin(tokio::time::sleep(wait)));
+        }
+        self.may_start()
     }
 
     /// Whether the next request may start: nothing is held, and there is room for its answer, also if
@@ -373,6 +419,7 @@ impl<S: Service> Connection<S> {
     fn may_start(&self) -> bool {
         let last = self.slots.back().map(|slot| &slot.state);
         self.end.is_none()
+            && self.throttle.is_none()
             && self.slots.len() + self.output.response_count() < self.shared.limits.in_flight_count
             && self.output.size() < ANSWER_BYTES_MAX
             && !matches!(last, Some(State::Held(_) | State::Close(_)))
@@ -472,11 +519,11 @@ impl<S: Service> Connection<S> {
 
     /// Writes what it can; pending if the socket is full, and then it wakes us.
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<Poll<Progress>, End> {
-        while !self.output.is_empty() {
-            if self.socket.poll_write_ready(cx)?.is_pending() {
+        while !self.output.is_empty() || self.stream.has_unsent() {
+            if self.stream.poll_write_ready(cx)?.is_pending() {
                 return Ok(Poll::Pending);
             }
-            match self.output.write(&self.socket)? {
+            match self.output.write(&mut self.stream, cx)? {
                 Progress::Blocked => {}
                 progress => {
                     self.active = Instant::now();
@@ -492,33 +539,26 @@ impl<S: Service> Connection<S> {
         if self.end.is_some() || !self.wants_bytes() {
             return Ok(Poll::Pending);
         }
-        loop {
-            if self.socket.poll_read_ready(cx)?.is_pending() {
-                return Ok(Poll::Pending);
-            }
-            let room = self.make_room();
-            match self
-                .socket
-                .try_read_buf(&mut (&mut self.buffer).limit(room))
-            {
-                Ok(0) => {
-                    let is_whole = self.buffer.is_empty();
-                    self.end = Some(if is_whole {
-                        End::Left
-                    } else {
-                        End::LeftInFrame
-                    });
-                    return Ok(Poll::Ready(0));
-                }
-                Ok(count) => {
-                    self.active = Instant::now();
-                    self.last_read = self.active;
-                    return Ok(Poll::Ready(count));
-                }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(error) => return Err(error.into()),
-            }
+        if self.stream.poll_read_ready(cx)?.is_pending() {
+            return Ok(Poll::Pending);
         }
+        let room = self.make_room();
+        let Poll::Ready(count) = self
+            .stream
+            .poll_read_buf(cx, &mut (&mut self.buffer).limit(room))?
+        else {
+            self.release_buffer();
+            return Ok(Poll::Pending);
+        };
+        if count > 0 {
+            self.active = Instant::now();
+            self.last_read = self.active;
+        } else if self.buffer.is_empty() {
+            self.end = Some(End::Left);
+        } else {
+            self.end = Some(End::LeftInFrame);
+        }
+        Ok(Poll::Ready(count))
     }
 
     /// Whether the next frame is incomplete and may come in.
@@ -578,6 +618,13 @@ impl<S: Service> Connection<S> {
         }
         if self.stopping.as_mut().poll(cx).is_ready() {
             self.end = Some(End::Stopping);
+            return Poll::Ready(());
+        }
+        if self
+            .throttle
+            .take_if(|throttle| throttle.as_mut().poll(cx).is_ready())
+            .is_some()
+        {
             return Poll::Ready(());
         }
         let received = self.buffer.len();

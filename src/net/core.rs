@@ -10,14 +10,18 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
+use tokio::sync::futures::OwnedNotified;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::LocalSet;
 
+use super::admit::Admission;
 use super::buffer::{Budget, Pool};
 use super::by_ip::OfIp;
-use super::connection::{Connection, ConnectionLimits, Shared};
+use super::connection::{Connection, ConnectionLimits, End, Shared};
 use super::listener::Guard;
-use crate::broker::reply::Service;
+use crate::broker::reply::{CloseReason, Service};
+use crate::security::Policy;
+use crate::telemetry::counters::Counter;
 
 /// Sockets that were accepted and not yet taken over by their core.
 const DEALT_COUNT_MAX: usize = 128;
@@ -35,6 +39,8 @@ pub(crate) struct CoreHandle {
 struct Dealt {
     socket: TcpStream,
     peer: SocketAddr,
+    /// How long it waits because its address opens connections too fast.
+    delay: Duration,
     count: (Count, OfIp),
 }
 
@@ -57,6 +63,11 @@ pub(crate) struct CoreConfig {
     /// The small frames' own, if they have one.
     pub(crate) small_budget: Option<Arc<Budget>>,
     pub(crate) guard: Guard,
+    pub(crate) policy: Arc<Policy>,
+    /// How many of its connections may be in their handshake or login.
+    pub(crate) strangers_max: usize,
+    /// Counts handshakes and logins that failed.
+    pub(crate) unauthenticated: Arc<Counter>,
     /// Notified once `accepting` has become false.
     pub(crate) stopping: Arc<Notify>,
     pub(crate) accepting: Arc<AtomicBool>,
@@ -101,13 +112,20 @@ impl CoreHandle {
 
     /// Hands a socket over, waiting while the core has too many that it has not looked at: a burst then waits in the
     /// kernel's queue instead of being refused. `false` if the core has ended, and then the socket is closed.
-    pub(super) fn deal(&self, socket: TcpStream, peer: SocketAddr, of_ip: OfIp) -> bool {
+    pub(super) fn deal(
+        &self,
+        socket: TcpStream,
+        peer: SocketAddr,
+        of_ip: OfIp,
+        delay: Duration,
+    ) -> bool {
         self.connections.fetch_add(1, Ordering::AcqRel);
         let count = (Count(self.connections.clone()), of_ip);
         self.sockets
             .blocking_send(Dealt {
                 socket,
                 peer,
+                delay,
                 count,
             })
             .is_ok()
@@ -133,11 +151,13 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
         limits: config.limits,
         frame_within: config.guard.frame_within,
     });
+    let admission = Rc::new(Admission::new(config.policy, config.strangers_max));
     let service = start.start(config.index);
     let connections = Rc::new(RefCell::new(tokio::task::JoinSet::new()));
     while let Some(Dealt {
         socket,
         peer,
+        delay,
         count,
     }) = dealt.recv().await
     {
@@ -148,11 +168,18 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
         }
         match take_over(socket, config.guard.silence_max) {
             Ok(socket) => {
-                let connection =
-                    Connection::new((socket, peer), service(peer), shared.clone(), stopping);
+                let life = live(
+                    (socket, delay),
+                    service(peer),
+                    (admission.clone(), shared.clone()),
+                    stopping,
+                );
+                let unauthenticated = config.unauthenticated.clone();
                 let mut connections = connections.borrow_mut();
                 connections.spawn_local(async move {
-                    connection.serve().await;
+                    let end = life.await;
+                    unauthenticated.add(matches!(end, End::Closed(CloseReason::Refused(_))).into());
+                    end.log(peer);
                     drop(count);
                 });
                 // Ended connections are forgotten here, so that the set holds only what lives.
@@ -165,6 +192,35 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
     let drained = async { while connections.join_next().await.is_some() {} };
     if tokio::time::timeout(config.grace, drained).await.is_err() {
         tracing::warn!("closed connections whose requests did not finish in time");
+    }
+}
+
+/// The life of one connection, which begins after `delay`.
+async fn live<S: Service>(
+    (socket, delay): (tokio::net::TcpStream, Duration),
+    mut service: S,
+    (admission, shared): (Rc<Admission>, Rc<Shared>),
+    stopping: OwnedNotified,
+) -> End {
+    let mut stopping = Box::pin(stopping);
+    let admitting = async {
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
+        admission.admit(socket, &mut service).await
+    };
+    let admitted = tokio::select! {
+        biased;
+        admitted = admitting => admitted,
+        () = &mut stopping => Err(End::Stopping),
+    };
+    match admitted {
+        Ok(admitted) => {
+            Connection::new(admitted, service, shared, stopping)
+                .serve()
+                .await
+        }
+        Err(end) => end,
     }
 }
 

@@ -16,10 +16,10 @@ use tokio::net::{TcpStream, lookup_host};
 
 use crate::clock;
 
-/// How often a name is said not to resolve.
+/// How often a host is said not to be reached.
 const SAY_EVERY: Duration = Duration::from_secs(10);
 
-/// The names that did not resolve, and when that was said last. Nobody is dialled but configured and registered nodes.
+/// The hosts that were not reached, and when that was said last. Nobody is dialled but configured and registered nodes.
 static SAID: Mutex<BTreeMap<String, MonoMillis>> = Mutex::new(BTreeMap::new());
 
 /// Connects as [`TcpStream::connect`] does. Must be called within a runtime.
@@ -43,7 +43,10 @@ async fn resolve(host: String, port: u16) -> io::Result<Vec<SocketAddr>> {
     let looking = tokio::spawn(async move {
         let found = lookup_host((host.as_str(), port)).await;
         if let Err(error) = &found {
-            say_unresolved(&host, error);
+            warn_seldom(
+                &host,
+                format_args!("waiting for {host} to resolve, to connect to it: {error}"),
+            );
         }
         found.map(Iterator::collect)
     });
@@ -51,13 +54,14 @@ async fn resolve(host: String, port: u16) -> io::Result<Vec<SocketAddr>> {
     looking.await.unwrap_or_else(gone)
 }
 
-fn say_unresolved(host: &str, error: &io::Error) {
+/// Logs why `host` is not reached, unless that was done a moment ago: connecting is tried many times a second.
+pub(super) fn warn_seldom(host: &str, reason: std::fmt::Arguments<'_>) {
     let now = clock::mono();
     let mut said = SAID.lock().unwrap_or_else(PoisonError::into_inner);
     let last = said.get(host);
     if last.is_none_or(|last| now.since(*last) >= SAY_EVERY) {
         said.insert(host.to_owned(), now);
-        tracing::warn!("waiting for {host} to resolve, to connect to it: {error}");
+        tracing::warn!("{reason}");
     }
 }
 

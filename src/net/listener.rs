@@ -14,16 +14,20 @@ use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::sync::Notify;
 
-use super::buffer::Budget;
-use super::by_ip::{ByIp, ConnectionQuota};
+use super::buffer::{Budget, SMALL};
+use super::by_ip::{ByIp, ConnectionQuota, Rates};
 use super::connection::ConnectionLimits;
 use super::core::{CoreConfig, CoreHandle, CoreStart};
+use crate::security::Policy;
 use crate::telemetry::counters::Counter;
 
 /// How long to wait when the process can't accept (no descriptors left).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// For each byte that small requests may have in flight, there are so many for the others.
 const SMALL_PART: usize = 8;
+/// The connections that may be in their handshake or login at once. Each may hold a small buffer, so between these bounds there are as many as
+/// the bytes in flight allow.
+const STRANGERS: (usize, usize) = (256, 4_096);
 
 /// What the listener and its cores may use.
 #[derive(Clone, Debug)]
@@ -32,6 +36,8 @@ pub struct ListenerConfig {
     pub core_count: usize,
     /// How many connections there may be.
     pub quota: Arc<ConnectionQuota>,
+    /// What a connection has to do before it is served.
+    pub policy: Arc<Policy>,
     /// Bytes of requests in flight on all connections.
     pub in_flight_bytes: usize,
     /// What one connection may use.
@@ -180,6 +186,8 @@ pub struct ConnectionCounts {
     pub accepted: Counter,
     /// Closed at once because of a limit.
     pub refused: Counter,
+    /// Closed because the handshake or a login failed.
+    pub unauthenticated: Arc<Counter>,
     by_core: Vec<Arc<AtomicUsize>>,
 }
 
@@ -241,6 +249,8 @@ impl Server {
         let small_budget = guard.small_in_flight_bytes.map(Budget::new);
         let stopping = Arc::new(Notify::new());
         let accepting = Arc::new(AtomicBool::new(true));
+        let unauthenticated = Arc::<Counter>::default();
+        let strangers_max = (config.in_flight_bytes / SMALL).clamp(STRANGERS.0, STRANGERS.1);
         let core = |index| {
             let config = CoreConfig {
                 index,
@@ -248,6 +258,9 @@ impl Server {
                 budget: budget.clone(),
                 small_budget: small_budget.clone(),
                 guard,
+                policy: config.policy.clone(),
+                strangers_max: strangers_max.div_ceil(config.core_count.max(1)),
+                unauthenticated: unauthenticated.clone(),
                 stopping: stopping.clone(),
                 accepting: accepting.clone(),
                 grace: config.grace,
@@ -262,6 +275,7 @@ impl Server {
         let socket = Arc::new(listener.socket);
         let counts = Arc::new(ConnectionCounts {
             listener: listener.name.clone(),
+            unauthenticated,
             by_core: cores.iter().map(|core| core.connections.clone()).collect(),
             ..ConnectionCounts::default()
         });
@@ -272,6 +286,7 @@ impl Server {
             name: listener.name,
             quota: config.quota.clone(),
             by_ip: ByIp::new(config.quota.clone()),
+            rates: Rates::default(),
             cores,
         };
         let thread = std::thread::Builder::new()
@@ -344,11 +359,12 @@ struct Dealer {
     name: String,
     quota: Arc<ConnectionQuota>,
     by_ip: Arc<ByIp>,
+    rates: Rates,
     cores: Vec<CoreHandle>,
 }
 
 impl Dealer {
-    fn run(self) -> Vec<CoreHandle> {
+    fn run(mut self) -> Vec<CoreHandle> {
         loop {
             let accepted = self.socket.accept();
             if !self.accepting.load(Ordering::Acquire) {
@@ -359,22 +375,28 @@ impl Dealer {
                     // A socket for both families tells of IPv4 peers as ::ffff:1.2.3.4.
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                     self.deal(socket, peer);
+                    pause(self.rates.pause(&self.quota));
                 }
                 Err(error) => self.pause_after(&error),
             }
         }
     }
 
-    fn deal(&self, socket: std::net::TcpStream, peer: SocketAddr) {
+    fn deal(&mut self, socket: std::net::TcpStream, peer: SocketAddr) {
         let Some(of_ip) = self.by_ip.admit(peer.ip()) else {
             tracing::warn!(listener = %self.name, %peer, "refused a connection: too many from this address");
+            self.counts.refused.add(1);
+            return;
+        };
+        let Some(delay) = self.rates.delay(&self.quota, peer.ip()) else {
+            tracing::warn!(listener = %self.name, %peer, "refused a connection: this address is above its connection_creation_rate");
             self.counts.refused.add(1);
             return;
         };
         let count = self.counts.open();
         let fewest = self.cores.iter().min_by_key(|core| core.connection_count());
         let is_dealt = count < self.quota.count_max()
-            && fewest.is_some_and(|core| core.deal(socket, peer, of_ip));
+            && fewest.is_some_and(|core| core.deal(socket, peer, of_ip, delay));
         if is_dealt {
             self.counts.accepted.add(1);
         } else {
@@ -383,17 +405,21 @@ impl Dealer {
         }
     }
 
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the accept thread has nothing else to wait for"
-    )]
     fn pause_after(&self, error: &io::Error) {
         // A client that gave up before it was accepted is no reason to pause.
         if error.kind() != io::ErrorKind::ConnectionAborted {
             tracing::warn!(listener = %self.name, %error, "could not accept a connection");
-            std::thread::sleep(ACCEPT_PAUSE);
+            pause(ACCEPT_PAUSE);
         }
     }
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the accept thread has nothing else to wait for"
+)]
+fn pause(time: Duration) {
+    std::thread::sleep(time);
 }
 
 #[cfg(test)]
@@ -433,6 +459,7 @@ mod tests {
         let config = ListenerConfig {
             core_count,
             quota: Arc::new(ConnectionQuota::new(10, 10)),
+            policy: Arc::default(),
             in_flight_bytes: 1 << 20,
             connection: ConnectionLimits {
                 frame_bytes: 1 << 10,

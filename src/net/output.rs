@@ -1,16 +1,17 @@
 //! What waits to be written to one socket.
 //!
-//! Pieces of several responses share a `writev`; a file range follows its head in the same segment.
+//! Pieces of several responses share a `writev`; a file range follows its head in the same segment. Under TLS files are read, a piece at a time.
 //! A turn writes a bounded amount and then lets the core's other connections go on. Whoever adds responses looks at how much
 //! waits already.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::task::Context;
 
 use bytes::{Buf, Bytes};
-use tokio::net::TcpStream;
 
 use super::sendfile;
+use super::stream::Stream;
 use crate::broker::reply::{FileSlice, Holding, Response};
 use crate::wire::writer::Piece;
 
@@ -18,6 +19,8 @@ use crate::wire::writer::Piece;
 const SLICES_MAX: usize = 32;
 /// What one turn writes.
 const TURN_BYTES: u64 = 1 << 20;
+/// What is read of a file at once for TLS: it stays in the processor's cache until it is encrypted.
+const TLS_PIECE_BYTES: u32 = 64 << 10;
 
 #[derive(Debug)]
 enum Item {
@@ -88,21 +91,25 @@ impl Output {
     }
 
     /// Writes until the socket is full, nothing is left, or the turn's bytes are spent.
-    pub(crate) fn write(&mut self, socket: &TcpStream) -> io::Result<Progress> {
+    pub(super) fn write(
+        &mut self,
+        stream: &mut Stream,
+        cx: &mut Context<'_>,
+    ) -> io::Result<Progress> {
         let mut turn = TURN_BYTES;
         loop {
             self.drop_finished();
-            let step = match self.items.front_mut() {
-                None => return Ok(Progress::Done),
-                Some(Item::File(slice)) if sendfile::is_sendable(slice) => {
+            let step = match (self.items.front_mut(), stream.plain()) {
+                (None, _) => return Ok(Progress::Done),
+                (Some(Item::File(slice)), Some(socket)) if sendfile::is_sendable(slice) => {
                     let before = slice.len;
                     let sent = sendfile::try_send(socket, slice);
                     turn = turn.saturating_sub(u64::from(before - slice.len));
                     sent
                 }
-                Some(_) => self.load().and_then(|()| {
+                (Some(_), socket) => self.load(socket.is_some()).and_then(|()| {
                     let before = self.size;
-                    let written = self.write_bytes(socket);
+                    let written = self.write_bytes(stream, cx);
                     let count = u64::try_from(before - self.size).unwrap_or(u64::MAX);
                     turn = turn.saturating_sub(count);
                     written
@@ -132,19 +139,28 @@ impl Output {
         }
     }
 
-    /// Reads the file ranges among the first pieces that are too short for `sendfile`.
-    fn load(&mut self) -> io::Result<()> {
+    /// Reads the file ranges among the first pieces that are too short for `sendfile`, or go through TLS.
+    fn load(&mut self, is_plain: bool) -> io::Result<()> {
+        let (piece, most) = if is_plain {
+            (sendfile::CHUNK_MAX, TURN_BYTES)
+        } else {
+            (TLS_PIECE_BYTES, TLS_PIECE_BYTES.into())
+        };
         let mut index = 0;
         let mut loaded = 0;
-        while index < SLICES_MAX && loaded < TURN_BYTES {
+        while index < SLICES_MAX && loaded < most {
             let Some(item) = self.items.get_mut(index) else {
                 break;
             };
+            // TLS takes only a piece at a time: what still waits counts, or a slow reader would have whole files read into memory.
+            if !is_plain && let Item::Bytes(bytes) = item {
+                loaded += u64::try_from(bytes.len()).unwrap_or(u64::MAX);
+            }
             if let Item::File(slice) = item {
-                if sendfile::is_sendable(slice) {
+                if is_plain && sendfile::is_sendable(slice) {
                     break;
                 }
-                let bytes = sendfile::read(slice)?;
+                let bytes = sendfile::read(slice, piece)?;
                 let rest = slice.clone();
                 loaded += u64::try_from(bytes.len()).unwrap_or(u64::MAX);
                 self.size += bytes.len();
@@ -159,7 +175,7 @@ impl Output {
         Ok(())
     }
 
-    fn write_bytes(&mut self, socket: &TcpStream) -> io::Result<()> {
+    fn write_bytes(&mut self, stream: &mut Stream, cx: &mut Context<'_>) -> io::Result<()> {
         let mut slices = [IoSlice::new(&[]); SLICES_MAX];
         let mut count = 0;
         let mut file_follows = false;
@@ -178,7 +194,7 @@ impl Output {
             }
         }
         let filled = slices.get(..count).unwrap_or_default();
-        let written = sendfile::try_write(socket, filled, file_follows)?;
+        let written = stream.try_write(cx, filled, file_follows)?;
         self.advance(written);
         Ok(())
     }

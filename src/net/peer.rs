@@ -4,7 +4,9 @@
 //! - At most as many requests as the caller allows wait for an answer; the next one waits for a slot.
 //! - An answer's bytes are taken as they arrive: a length alone allocates nothing.
 //! - Its end is noticed when it comes, not by the next request.
-//! - Once anything went wrong the connection stays broken; the caller opens another.
+//! - Once anything went wrong the connection stays broken; the caller opens another. It does the same before a SASL session ends.
+
+mod secure;
 
 use std::io;
 use std::sync::Arc;
@@ -13,13 +15,15 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use socket2::SockRef;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
 use super::buffer::SMALL;
 use super::dial;
+use super::stream::Stream;
+use crate::security::ClientSecurity;
 use crate::wire::writer::{EncodeError, Piece, Segments};
 
 /// Bytes that a correlation id takes: no answer is shorter.
@@ -27,6 +31,9 @@ const CORRELATION_BYTES: usize = 4;
 /// A receive buffer is used again, because fresh pages cost more than the copy into them. After this time it is given up, so that
 /// one long answer does not hold its memory for good.
 const BUFFER_LIFE: Duration = Duration::from_secs(5);
+
+/// The part of a SASL session in which requests are begun.
+const SESSION_USED: f64 = 0.85;
 
 /// What a connection may use and how long it waits.
 #[derive(Clone, Copy, Debug)]
@@ -48,6 +55,12 @@ pub enum PeerError {
     /// Nothing was sent.
     #[error("connect: {0}")]
     Connect(#[source] io::Error),
+    /// The TLS handshake failed; nothing was sent.
+    #[error("TLS: {0}")]
+    Tls(String),
+    /// The login was refused; nothing else was sent.
+    #[error("the login failed: {0}")]
+    Login(String),
     /// The connection ended.
     #[error("the connection ended: {0}")]
     Closed(#[source] io::Error),
@@ -83,11 +96,21 @@ pub struct PeerConnection {
     slots: Arc<Semaphore>,
     /// Only ever set.
     is_broken: Arc<AtomicBool>,
+    /// From then on the SASL session is too near its end for another request.
+    stale_at: Option<Instant>,
+    /// The task that reads answers holds half of the stream.
+    reader: AbortHandle,
+}
+
+impl Drop for PeerConnection {
+    fn drop(&mut self) {
+        self.reader.abort();
+    }
 }
 
 #[derive(Debug)]
 struct Writer {
-    socket: OwnedWriteHalf,
+    socket: WriteHalf<Stream>,
     pending: mpsc::Sender<Pending>,
     next_correlation_id: i32,
     /// Half a frame may be on the wire: a write failed, or nobody waited for its end.
@@ -103,11 +126,50 @@ struct Pending {
 }
 
 impl PeerConnection {
-    /// Connects to `host:port`. Must be called within a runtime, which reads the answers.
+    /// Connects to `host:port`, and secures the connection. Must be called within a runtime, which reads the answers.
     ///
     /// # Errors
-    /// [`PeerError::Connect`].
-    pub async fn open(address: (&str, u16), limits: PeerLimits) -> Result<Self, PeerError> {
+    /// [`PeerError`]; no request of the caller's was sent.
+    pub async fn open(
+        address: (&str, u16),
+        limits: PeerLimits,
+        security: &ClientSecurity,
+    ) -> Result<Self, PeerError> {
+        let mut way = security;
+        loop {
+            match (
+                Self::open_one_way(address, limits, way).await,
+                &way.fallback,
+            ) {
+                (
+                    Err(
+                        PeerError::Tls(_)
+                        | PeerError::Login(_)
+                        | PeerError::Closed(_)
+                        | PeerError::Frame { .. },
+                    ),
+                    Some(next),
+                ) => way = next,
+                (Err(error @ (PeerError::Tls(_) | PeerError::Login(_))), None) => {
+                    dial::warn_seldom(
+                        address.0,
+                        format_args!(
+                            "no secured connection to {}:{}: {error}",
+                            address.0, address.1
+                        ),
+                    );
+                    return Err(error);
+                }
+                (opened, _) => return opened,
+            }
+        }
+    }
+
+    async fn open_one_way(
+        address: (&str, u16),
+        limits: PeerLimits,
+        security: &ClientSecurity,
+    ) -> Result<Self, PeerError> {
         let stream = match timeout(limits.connect, dial::connect(address)).await {
             Ok(stream) => stream.map_err(PeerError::Connect)?,
             Err(_) => return Err(PeerError::Connect(io::ErrorKind::TimedOut.into())),
@@ -116,16 +178,33 @@ impl PeerConnection {
         SockRef::from(&stream)
             .set_tcp_user_timeout(limits.unacknowledged)
             .map_err(PeerError::Connect)?;
-        let (reader, socket) = stream.into_split();
+        let stream = match &security.tls {
+            Some(tls) => secure::encrypt(stream, address.0, tls, limits.connect).await?,
+            None => Stream::Plain(stream),
+        };
+        let mut connection = Self::over(stream, limits);
+        if let Some(login) = &security.login {
+            let began = Instant::now();
+            let lifetime = secure::log_in(&connection, login, limits.connect).await?;
+            connection.stale_at =
+                lifetime.and_then(|lifetime| began.checked_add(lifetime.mul_f64(SESSION_USED)));
+        }
+        Ok(connection)
+    }
+
+    fn over(stream: Stream, limits: PeerLimits) -> Self {
+        let (reader, socket) = tokio::io::split(stream);
         let (pending, waiting) = mpsc::channel(limits.in_flight_count.max(1));
         let is_broken = Arc::new(AtomicBool::new(false));
-        tokio::spawn(read_answers(
+        let reader = tokio::spawn(read_answers(
             BufReader::new(reader),
             limits.response_bytes,
             waiting,
             Arc::clone(&is_broken),
         ));
-        Ok(Self {
+        Self {
+            stale_at: None,
+            reader: reader.abort_handle(),
             writer: Mutex::new(Writer {
                 socket,
                 pending,
@@ -134,12 +213,13 @@ impl PeerConnection {
             }),
             slots: Arc::new(Semaphore::new(limits.in_flight_count.max(1))),
             is_broken,
-        })
+        }
     }
 
     /// Whether it is of no use any more.
     pub fn is_broken(&self) -> bool {
         self.is_broken.load(Ordering::Acquire)
+            || self.stale_at.is_some_and(|stale| Instant::now() >= stale)
     }
 
     /// Sends the frame that `encode` makes for a correlation id and waits for the answer, without its size. If the
@@ -219,15 +299,18 @@ impl PeerConnection {
             return Err(PeerError::Closed(io::ErrorKind::NotConnected.into()));
         }
         writer.is_torn = true;
-        for piece in &frame.pieces {
-            // Nothing that is asked lies in a file.
-            let Piece::Bytes(bytes) = piece else { continue };
-            let written = writer.socket.write_all(bytes).await;
-            written.map_err(|cause| {
-                self.is_broken.store(true, Ordering::Release);
-                PeerError::Closed(cause)
-            })?;
-        }
+        let written = async {
+            for piece in &frame.pieces {
+                // Nothing that is asked lies in a file.
+                let Piece::Bytes(bytes) = piece else { continue };
+                writer.socket.write_all(bytes).await?;
+            }
+            writer.socket.flush().await
+        };
+        written.await.map_err(|cause| {
+            self.is_broken.store(true, Ordering::Release);
+            PeerError::Closed(cause)
+        })?;
         writer.is_torn = false;
         Ok(())
     }
@@ -243,7 +326,7 @@ impl Writer {
 
 /// Hands answers to those who wait, in order, until the connection ends.
 async fn read_answers(
-    mut reader: BufReader<OwnedReadHalf>,
+    mut reader: BufReader<ReadHalf<Stream>>,
     size_max: usize,
     mut waiting: mpsc::Receiver<Pending>,
     is_broken: Arc<AtomicBool>,
@@ -269,7 +352,7 @@ async fn read_answers(
 /// The next request that waits for an answer. Meanwhile it watches for the end of the connection: if the next call found out
 /// by sending, it could not know whether its request has arrived.
 async fn next(
-    reader: &mut BufReader<OwnedReadHalf>,
+    reader: &mut BufReader<ReadHalf<Stream>>,
     waiting: &mut mpsc::Receiver<Pending>,
     is_broken: &AtomicBool,
 ) -> Option<Pending> {
@@ -287,7 +370,7 @@ async fn next(
 }
 
 async fn read_answer(
-    reader: &mut BufReader<OwnedReadHalf>,
+    reader: &mut BufReader<ReadHalf<Stream>>,
     buffer: &mut BytesMut,
     size_max: usize,
     correlation_id: i32,
@@ -342,7 +425,8 @@ mod tests {
                 unacknowledged: None,
             };
             for says in [&b""[..], b"unasked"] {
-                let opened = PeerConnection::open(("127.0.0.1", port), limits);
+                let plain = ClientSecurity::default();
+                let opened = PeerConnection::open(("127.0.0.1", port), limits, &plain);
                 let (connection, accepted) = tokio::join!(opened, listener.accept());
                 let (connection, mut peer) = (connection.unwrap(), accepted.unwrap().0);
                 assert!(!connection.is_broken());

@@ -19,7 +19,7 @@ use crate::broker::reply::FileSlice;
 /// From here on `sendfile` is the cheaper way.
 const SENDFILE_MIN: u32 = 64 << 10;
 /// What one call moves at most, so that one reader who catches up does not hold the core.
-const CHUNK_MAX: u32 = 1 << 20;
+pub(crate) const CHUNK_MAX: u32 = 1 << 20;
 
 /// Whether the slice is sent by `sendfile`.
 pub(crate) fn is_sendable(slice: &FileSlice) -> bool {
@@ -46,9 +46,9 @@ pub(crate) fn try_send(socket: &TcpStream, slice: &mut FileSlice) -> io::Result<
     advance(slice, sent)
 }
 
-/// Reads the next bytes of a slice, at most `CHUNK_MAX`, and cuts them off.
-pub(crate) fn read(slice: &mut FileSlice) -> io::Result<Bytes> {
-    let count = usize::try_from(slice.len.min(CHUNK_MAX)).unwrap_or(usize::MAX);
+/// Reads the next bytes of a slice, at most `most`, and cuts them off.
+pub(crate) fn read(slice: &mut FileSlice, most: u32) -> io::Result<Bytes> {
+    let count = usize::try_from(slice.len.min(most)).unwrap_or(usize::MAX);
     let mut bytes = BytesMut::zeroed(count);
     let file = slice.file.file().ok_or(io::ErrorKind::UnexpectedEof)?;
     if file.read_at(&mut bytes, slice.position)? < count {

@@ -16,16 +16,18 @@ use tokio::sync::{oneshot, watch};
 
 use super::StartError;
 use super::cleaner::Cleaner;
+use super::connection_rules;
 use super::memory::usable_bytes;
-use crate::broker::context::{ANONYMOUS, ConnectionContext, Learned};
+use crate::broker::context::ConnectionContext;
 use crate::broker::core::Core;
 use crate::broker::dispatch::Dispatcher;
 use crate::broker::{Broker, apply};
-use crate::config::{self, LiveConfig, NetworkConfig, NodeConfig};
+use crate::config::{LiveConfig, NetworkConfig, NodeConfig};
 use crate::net::{
     ConnectionCounts, ConnectionLimits, ConnectionQuota, CoreStart, Listener, ListenerConfig,
     Server,
 };
+use crate::security::{Policy, principal};
 
 /// How long requests in flight may take once the node stops.
 const GRACE: Duration = Duration::from_secs(10);
@@ -58,10 +60,17 @@ impl DataPlane {
         let mut settings = broker.live.subscribe();
         let now = settings.borrow_and_update().clone();
         let cleaner = Cleaner::start(broker, &now, cleaned).map_err(StartError::Thread)?;
-        let (count_max, per_ip_max) = connections_max(&now);
-        let quota = Arc::new(ConnectionQuota::new(count_max, per_ip_max));
+        let quota = Arc::new(ConnectionQuota::new(0, 0));
+        quota.set(connection_rules::resolve(
+            &now,
+            broker.metadata.image().quotas(),
+        ));
         let (stop_applying, stopped) = oneshot::channel();
-        let live = follow_settings((settings, now), cleaner.clone(), quota.clone());
+        let cleaning = follow_settings((settings, now), cleaner.clone());
+        let connecting = connection_rules::follow(broker.clone(), quota.clone());
+        let live = async move {
+            tokio::join!(cleaning, connecting);
+        };
         let applying = start_applying(broker.clone(), live, stopped)?;
         let asked = broker.clone();
         let moving = broker
@@ -84,9 +93,9 @@ impl DataPlane {
         config: &NodeConfig,
         listeners: Vec<Listener>,
     ) -> Result<Vec<Arc<ConnectionCounts>>, StartError> {
-        let limits = listener_config(&config.network, self.quota.clone());
-        let start = |(listener, named): (Listener, &config::Listener)| {
-            let name = named.name.as_str().into();
+        let start = |(listener, policy): (Listener, &Arc<Policy>)| {
+            let limits = listener_config(&config.network, self.quota.clone(), policy.clone());
+            let name = listener.name().into();
             Server::start(
                 listener,
                 &limits,
@@ -96,7 +105,10 @@ impl DataPlane {
                 },
             )
         };
-        let servers = listeners.into_iter().zip(&config.listeners).map(start);
+        let servers = listeners
+            .into_iter()
+            .zip(&self.broker.security.listeners)
+            .map(start);
         self.servers = servers.collect::<Result<Vec<_>, _>>()?;
         Ok(self.servers.iter().map(Server::counts).collect())
     }
@@ -121,16 +133,13 @@ impl DataPlane {
     }
 }
 
-/// Puts settings into effect that change while the node runs.
+/// Puts the cleaner's settings into effect when they change.
 async fn follow_settings(
     (mut settings, mut now): (watch::Receiver<LiveConfig>, LiveConfig),
     cleaner: Arc<Cleaner>,
-    quota: Arc<ConnectionQuota>,
 ) {
     while settings.changed().await.is_ok() {
         let new = settings.borrow_and_update().clone();
-        let (count_max, per_ip_max) = connections_max(&new);
-        quota.set(count_max, per_ip_max);
         let is_same_cleaner = new.cleaner == now.cleaner
             && new.is_cleaner_memory_given == now.is_cleaner_memory_given;
         if !is_same_cleaner {
@@ -144,13 +153,6 @@ async fn follow_settings(
         }
         now = new;
     }
-}
-
-fn connections_max(live: &LiveConfig) -> (usize, usize) {
-    (
-        live.connections_max as usize,
-        live.connections_per_ip_max as usize,
-    )
 }
 
 fn start_applying(
@@ -192,21 +194,19 @@ impl CoreStart for CoreServices {
         let core = Core::start();
         self.broker.metrics.add_core();
         tokio::task::spawn_local(self.broker.pulses.add().beat());
-        let principal: Arc<str> = ANONYMOUS.into();
+        let anonymous: Arc<str> = principal::ANONYMOUS.into();
         Box::new(move |peer| {
-            let connection = ConnectionContext {
-                listener: self.listener.clone(),
-                peer,
-                principal: principal.clone(),
-                is_forwarded: false,
-                learned: Learned::default(),
-            };
+            let connection = ConnectionContext::new(self.listener.clone(), peer, anonymous.clone());
             Dispatcher::new(self.broker.clone(), core.clone(), connection)
         })
     }
 }
 
-fn listener_config(network: &NetworkConfig, quota: Arc<ConnectionQuota>) -> ListenerConfig {
+fn listener_config(
+    network: &NetworkConfig,
+    quota: Arc<ConnectionQuota>,
+    policy: Arc<Policy>,
+) -> ListenerConfig {
     let in_flight_bytes = network
         .bytes_in_flight_max
         .unwrap_or_else(|| in_flight_bytes(usable_bytes()));
@@ -214,6 +214,7 @@ fn listener_config(network: &NetworkConfig, quota: Arc<ConnectionQuota>) -> List
     ListenerConfig {
         core_count: network.cores.map_or_else(cpu_count, |count| count as usize),
         quota,
+        policy,
         in_flight_bytes,
         connection: ConnectionLimits {
             frame_bytes: network.request_size_max,

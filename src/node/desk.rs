@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::broker::context::{ConnectionContext, Learned};
+use crate::broker::context::ConnectionContext;
 use crate::broker::controller_service::{ControllerService, encode};
 use crate::broker::core::Core;
 use crate::broker::dispatch::{Dispatcher, is_for_controller};
@@ -110,12 +110,10 @@ async fn respond(broker: Arc<Broker>, core: Rc<Core>, call: &ForwardCall<'_>) ->
         return None;
     }
     let unknown = SocketAddr::from(([0, 0, 0, 0], 0));
+    let peer = call.client.parse().unwrap_or(unknown);
     let connection = ConnectionContext {
-        listener: (*call.listener).into(),
-        peer: call.client.parse().unwrap_or(unknown),
-        principal: (*call.principal).into(),
         is_forwarded: true,
-        learned: Learned::default(),
+        ..ConnectionContext::new((*call.listener).into(), peer, (*call.principal).into())
     };
     let dispatcher = Dispatcher::new(broker, core, connection);
     dispatcher.answer(call.frame.into()).await
@@ -194,14 +192,15 @@ mod tests {
         let settings = (config.storage.clone(), config.replica.lag_max);
         let map = Arc::new(ReplicaMap::default());
         let replicas = Arc::new(Replicas::new(ME, map, Vec::new(), settings, outbound));
+        let security = crate::security::Security::start(&config, &metadata).unwrap();
         let channel = ControllerChannel::new(
             service.clone(),
             quorum.clone(),
-            Box::new(Carriers::new(&config.peers)),
+            Box::new(Carriers::new(&config.peers, &security.to_quorum)),
             tokio::runtime::Handle::current(),
         );
         let admin = Admin::new("cluster".into(), controller, quorum, channel);
-        let broker = Arc::new(Broker::new(config, metadata, admin, replicas));
+        let broker = Arc::new(Broker::new(config, metadata, admin, replicas, security));
         Desk::new(service, broker).connected(&Core::start())
     }
 

@@ -7,6 +7,7 @@ use crate::config::{Bracketed, NodeConfig};
 use crate::http::HttpServer;
 use crate::monitor::Monitor;
 use crate::net::{Listener, SocketOptions};
+use crate::security::Security;
 
 const BACKLOG: i32 = 128;
 
@@ -24,7 +25,11 @@ impl Http {
         match self {
             Self::Off => {}
             Self::Serving(server) => {
-                tracing::info!("metrics and health at http://{}", server.address);
+                tracing::info!(
+                    "metrics and health at {}://{}",
+                    server.scheme,
+                    server.address
+                );
             }
             Self::Unbound(reason) => {
                 tracing::info!(%reason, "no metrics and no health over HTTP: give this node a port with --http");
@@ -36,6 +41,7 @@ impl Http {
 pub(super) fn start(
     config: &NodeConfig,
     monitor: &Arc<Monitor>,
+    security: &Arc<Security>,
     endings: &Endings,
 ) -> Result<Http, StartError> {
     let Some(http) = &config.http else {
@@ -70,7 +76,12 @@ pub(super) fn start(
     hosts.extend(own_peer.map(|peer| peer.host.clone()));
     hosts.extend(listeners.map(|listener| listener.host.clone()));
     hosts.extend_from_slice(&http.allowed_hosts);
-    HttpServer::start(listener, hosts, monitor.clone())
-        .map(Http::Serving)
-        .map_err(StartError::Thread)
+    HttpServer::start(
+        listener,
+        hosts,
+        monitor.clone(),
+        (http.clone(), security.clone()),
+    )
+    .map(Http::Serving)
+    .map_err(StartError::Thread)
 }

@@ -15,6 +15,7 @@ use crate::controller::decide::spreads_replicas;
 use crate::metadata::record::EndpointRecord;
 use crate::metadata::{MetadataImage, PartitionIndex, Publisher};
 use crate::net::peer::{PeerConnection, PeerError, PeerLimits};
+use crate::security::ClientSecurity;
 use crate::wire::api::ApiKey;
 use crate::wire::frame::encode_request;
 use crate::wire::header::{RequestHeader, decode_response_header};
@@ -45,7 +46,7 @@ enum MeasureError {
 /// Keeps `sizes` up to date. `listener` is the one over which brokers reach each other.
 pub(super) async fn run(
     (raft, metadata): (Raft, Publisher),
-    (settings, listener): (Settings, String),
+    (settings, listener, security): (Settings, String, ClientSecurity),
     sizes: watch::Sender<Option<LogSizes>>,
 ) {
     loop {
@@ -53,7 +54,10 @@ pub(super) async fn run(
         let is_needed = quorum.leader == Some(quorum.node) && spreads_replicas(&settings, &image);
         let measured = if is_needed {
             let warn = |error: &MeasureError| tracing::warn!(%error, "replicas are not balanced: a broker does not tell its sizes");
-            measure(&image, &listener).await.inspect_err(warn).ok()
+            measure(&image, &listener, &security)
+                .await
+                .inspect_err(warn)
+                .ok()
         } else {
             None
         };
@@ -64,11 +68,15 @@ pub(super) async fn run(
 }
 
 /// The largest replica of each partition.
-async fn measure(image: &MetadataImage, listener: &str) -> Result<LogSizes, MeasureError> {
+async fn measure(
+    image: &MetadataImage,
+    listener: &str,
+    security: &ClientSecurity,
+) -> Result<LogSizes, MeasureError> {
     let mut sizes = BTreeMap::new();
     let active = image.brokers().iter().filter(|broker| broker.is_active());
     for endpoint in active.filter_map(|broker| broker.endpoint(listener)) {
-        let frame = ask(endpoint).await?;
+        let frame = ask(endpoint, security).await?;
         let (mut reader, version) = (Reader::new(&frame), API.served().max);
         decode_response_header(&mut reader, API, version)?;
         let directories = DescribeLogDirsResponse::decode(&mut reader, version)?.results;
@@ -85,8 +93,9 @@ async fn measure(image: &MetadataImage, listener: &str) -> Result<LogSizes, Meas
     Ok(Arc::new(sizes))
 }
 
-async fn ask(endpoint: &EndpointRecord) -> Result<Bytes, PeerError> {
-    let connection = PeerConnection::open((&endpoint.host, endpoint.port), LIMITS).await?;
+async fn ask(endpoint: &EndpointRecord, security: &ClientSecurity) -> Result<Bytes, PeerError> {
+    let connection =
+        PeerConnection::open((&endpoint.host, endpoint.port), LIMITS, security).await?;
     let (request, version) = (DescribeLogDirsRequest { topics: None }, API.served().max);
     let encode = |correlation_id| {
         let header = RequestHeader {

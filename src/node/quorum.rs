@@ -35,6 +35,7 @@ use crate::metadata::record::{EndpointRecord, FEATURE_MAX, FEATURE_MIN};
 use crate::metadata::{Incarnation, MetadataImage, Publisher};
 use crate::net::Listener;
 use crate::quorum::{BrokerDoor, Carriers, QuorumConfig, QuorumMember};
+use crate::security::{ClientSecurity, Security};
 use crate::telemetry::counters::Counters;
 
 /// Where the quorum's log lies in the metadata directory.
@@ -69,6 +70,7 @@ struct Setup {
     settings: Settings,
     snapshot_interval: Duration,
     inter_broker_listener: String,
+    to_brokers: ClientSecurity,
     publisher: Publisher,
     counters: Arc<Counters>,
     endings: Endings,
@@ -81,13 +83,15 @@ impl QuorumThread {
         disks: &Disks,
         directories: &Directories,
         (publisher, counters): (&Publisher, &Arc<Counters>),
-        listener: Option<Listener>,
+        (listener, security): (Option<Listener>, &Security),
         endings: Endings,
     ) -> Result<Self, StartError> {
         let quorum = QuorumConfig {
             node: config.node_id,
             directory: directories.metadata().id().uuid(),
             peers: config.peers.clone(),
+            policy: security.quorum.clone(),
+            dialling: security.to_quorum.clone(),
             log_dir: directories.metadata().path().join(DIRECTORY),
             disk: disks.raft.clone(),
             identity: Arc::new(directories.identity()?),
@@ -102,6 +106,7 @@ impl QuorumThread {
             settings: Settings::new(config),
             snapshot_interval: config.snapshot_interval,
             inter_broker_listener: config.inter_broker_listener.clone(),
+            to_brokers: security.to_brokers.clone(),
             publisher: publisher.clone(),
             counters: counters.clone(),
             endings: endings.clone(),
@@ -133,7 +138,12 @@ impl QuorumThread {
     }
 
     /// What requests for the controller need: here, and on another node.
-    pub(super) fn controller(&self, config: &NodeConfig, metadata: &Publisher) -> ControllerSide {
+    pub(super) fn controller(
+        &self,
+        config: &NodeConfig,
+        metadata: &Publisher,
+        security: &Security,
+    ) -> ControllerSide {
         let cluster = self.handles.cluster;
         let cluster_id: Arc<str> = cluster_id(cluster).into();
         let view: Arc<dyn QuorumView> = Arc::new(RaftView(self.handles.raft.clone()));
@@ -148,7 +158,7 @@ impl QuorumThread {
         let channel = ControllerChannel::new(
             service.clone(),
             view.clone(),
-            Box::new(Carriers::new(&config.peers)),
+            Box::new(Carriers::new(&config.peers, &security.to_quorum)),
             self.runtime.clone(),
         );
         let admin = Admin::new(cluster_id, controller, view, channel);
@@ -294,6 +304,7 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
         settings,
         snapshot_interval,
         inter_broker_listener,
+        to_brokers,
         publisher,
         counters,
         endings,
@@ -314,7 +325,7 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
     let (measured, sizes) = watch::channel(None);
     tokio::task::spawn_local(log_sizes::run(
         (member.raft.clone(), publisher.clone()),
-        (settings.clone(), inter_broker_listener),
+        (settings.clone(), inter_broker_listener, to_brokers),
         measured,
     ));
     let driver = Driver::new(node, settings, quorum, publisher, requests, TcpProber);

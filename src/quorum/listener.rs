@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use super::hello::{Hello, PeersDigest};
 use crate::broker::core::Core;
-use crate::broker::reply::{CloseReason, Reply, Response, Service};
+use crate::broker::reply::{CloseReason, Reply, Service};
 use crate::net::CoreStart;
 use crate::wire::private::{PrivateApi, PrivateRequest, encode_answer};
 
@@ -182,10 +182,7 @@ impl Service for Visit {
 
 fn answer(correlation_id: i32, body: &[u8]) -> Reply {
     match encode_answer(correlation_id, body) {
-        Ok(segments) => Reply::Ready(Response {
-            segments,
-            files: Vec::new(),
-        }),
+        Ok(segments) => Reply::Ready(segments.into()),
         Err(error) => Reply::Close(CloseReason::Answer(error)),
     }
 }

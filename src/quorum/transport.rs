@@ -19,6 +19,7 @@ use super::node_id;
 use crate::broker::controller_channel::{Carried, Carry, CarryClass, CarryError};
 use crate::config;
 use crate::net::peer::{PeerError, PeerLimits};
+use crate::security::ClientSecurity;
 use crate::wire::private::PrivateApi;
 use link::{Identity, Link, OpenError};
 
@@ -47,6 +48,7 @@ struct Book {
     /// Where nodes are by what was said at the start, as far as it is known who is there.
     named: Mutex<BTreeMap<NodeId, String>>,
     links: Mutex<Links>,
+    security: ClientSecurity,
 }
 
 type Links = HashMap<(Whom, PrivateApi), Arc<Link>>;
@@ -81,13 +83,14 @@ pub(super) enum AskError {
 
 impl Peers {
     /// Without connections yet; `named` are the peers that the node was started with.
-    pub(super) fn new(named: &[config::Peer]) -> Self {
+    pub(super) fn new(named: &[config::Peer], security: &ClientSecurity) -> Self {
         let named = named
             .iter()
             .filter_map(|peer| Some((node_id(peer.id?), peer.address())));
         Self(Arc::new(Book {
             named: Mutex::new(named.collect()),
             links: Mutex::default(),
+            security: security.clone(),
         }))
     }
 
@@ -104,7 +107,12 @@ impl Peers {
                 PrivateApi::Forward => FORWARD_LIMITS,
                 _ => LIMITS,
             };
-            Arc::new(Link::new(whom.addresses.clone(), whom.addressee, limits))
+            Arc::new(Link::new(
+                whom.addresses.clone(),
+                whom.addressee,
+                limits,
+                self.0.security.clone(),
+            ))
         });
         Arc::clone(link)
     }
@@ -181,8 +189,8 @@ pub struct Carriers(Peers);
 
 impl Carriers {
     /// No connection yet; these are the nodes that were named at the start.
-    pub fn new(named: &[config::Peer]) -> Self {
-        Self(Peers::new(named))
+    pub fn new(named: &[config::Peer], security: &ClientSecurity) -> Self {
+        Self(Peers::new(named, security))
     }
 }
 
@@ -286,7 +294,7 @@ mod tests {
     async fn a_node_is_found_though_another_listens_where_peers_says() {
         let (other, right) = (node(7).await, node(8).await);
         let peer = member(8, &right);
-        let peers = Peers::new(&named(&other));
+        let peers = Peers::new(&named(&other), &ClientSecurity::default());
         let call = || {
             Transport::call(
                 &peers,
@@ -301,7 +309,7 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(call().await.unwrap(), 8_u128.to_be_bytes());
         }
-        let carriers = Carriers::new(&named(&other));
+        let carriers = Carriers::new(&named(&other), &ClientSecurity::default());
         let call = || carriers.carry(&peer, CarryClass::Lifecycle, b"register", WITHIN);
         assert!(matches!(call().await, Err(CarryError::NotSent(_))));
         assert_eq!(call().await.unwrap(), 8_u128.to_be_bytes());
@@ -314,7 +322,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         tokio::spawn(async move { while listener.accept().await.is_ok() {} });
-        let peers = Peers::new(&[]);
+        let peers = Peers::new(&[], &ClientSecurity::default());
         let peer = member(8, &address);
         for class in [CallClass::Consensus, CallClass::Snapshot] {
             let called = Transport::call(&peers, &peer, class, b"vote".to_vec(), WITHIN).await;

@@ -84,6 +84,16 @@ pub fn encode_request(
     writer.finish()
 }
 
+/// Bytes in a frame, without a header: the SASL messages after a handshake of version 0.
+///
+/// # Errors
+/// They are longer than a frame can be.
+pub fn encode_bare(bytes: &[u8]) -> Result<Segments, EncodeError> {
+    let mut writer = Writer::frame();
+    writer.raw(bytes);
+    writer.finish()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

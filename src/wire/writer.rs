@@ -74,6 +74,8 @@ pub struct Writer {
     is_frame: bool,
     is_flexible: bool,
     error_codes: Vec<(ErrorCode, u64)>,
+    /// The least that a field `throttle_time_ms` says.
+    throttle_ms: Option<i32>,
     error: Option<EncodeError>,
 }
 
@@ -187,6 +189,16 @@ impl Writer {
             }
         }
         self.i16(value.code());
+    }
+
+    /// Has the response tell its client to wait at least this long, if its version has a field for that.
+    pub fn set_throttle(&mut self, throttle_ms: i32) {
+        self.throttle_ms = Some(throttle_ms);
+    }
+
+    /// The field `throttle_time_ms`.
+    pub fn throttle_time(&mut self, value: i32) {
+        self.i32(self.throttle_ms.map_or(value, |least| least.max(value)));
     }
 
     /// The errors that the message has, and how often each.

@@ -192,6 +192,17 @@ dispatch! {
         DescribeLogDirs describe_log_dirs DescribeLogDirsRequest DescribeLogDirsResponse,
         CreatePartitions create_partitions CreatePartitionsRequest CreatePartitionsResponse,
         ElectLeaders elect_leaders ElectLeadersRequest ElectLeadersResponse,
+        AlterUserScramCredentials alter_user_scram_credentials
+            AlterUserScramCredentialsRequest AlterUserScramCredentialsResponse,
+        DescribeUserScramCredentials describe_user_scram_credentials
+            DescribeUserScramCredentialsRequest DescribeUserScramCredentialsResponse,
+        AlterClientQuotas alter_client_quotas AlterClientQuotasRequest AlterClientQuotasResponse,
+        DescribeClientQuotas describe_client_quotas DescribeClientQuotasRequest DescribeClientQuotasResponse,
+        SaslAuthenticate sasl_authenticate SaslAuthenticateRequest SaslAuthenticateResponse,
+        DeleteAcls delete_acls DeleteAclsRequest DeleteAclsResponse,
+        CreateAcls create_acls CreateAclsRequest CreateAclsResponse,
+        DescribeAcls describe_acls DescribeAclsRequest DescribeAclsResponse,
+        SaslHandshake sasl_handshake SaslHandshakeRequest SaslHandshakeResponse,
         FindCoordinator find_coordinator FindCoordinatorRequest FindCoordinatorResponse,
         IncrementalAlterConfigs incremental_alter_configs
             IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse,

@@ -200,11 +200,7 @@ impl Emitter<'_> {
         } else {
             ""
         };
-        let eq = if self.own.fields.iter().any(|f| f.kind == Kind::F64) {
-            ""
-        } else {
-            ", Eq"
-        };
+        let eq = if self.has_float(self.own) { "" } else { ", Eq" };
         let _ = writeln!(out, "#[derive(Clone, Debug, PartialEq{eq}{default})]");
         let generics = if self.borrows(self.own) { "<'a>" } else { "" };
         let open = if self.own.fields.is_empty() {
@@ -378,6 +374,13 @@ impl Emitter<'_> {
         })
     }
 
+    fn has_float(&self, own: &Struct) -> bool {
+        own.fields.iter().any(|field| match &field.kind {
+            Kind::Struct(name) => self.has_float(self.message.find(name)),
+            kind => *kind == Kind::F64,
+        })
+    }
+
     fn derives_default(&self) -> bool {
         self.own
             .fields
@@ -515,6 +518,7 @@ fn write(field: &Field) -> String {
         (kind @ (Kind::Text | Kind::Bytes), None) => {
             format!("w.{}(&self.{name})", method(kind))
         }
+        (Kind::I32, None) if name == "throttle_time_ms" => format!("w.throttle_time(self.{name})"),
         (kind, None) => format!("w.{}(self.{name})", method(kind)),
     }
 }

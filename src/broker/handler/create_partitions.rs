@@ -11,6 +11,9 @@ use crate::wire::messages::create_partitions::{
     CreatePartitionsTopicResult,
 };
 
+/// From this version on a client over its quota of mutations is refused instead of slowed down.
+const QUOTA_ERROR_SINCE: i16 = 3;
+
 pub(crate) async fn handle<'r>(
     cx: &Context,
     request: CreatePartitionsRequest<'r>,
@@ -19,6 +22,20 @@ pub(crate) async fn handle<'r>(
         authorize(cx, Operation::Alter, Resource::Topic(&topic.name))
     };
     let (allowed, refused): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(may_alter);
+    let image = cx.broker.metadata.image();
+    let more = |topic: &CreatePartitionsTopic<'r>| {
+        let present = image
+            .topics()
+            .by_name(&topic.name)
+            .map_or(0, |known| known.partitions().count());
+        u64::try_from(topic.count)
+            .unwrap_or(0)
+            .saturating_sub(present as u64)
+    };
+    let mut mutations = cx.mutations(QUOTA_ERROR_SINCE);
+    let (allowed, throttled): (Vec<_>, Vec<_>) = allowed
+        .into_iter()
+        .partition(|topic| mutations.admit(more(topic)));
     let command = CreatePartitions {
         topics: allowed.iter().map(more_partitions).collect(),
         validate_only: request.validate_only,
@@ -38,6 +55,11 @@ pub(crate) async fn handle<'r>(
             .collect(),
         Err(error) => vec![(error.code, Some(error.message)); allowed.len()],
     };
+    let grown = allowed
+        .iter()
+        .zip(&codes)
+        .filter(|(_, (code, _))| !code.is_error() && !request.validate_only);
+    mutations.settle(grown.map(|(topic, _)| more(topic)).sum());
     let mut answered = BTreeSet::new();
     let mut results: Vec<CreatePartitionsTopicResult<'r>> = Vec::with_capacity(codes.len());
     for (topic, (error_code, message)) in allowed.into_iter().zip(codes) {
@@ -50,15 +72,16 @@ pub(crate) async fn handle<'r>(
             });
         }
     }
-    results.extend(
-        refused
-            .into_iter()
-            .map(|topic| CreatePartitionsTopicResult {
-                name: topic.name,
-                error_code: ErrorCode::TopicAuthorizationFailed,
-                error_message: None,
-            }),
-    );
+    for (topics, error_code) in [
+        (refused, ErrorCode::TopicAuthorizationFailed),
+        (throttled, ErrorCode::ThrottlingQuotaExceeded),
+    ] {
+        results.extend(topics.into_iter().map(|topic| CreatePartitionsTopicResult {
+            name: topic.name,
+            error_code,
+            error_message: None,
+        }));
+    }
     CreatePartitionsResponse {
         throttle_time_ms: 0,
         results,

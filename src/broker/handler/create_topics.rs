@@ -10,6 +10,8 @@ use crate::config::describe;
 use crate::controller::command::{
     Assignment, CreateTopicError, CreateTopics, CreatedTopic, NewTopic,
 };
+use crate::metadata::is_internal;
+use crate::security::principal;
 use crate::wire::api::ApiKey;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::header::decode_response_header;
@@ -21,6 +23,8 @@ use crate::wire::reader::{DecodeError, Reader};
 
 /// Longer than a controller's change takes; who asks for a topic by needing it names no time.
 const CREATE_TIMEOUT_MS: i32 = 5_000;
+/// From this version on a client over its quota of mutations is refused instead of slowed down.
+const QUOTA_ERROR_SINCE: i16 = 6;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -31,6 +35,10 @@ pub(crate) async fn handle<'r>(
         may_create_all || authorize(cx, Operation::Create, Resource::Topic(&topic.name))
     };
     let (allowed, refused): (Vec<_>, Vec<_>) = request.topics.iter().partition(may_create);
+    let mut mutations = cx.mutations(QUOTA_ERROR_SINCE);
+    let is_within_quota = |topic: &&CreatableTopic<'r>| mutations.admit(partition_count(cx, topic));
+    let (allowed, throttled): (Vec<_>, Vec<_>) = allowed.into_iter().partition(is_within_quota);
+    let mut made = 0;
     let command = CreateTopics {
         topics: allowed.iter().map(|topic| new_topic(topic)).collect(),
         validate_only: request.validate_only,
@@ -40,6 +48,13 @@ pub(crate) async fn handle<'r>(
     match cx.ask(request.timeout_ms, created).await {
         Ok(outcome) => {
             cx.broker.caught_up().await;
+            if !request.validate_only {
+                made = outcome
+                    .iter()
+                    .flatten()
+                    .map(|topic| u64::from(topic.partitions.unsigned_abs()))
+                    .sum();
+            }
             // A name that stands in the request twice is answered once: the answer is a set.
             let mut answered = BTreeSet::new();
             let results = allowed.into_iter().zip(outcome);
@@ -53,6 +68,13 @@ pub(crate) async fn handle<'r>(
             ..CreatableTopicResult::default()
         })),
     }
+    mutations.settle(made);
+    topics.extend(throttled.into_iter().map(|topic| CreatableTopicResult {
+        name: topic.name.clone(),
+        error_code: ErrorCode::ThrottlingQuotaExceeded,
+        error_message: Some(ErrorCode::ThrottlingQuotaExceeded.message().into()),
+        ..CreatableTopicResult::default()
+    }));
     topics.extend(refused.into_iter().map(|topic| CreatableTopicResult {
         name: topic.name.clone(),
         error_code: ErrorCode::TopicAuthorizationFailed,
@@ -62,6 +84,20 @@ pub(crate) async fn handle<'r>(
     CreateTopicsResponse {
         throttle_time_ms: 0,
         topics,
+    }
+}
+
+fn partition_count(cx: &Context, topic: &CreatableTopic<'_>) -> u64 {
+    match u64::try_from(topic.num_partitions) {
+        Ok(count) => count,
+        Err(_) if topic.assignments.is_empty() => cx
+            .broker
+            .config
+            .broker
+            .partitions_default
+            .unsigned_abs()
+            .into(),
+        Err(_) => topic.assignments.len() as u64,
     }
 }
 
@@ -85,7 +121,12 @@ pub(super) async fn create_needed(
         timeout_ms: CREATE_TIMEOUT_MS,
         validate_only: false,
     };
-    let connection = ConnectionContext::clone(&cx.connection);
+    // The cluster needs its own topics, whoever happens to ask first.
+    let connection = if request.topics.iter().all(|topic| is_internal(&topic.name)) {
+        ConnectionContext::of_node(principal::NODE)
+    } else {
+        ConnectionContext::clone(&cx.connection)
+    };
     let dispatcher = Dispatcher::new(cx.broker.clone(), cx.core.clone(), connection);
     let answer = dispatcher.ask(&request).await.unwrap_or_default();
     let mut refusals = BTreeMap::new();
@@ -96,7 +137,9 @@ pub(super) async fn create_needed(
                     // Somebody else was faster.
                     ErrorCode::None | ErrorCode::TopicAlreadyExists => {}
                     // It may come into being yet: "unknown" is what makes clients look again.
-                    ErrorCode::NotController | ErrorCode::RequestTimedOut => {
+                    ErrorCode::NotController
+                    | ErrorCode::RequestTimedOut
+                    | ErrorCode::ThrottlingQuotaExceeded => {
                         let (name, reason) = (topic.name, topic.error_message);
                         tracing::info!(%name, reason = reason.as_deref(), "a topic was not created");
                     }

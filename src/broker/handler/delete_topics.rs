@@ -15,6 +15,8 @@ use crate::wire::messages::delete_topics::{
 
 /// The first version that can name topics by id.
 const IDS_SINCE: i16 = 6;
+/// From this version on a client over its quota of mutations is refused instead of slowed down.
+const QUOTA_ERROR_SINCE: i16 = 5;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -34,8 +36,16 @@ pub(crate) async fn handle<'r>(
     let image = cx.broker.metadata.image();
     let mut responses = Vec::with_capacity(states.len());
     let mut asked = Vec::with_capacity(states.len());
+    let mut mutations = cx.mutations(QUOTA_ERROR_SINCE);
     for state in states {
-        match check(cx, &image, &state) {
+        let checked = check(cx, &image, &state).and_then(|topic| {
+            let code = ErrorCode::ThrottlingQuotaExceeded;
+            let is_admitted = mutations.admit(partition_count(&image, &topic));
+            is_admitted
+                .then_some(topic)
+                .ok_or_else(|| (code, code.message()))
+        });
+        match checked {
             Ok(topic) => asked.push((state, topic)),
             Err((error_code, message)) => {
                 let (name, topic_id) = (state.name, state.topic_id);
@@ -59,13 +69,21 @@ pub(crate) async fn handle<'r>(
     if outcome.is_ok() {
         cx.broker.caught_up().await;
     }
-    let results = match outcome {
+    let results: Vec<_> = match outcome {
         Ok(outcome) => outcome
             .into_iter()
             .map(|result| result.map_err(|error| (error.code(cx.version), error.to_string())))
             .collect(),
         Err(error) => vec![Err((error.code, error.message)); asked.len()],
     };
+    let gone = asked
+        .iter()
+        .zip(&results)
+        .filter(|(_, result)| result.is_ok());
+    mutations.settle(
+        gone.map(|((_, topic), _)| partition_count(&image, topic))
+            .sum(),
+    );
     for ((state, _), result) in asked.into_iter().zip(results) {
         responses.push(match result {
             Ok(topic) => DeletableTopicResult {
@@ -86,6 +104,14 @@ pub(crate) async fn handle<'r>(
         throttle_time_ms: 0,
         responses,
     }
+}
+
+fn partition_count(image: &MetadataImage, topic: &TopicRef) -> u64 {
+    let found = match topic {
+        TopicRef::Name(name) => image.topics().by_name(name),
+        TopicRef::Id(id) => image.topics().by_id(*id),
+    };
+    found.map_or(0, |topic| topic.partitions().count() as u64)
 }
 
 fn check(

@@ -5,12 +5,13 @@ use std::borrow::Cow;
 use crate::broker::authorize::Operation;
 use crate::broker::context::Context;
 use crate::broker::handler::config_resource::{check_access, named};
-use crate::broker::handler::loggers;
+use crate::broker::handler::{access_status, loggers};
 use crate::config::describe::{self, ConfigEntry};
 use crate::config::{Layers, StaticConfig};
 use crate::controller::command::{AlterConfigsError, NamedResource};
 use crate::controller::decide::check_name;
 use crate::metadata::BrokerId;
+use crate::security::access::STATUS_RESOURCE;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
@@ -80,6 +81,10 @@ fn entries(cx: &Context, resource: &NamedResource) -> Result<Vec<ConfigEntry>, R
         NamedResource::Broker(name) => broker(cx, name),
         NamedResource::Group(name) => group(cx, name),
         NamedResource::Loggers(broker) => loggers::entries(cx, broker),
+        NamedResource::Other {
+            kind: STATUS_RESOURCE,
+            ..
+        } => Ok(access_status::entries(cx)),
         NamedResource::Other { kind, .. } => {
             let error = AlterConfigsError::UnsupportedResource { kind: *kind };
             Err((ErrorCode::InvalidRequest, Some(error.to_string().into())))

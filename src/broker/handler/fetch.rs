@@ -193,6 +193,8 @@ fn decode(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
     });
     let max_bytes = u64::try_from(request.max_bytes).unwrap_or(0);
     let max_bytes = max_bytes.min(u64::from(cx.broker.config.broker.fetch_size_max));
+    let quota = cx.fetch_quota().filter(|_| follower.is_none());
+    let max_bytes = quota.map_or(max_bytes, |quota| quota.min(max_bytes));
     let mut session = SessionAsk {
         session_id: request.session_id,
         session_epoch: request.session_epoch,

@@ -1,6 +1,6 @@
 //! `InitProducerId`: an id for an idempotent producer, out of this broker's block.
 
-use crate::broker::authorize::{Operation, Resource, authorize};
+use crate::broker::authorize::{Operation, Resource, authorize, may_write_any_topic};
 use crate::broker::context::Context;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
@@ -12,7 +12,7 @@ pub(crate) async fn handle(
     if let Some(id) = &request.transactional_id {
         return refused(transactional(cx, id));
     }
-    if !authorize(cx, Operation::IdempotentWrite, Resource::Cluster) {
+    if !may_write_any_topic(cx) && !authorize(cx, Operation::IdempotentWrite, Resource::Cluster) {
         return refused(ErrorCode::ClusterAuthorizationFailed);
     }
     // KIP-360: a producer to continue is named by both, or by neither.

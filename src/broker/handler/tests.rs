@@ -21,7 +21,7 @@ use tokio::task::LocalSet;
 
 use super::*;
 use crate::broker::admin::Admin;
-use crate::broker::context::{ANONYMOUS, ConnectionContext, Learned};
+use crate::broker::context::ConnectionContext;
 use crate::broker::controller_channel::{
     Carried, Carry, CarryClass, CarryError, ControllerChannel,
 };
@@ -35,6 +35,8 @@ use crate::controller::{QuorumView, Settings};
 use crate::metadata::{BrokerId, Publisher};
 use crate::replica::replicas::Outbound;
 use crate::replica::{ReplicaMap, Replicas, worker};
+use crate::security::Security;
+use crate::security::principal::ANONYMOUS;
 use crate::wire::error_code::ErrorCode;
 
 const CLUSTER_ID: &str = "a-cluster-of-one";
@@ -138,11 +140,13 @@ pub(super) fn with_world<F: Future<Output = ()>>(
             counters: Arc::default(),
         };
         let replicas = Replicas::new(id(1), map, dirs, settings, outbound);
+        let security = Security::start(&config, &publisher).unwrap();
         let broker = Arc::new(Broker::new(
             config,
             publisher.clone(),
             admin,
             Arc::new(replicas),
+            security,
         ));
         broker.coordinators.start().unwrap();
         tokio::task::spawn_local(apply::run(broker.clone(), publisher.subscribe()));
@@ -169,13 +173,11 @@ impl World {
         Context {
             broker: self.broker.clone(),
             core: self.core.clone(),
-            connection: Rc::new(ConnectionContext {
-                listener: listener.into(),
-                peer: ([127, 0, 0, 1], 4242).into(),
-                principal: ANONYMOUS.into(),
-                is_forwarded: false,
-                learned: Learned::default(),
-            }),
+            connection: Rc::new(ConnectionContext::new(
+                listener.into(),
+                ([127, 0, 0, 1], 4242).into(),
+                ANONYMOUS.into(),
+            )),
             api,
             version,
             correlation_id: 7,

@@ -39,7 +39,12 @@ impl Connection {
             connect: within,
             unacknowledged: None,
         };
-        let peer = PeerConnection::open((&address.host, address.port), limits).await;
+        let peer = PeerConnection::open(
+            (&address.host, address.port),
+            limits,
+            &crate::security::ClientSecurity::default(),
+        )
+        .await;
         let peer = peer.map_err(|error| failed(address, ApiKey::ApiVersions, error))?;
         let mut connection = Self {
             address: address.clone(),
@@ -96,6 +101,10 @@ fn failed(address: &HostPort, api: ApiKey, error: PeerError) -> ClientError {
     let address = address.clone();
     match error {
         PeerError::Connect(cause) => ClientError::Connect { address, cause },
+        PeerError::Tls(reason) | PeerError::Login(reason) => ClientError::Closed {
+            address,
+            cause: std::io::Error::other(reason),
+        },
         PeerError::Closed(cause) => ClientError::Closed { address, cause },
         PeerError::Timeout { after } => ClientError::Timeout {
             address,

@@ -42,7 +42,7 @@ pub(super) fn run(options: &Options) -> Result<()> {
     let file = options.start.config_file.clone();
     let config = NodeConfig::load(&Sources::with_process_env(options.start.settings()?, file))?;
     let settings = config.values.iter().map(|(key, value)| {
-        let known = broker_keys::find(key);
+        let known = broker_keys::find_given(key);
         Setting {
             key: key.to_owned(),
             value: known

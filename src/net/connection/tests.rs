@@ -179,6 +179,7 @@ impl Node {
         let config = ListenerConfig {
             core_count: 2,
             quota: Arc::new(ConnectionQuota::new(connection_count_max, usize::MAX)),
+            policy: Arc::default(),
             in_flight_bytes: 4 << 20,
             connection,
             grace: Duration::from_secs(5),

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use crate::net::peer::{PeerConnection, PeerError, PeerLimits};
 use crate::quorum::hello::{Hello, HelloError};
 use crate::quorum::node_id;
+use crate::security::ClientSecurity;
 use crate::wire::private::{PrivateApi, PrivateRequest, answer_body};
 
 /// How long a node may take to say who it is.
@@ -45,6 +46,7 @@ pub(super) struct Link {
     /// The node and directory that must answer; `None` takes any.
     addressee: Option<Identity>,
     limits: PeerLimits,
+    security: ClientSecurity,
     /// Which of the addresses is tried next.
     next: AtomicUsize,
     /// What came of the last opening, or will.
@@ -79,11 +81,13 @@ impl Link {
         addresses: Vec<String>,
         addressee: Option<Identity>,
         limits: PeerLimits,
+        security: ClientSecurity,
     ) -> Self {
         Self {
             addresses,
             addressee,
             limits,
+            security,
             next: AtomicUsize::new(0),
             last: Mutex::new(None),
         }
@@ -132,7 +136,8 @@ impl Link {
     }
 
     async fn reach(&self, address: &str) -> Result<PeerConnection, OpenError> {
-        let connection = PeerConnection::open(host_port(address), self.limits).await;
+        let connection =
+            PeerConnection::open(host_port(address), self.limits, &self.security).await;
         let connection = connection.map_err(|source| OpenError::Connect {
             address: address.to_owned(),
             source,
@@ -223,7 +228,12 @@ mod tests {
     async fn a_caller_that_gives_up_stops_no_opening() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let link = Arc::new(Link::new(vec![address], None, LIMITS));
+        let link = Arc::new(Link::new(
+            vec![address],
+            None,
+            LIMITS,
+            ClientSecurity::default(),
+        ));
         for _ in 0..1000 {
             // Its time is over when it is first polled.
             if link.connected(Duration::ZERO).await.is_ok() {

@@ -105,7 +105,7 @@ impl<'a> AlterConfigsResponse<'a> {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 2);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.array(&self.responses, |w, e| e.encode(w, v));
         w.no_tags();
     }

@@ -157,7 +157,7 @@ impl AlterPartitionResponse {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(true);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.error_code(self.error_code);
         w.array(&self.topics, |w, e| e.encode(w, v));
         w.no_tags();

@@ -130,7 +130,7 @@ impl<'a> AlterPartitionReassignmentsResponse<'a> {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(true);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         if v >= 1 {
             w.bool(self.allow_replication_factor_change);
         }

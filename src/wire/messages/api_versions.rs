@@ -116,7 +116,7 @@ impl<'a> ApiVersionsResponse<'a> {
         w.error_code(self.error_code);
         w.array(&self.api_keys, |w, e| e.encode(w, v));
         if v >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         let has_supported_features = v >= 3 && !self.supported_features.is_empty();
         let has_finalized_features_epoch = v >= 3 && self.finalized_features_epoch != -1;

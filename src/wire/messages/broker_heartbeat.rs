@@ -105,7 +105,7 @@ impl BrokerHeartbeatResponse {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(true);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.error_code(self.error_code);
         w.bool(self.is_caught_up);
         w.bool(self.is_fenced);

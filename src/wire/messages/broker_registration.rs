@@ -163,7 +163,7 @@ impl BrokerRegistrationResponse {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(true);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.error_code(self.error_code);
         w.i64(self.broker_epoch);
         w.no_tags();

@@ -49,7 +49,7 @@ impl<'a> ConsumerGroupDescribeResponse<'a> {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(true);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.array(&self.groups, |w, e| e.encode(w, v));
         w.no_tags();
     }

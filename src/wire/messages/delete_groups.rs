@@ -46,7 +46,7 @@ impl<'a> DeleteGroupsResponse<'a> {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 2);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.array(&self.results, |w, e| e.encode(w, v));
         w.no_tags();
     }

@@ -93,7 +93,7 @@ impl<'a> DeleteRecordsResponse<'a> {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 2);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.array(&self.topics, |w, e| e.encode(w, v));
         w.no_tags();
     }

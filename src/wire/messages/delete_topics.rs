@@ -82,7 +82,7 @@ impl<'a> DeleteTopicsResponse<'a> {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 4);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.array(&self.responses, |w, e| e.encode(w, v));
         w.no_tags();
     }

@@ -99,7 +99,7 @@ impl<'a> DescribeClusterResponse<'a> {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(true);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.error_code(self.error_code);
         w.nullable_string(true, self.error_message.as_deref());
         if v >= 1 {

@@ -105,7 +105,7 @@ impl<'a> DescribeTopicPartitionsResponse<'a> {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(true);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.array(&self.topics, |w, e| e.encode(w, v));
         w.nullable_struct(self.next_cursor.as_ref(), |w, e| e.encode(w, v));
         w.no_tags();

@@ -92,7 +92,7 @@ impl<'a> ElectLeadersResponse<'a> {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 2);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         if v >= 1 {
             w.error_code(self.error_code);
         }

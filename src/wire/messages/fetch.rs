@@ -319,7 +319,7 @@ impl<'a> FetchResponse<'a> {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 12);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         if v >= 7 {
             w.error_code(self.error_code);
         }

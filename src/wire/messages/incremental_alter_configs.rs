@@ -109,7 +109,7 @@ impl<'a> IncrementalAlterConfigsResponse<'a> {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 1);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.array(&self.responses, |w, e| e.encode(w, v));
         w.no_tags();
     }

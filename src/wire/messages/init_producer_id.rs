@@ -115,7 +115,7 @@ impl InitProducerIdResponse {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 2);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.error_code(self.error_code);
         w.i64(self.producer_id);
         w.i16(self.producer_epoch);

@@ -153,7 +153,7 @@ impl<'a> JoinGroupResponse<'a> {
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 6);
         if v >= 2 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         w.error_code(self.error_code);
         w.i32(self.generation_id);

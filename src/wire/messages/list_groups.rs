@@ -62,7 +62,7 @@ impl<'a> ListGroupsResponse<'a> {
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 3);
         if v >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         w.error_code(self.error_code);
         w.array(&self.groups, |w, e| e.encode(w, v));

@@ -127,7 +127,7 @@ impl<'a> ListOffsetsResponse<'a> {
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 6);
         if v >= 2 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         w.array(&self.topics, |w, e| e.encode(w, v));
         w.no_tags();

@@ -148,7 +148,7 @@ impl<'a> MetadataResponse<'a> {
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 9);
         if v >= 3 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         w.array(&self.brokers, |w, e| e.encode(w, v));
         if v >= 2 {

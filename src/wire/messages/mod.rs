@@ -21,6 +21,8 @@ use crate::wire::{
 #[rustfmt::skip]
 pub mod allocate_producer_ids;
 #[rustfmt::skip]
+pub mod alter_client_quotas;
+#[rustfmt::skip]
 pub mod alter_configs;
 #[rustfmt::skip]
 pub mod alter_partition;
@@ -28,6 +30,8 @@ pub mod alter_partition;
 pub mod alter_partition_reassignments;
 #[rustfmt::skip]
 pub mod alter_replica_log_dirs;
+#[rustfmt::skip]
+pub mod alter_user_scram_credentials;
 #[rustfmt::skip]
 pub mod api_versions;
 #[rustfmt::skip]
@@ -41,16 +45,24 @@ pub mod consumer_group_describe;
 #[rustfmt::skip]
 pub mod consumer_group_heartbeat;
 #[rustfmt::skip]
+pub mod create_acls;
+#[rustfmt::skip]
 pub mod create_partitions;
 #[rustfmt::skip]
 pub mod create_topics;
 pub mod data;
+#[rustfmt::skip]
+pub mod delete_acls;
 #[rustfmt::skip]
 pub mod delete_groups;
 #[rustfmt::skip]
 pub mod delete_records;
 #[rustfmt::skip]
 pub mod delete_topics;
+#[rustfmt::skip]
+pub mod describe_acls;
+#[rustfmt::skip]
+pub mod describe_client_quotas;
 #[rustfmt::skip]
 pub mod describe_cluster;
 #[rustfmt::skip]
@@ -63,6 +75,8 @@ pub mod describe_log_dirs;
 pub mod describe_quorum;
 #[rustfmt::skip]
 pub mod describe_topic_partitions;
+#[rustfmt::skip]
+pub mod describe_user_scram_credentials;
 #[rustfmt::skip]
 pub mod elect_leaders;
 #[rustfmt::skip]
@@ -99,6 +113,10 @@ pub mod offset_fetch;
 pub mod offset_for_leader_epoch;
 #[rustfmt::skip]
 pub mod produce;
+#[rustfmt::skip]
+pub mod sasl_authenticate;
+#[rustfmt::skip]
+pub mod sasl_handshake;
 #[rustfmt::skip]
 pub mod sync_group;
 #[rustfmt::skip]

@@ -161,7 +161,7 @@ impl<'a> OffsetCommitResponse<'a> {
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 8);
         if v >= 3 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         w.array(&self.topics, |w, e| e.encode(w, v));
         w.no_tags();

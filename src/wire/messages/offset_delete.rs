@@ -86,7 +86,7 @@ impl<'a> OffsetDeleteResponse<'a> {
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(false);
         w.error_code(self.error_code);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.array(&self.topics, |w, e| e.encode(w, v));
     }
 }

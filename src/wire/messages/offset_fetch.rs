@@ -197,7 +197,7 @@ impl<'a> OffsetFetchResponse<'a> {
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 6);
         if v >= 3 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         if v <= 7 {
             w.array(&self.topics, |w, e| e.encode(w, v));

@@ -119,7 +119,7 @@ impl<'a> OffsetForLeaderEpochResponse<'a> {
 
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 4);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.array(&self.topics, |w, e| e.encode(w, v));
         w.no_tags();
     }

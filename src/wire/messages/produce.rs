@@ -125,7 +125,7 @@ impl<'a> ProduceResponse<'a> {
         w.set_flexible(v >= 9);
         w.array(&self.responses, |w, e| e.encode(w, v));
         if v >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         let has_node_endpoints = v >= 10 && !self.node_endpoints.is_empty();
         w.tag_count(&[has_node_endpoints]);

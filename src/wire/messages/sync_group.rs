@@ -111,7 +111,7 @@ impl<'a> SyncGroupResponse<'a> {
     pub fn encode(&self, w: &mut Writer, v: i16) {
         w.set_flexible(v >= 4);
         if v >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         w.error_code(self.error_code);
         if v >= 5 {

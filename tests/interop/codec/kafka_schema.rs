@@ -13,26 +13,19 @@ const NOT_SERVED: &[&str] = &[
     "AddOffsetsToTxn",
     "AddPartitionsToTxn",
     "AddRaftVoter",
-    "AlterClientQuotas",
     "AlterPartitionReassignments",
     "AlterReplicaLogDirs",
     "AlterShareGroupOffsets",
-    "AlterUserScramCredentials",
     "BeginQuorumEpoch",
     "ControlledShutdown",
     "ControllerRegistration",
-    "CreateAcls",
     "CreateDelegationToken",
-    "DeleteAcls",
     "DeleteShareGroupOffsets",
     "DeleteShareGroupState",
-    "DescribeAcls",
-    "DescribeClientQuotas",
     "DescribeDelegationToken",
     "DescribeProducers",
     "DescribeShareGroupOffsets",
     "DescribeTransactions",
-    "DescribeUserScramCredentials",
     "EndQuorumEpoch",
     "EndTxn",
     "Envelope",
@@ -48,8 +41,6 @@ const NOT_SERVED: &[&str] = &[
     "ReadShareGroupStateSummary",
     "RemoveRaftVoter",
     "RenewDelegationToken",
-    "SaslAuthenticate",
-    "SaslHandshake",
     "ShareAcknowledge",
     "ShareFetch",
     "ShareGroupDescribe",
@@ -260,6 +251,8 @@ impl Comparison<'_> {
         let names: Vec<_> = theirs
             .iter()
             .map(|field| snake_case(field["name"].as_str().unwrap()))
+            // A keyword of Rust.
+            .map(|name| if name == "match" { "matched".to_owned() } else { name })
             .collect();
         let own_names: Vec<_> = own.fields.iter().map(|field| field.name.clone()).collect();
         assert_eq!(own_names, names, "{} {}", self.ours.root().name, own.name);

@@ -423,7 +423,13 @@ fn a_request_that_is_none_is_passed_on_once() {
         let admin = Admin::new(CLUSTER_ID.into(), controller, quorum, channel);
         let (config, metadata) = (world.broker.config.clone(), world.broker.metadata.clone());
         let replicas = world.broker.replicas.clone();
-        let broker = Arc::new(Broker::new(config, metadata, admin, replicas));
+        let broker = Arc::new(Broker::new(
+            config,
+            metadata,
+            admin,
+            replicas,
+            world.broker.security.clone(),
+        ));
         let connection = world.context(ApiKey::CreateTopics, 7).connection;
         let connection = ConnectionContext::clone(&connection);
         let dispatcher = Dispatcher::new(broker, world.core.clone(), connection);

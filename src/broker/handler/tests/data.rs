@@ -54,13 +54,11 @@ struct Client {
 
 impl World {
     fn client(&self) -> Client {
-        let connection = ConnectionContext {
-            listener: "PLAINTEXT".into(),
-            peer: ([127, 0, 0, 1], 4242).into(),
-            principal: ANONYMOUS.into(),
-            is_forwarded: false,
-            learned: Learned::default(),
-        };
+        let connection = ConnectionContext::new(
+            "PLAINTEXT".into(),
+            ([127, 0, 0, 1], 4242).into(),
+            ANONYMOUS.into(),
+        );
         let dispatcher = Dispatcher::new(self.broker.clone(), self.core.clone(), connection);
         Client { dispatcher }
     }

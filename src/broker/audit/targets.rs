@@ -1,0 +1,414 @@
+//! Which requests are administrative, and what each was about: read from the request and its response.
+
+use std::collections::BTreeMap;
+
+use crate::broker::handler::acl_fields;
+use crate::broker::handler::config_resource::{BROKER, GROUP, TOPIC};
+use crate::config::{broker_keys, group_keys, topic_keys};
+use crate::controller::command::LOGGERS;
+use crate::metadata::credential::ScramHash;
+use crate::wire::api::ApiKey;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages as m;
+use crate::wire::reader::{DecodeError, Reader};
+
+/// One thing that a request was about, and what became of it.
+pub(super) struct Target {
+    pub(super) name: String,
+    pub(super) detail: Option<String>,
+    pub(super) error: ErrorCode,
+}
+
+/// Takes the bodies of the request and of the response, and their version.
+type Read = fn(&mut Reader<'_>, &mut Reader<'_>, i16) -> Result<Vec<Target>, DecodeError>;
+
+fn target(name: String, detail: impl Into<Option<String>>, error: ErrorCode) -> Target {
+    let detail = detail.into().filter(|detail: &String| !detail.is_empty());
+    Target {
+        name,
+        detail,
+        error,
+    }
+}
+
+/// Marks what was only checked.
+fn checked(validate_only: bool, mut targets: Vec<Target>) -> Vec<Target> {
+    for target in targets.iter_mut().filter(|_| validate_only) {
+        target.detail = Some(
+            format!("validate only {}", target.detail.take().unwrap_or_default())
+                .trim_end()
+                .to_owned(),
+        );
+    }
+    targets
+}
+
+/// A function of the decoded request and response.
+macro_rules! read {
+    ($module:ident :: $request:ident, $response:ident, |$asked:pat_param, $told:ident| $targets:expr) => {
+        |request, response, version| {
+            let $asked = m::$module::$request::decode(request, version)?;
+            let $told = m::$module::$response::decode(response, version)?;
+            Ok($targets)
+        }
+    };
+}
+
+/// `None` for an API that changes nothing but records, offsets and memberships.
+pub(super) fn reader(api: ApiKey) -> Option<Read> {
+    Some(match api {
+        ApiKey::CreateTopics => read!(
+            create_topics::CreateTopicsRequest,
+            CreateTopicsResponse,
+            |asked, told| {
+                let topics = told
+                    .topics
+                    .iter()
+                    .map(|one| target(topic(&one.name), None, one.error_code));
+                checked(asked.validate_only, topics.collect())
+            }
+        ),
+        ApiKey::DeleteTopics => read!(
+            delete_topics::DeleteTopicsRequest,
+            DeleteTopicsResponse,
+            |_, told| {
+                let topics = told.responses.iter().map(|one| {
+                    let name = one
+                        .name
+                        .as_deref()
+                        .map_or_else(|| format!("TopicId:{}", one.topic_id), topic);
+                    target(name, None, one.error_code)
+                });
+                topics.collect()
+            }
+        ),
+        ApiKey::CreatePartitions => read!(
+            create_partitions::CreatePartitionsRequest,
+            CreatePartitionsResponse,
+            |asked, told| {
+                let counts: BTreeMap<_, _> = asked
+                    .topics
+                    .iter()
+                    .map(|one| (&*one.name, format!("{} partitions", one.count)))
+                    .collect();
+                let topics = told.results.iter().map(|one| {
+                    target(
+                        topic(&one.name),
+                        counts.get(&*one.name).cloned(),
+                        one.error_code,
+                    )
+                });
+                checked(asked.validate_only, topics.collect())
+            }
+        ),
+        ApiKey::DeleteRecords => read!(
+            delete_records::DeleteRecordsRequest,
+            DeleteRecordsResponse,
+            |_, told| {
+                let partitions = told.topics.iter().flat_map(|all| {
+                    all.partitions.iter().map(|one| {
+                        let detail = format!(
+                            "partition {}, begins at {}",
+                            one.partition_index, one.low_watermark
+                        );
+                        target(topic(&all.name), detail, one.error_code)
+                    })
+                });
+                partitions.collect()
+            }
+        ),
+        ApiKey::AlterConfigs => read!(
+            alter_configs::AlterConfigsRequest,
+            AlterConfigsResponse,
+            |asked, told| {
+                let changes = asked.resources.iter().map(|one| {
+                    let settings = one.configs.iter().map(|config| {
+                        setting(one.resource_type, &config.name, config.value.as_deref())
+                    });
+                    ((one.resource_type, &*one.resource_name), joined(settings))
+                });
+                let results = told
+                    .responses
+                    .iter()
+                    .map(|one| (one.resource_type, &*one.resource_name, one.error_code));
+                checked(asked.validate_only, configs(&changes.collect(), results))
+            }
+        ),
+        ApiKey::IncrementalAlterConfigs => {
+            read!(
+                incremental_alter_configs::IncrementalAlterConfigsRequest,
+                IncrementalAlterConfigsResponse,
+                |asked, told| {
+                    let changes = asked.resources.iter().map(|one| {
+                        let settings = one.configs.iter().map(|config| {
+                            let verb = usize::try_from(config.config_operation)
+                                .ok()
+                                .and_then(|at| ["set", "delete", "append", "subtract"].get(at));
+                            format!(
+                                "{} {}",
+                                verb.unwrap_or(&"?"),
+                                setting(one.resource_type, &config.name, config.value.as_deref())
+                            )
+                        });
+                        ((one.resource_type, &*one.resource_name), joined(settings))
+                    });
+                    let results = told
+                        .responses
+                        .iter()
+                        .map(|one| (one.resource_type, &*one.resource_name, one.error_code));
+                    checked(asked.validate_only, configs(&changes.collect(), results))
+                }
+            )
+        }
+        ApiKey::AlterReplicaLogDirs => read!(
+            alter_replica_log_dirs::AlterReplicaLogDirsRequest,
+            AlterReplicaLogDirsResponse,
+            |_, told| {
+                let partitions = told.results.iter().flat_map(|all| {
+                    all.partitions
+                        .iter()
+                        .map(|one| partition(&all.topic_name, one.partition_index, one.error_code))
+                });
+                partitions.collect()
+            }
+        ),
+        ApiKey::ElectLeaders => read!(
+            elect_leaders::ElectLeadersRequest,
+            ElectLeadersResponse,
+            |_, told| {
+                let partitions = told.replica_election_results.iter().flat_map(|all| {
+                    all.partition_result
+                        .iter()
+                        .map(|one| partition(&all.topic, one.partition_id, one.error_code))
+                });
+                or_whole(partitions.collect(), cluster(), told.error_code)
+            }
+        ),
+        ApiKey::AlterPartitionReassignments => {
+            read!(
+                alter_partition_reassignments::AlterPartitionReassignmentsRequest,
+                AlterPartitionReassignmentsResponse,
+                |_, told| {
+                    let partitions = told.responses.iter().flat_map(|all| {
+                        all.partitions
+                            .iter()
+                            .map(|one| partition(&all.name, one.partition_index, one.error_code))
+                    });
+                    or_whole(partitions.collect(), cluster(), told.error_code)
+                }
+            )
+        }
+        ApiKey::DeleteGroups => read!(
+            delete_groups::DeleteGroupsRequest,
+            DeleteGroupsResponse,
+            |_, told| {
+                let groups = told
+                    .results
+                    .iter()
+                    .map(|one| target(format!("Group:{}", one.group_id), None, one.error_code));
+                groups.collect()
+            }
+        ),
+        ApiKey::OffsetDelete => read!(
+            offset_delete::OffsetDeleteRequest,
+            OffsetDeleteResponse,
+            |asked, told| {
+                let group = format!("Group:{}", asked.group_id);
+                let partitions = told.topics.iter().flat_map(|all| {
+                    all.partitions.iter().map(|one| {
+                        target(
+                            group.clone(),
+                            format!("{}-{}", all.name, one.partition_index),
+                            one.error_code,
+                        )
+                    })
+                });
+                or_whole(partitions.collect(), group, told.error_code)
+            }
+        ),
+        ApiKey::UpdateFeatures => read!(
+            update_features::UpdateFeaturesRequest,
+            UpdateFeaturesResponse,
+            |asked, told| {
+                let levels = asked
+                    .feature_updates
+                    .iter()
+                    .map(|one| format!("{}={}", one.feature, one.max_version_level));
+                checked(
+                    asked.validate_only,
+                    vec![target(cluster(), joined(levels), told.error_code)],
+                )
+            }
+        ),
+        ApiKey::UnregisterBroker => read!(
+            unregister_broker::UnregisterBrokerRequest,
+            UnregisterBrokerResponse,
+            |asked, told| {
+                vec![target(
+                    format!("Broker:{}", asked.broker_id),
+                    None,
+                    told.error_code,
+                )]
+            }
+        ),
+        ApiKey::CreateAcls => read!(
+            create_acls::CreateAclsRequest,
+            CreateAclsResponse,
+            |asked, told| {
+                let acls = asked.creations.iter().zip(&told.results);
+                acls.map(|(one, result)| acl(one, result.error_code))
+                    .collect()
+            }
+        ),
+        ApiKey::DeleteAcls => read!(
+            delete_acls::DeleteAclsRequest,
+            DeleteAclsResponse,
+            |_, told| { told.filter_results.iter().flat_map(deleted_acls).collect() }
+        ),
+        ApiKey::AlterClientQuotas => read!(
+            alter_client_quotas::AlterClientQuotasRequest,
+            AlterClientQuotasResponse,
+            |asked, told| {
+                let entries = asked.entries.iter().map(|entry| {
+                    let is_same = |result: &&m::alter_client_quotas::EntryData<'_>| {
+                        result.entity.len() == entry.entity.len()
+                            && result.entity.iter().zip(&entry.entity).all(|(a, b)| {
+                                a.entity_type == b.entity_type && a.entity_name == b.entity_name
+                            })
+                    };
+                    let names = entry.entity.iter().map(|one| {
+                        format!(
+                            "{}={}",
+                            one.entity_type,
+                            one.entity_name.as_deref().unwrap_or("<default>")
+                        )
+                    });
+                    let changes = entry.ops.iter().map(|op| {
+                        if op.remove {
+                            format!("delete {}", op.key)
+                        } else {
+                            format!("set {}={}", op.key, op.value)
+                        }
+                    });
+                    let error = told
+                        .entries
+                        .iter()
+                        .find(is_same)
+                        .map_or(ErrorCode::InvalidRequest, |result| result.error_code);
+                    target(format!("Quota:{}", joined(names)), joined(changes), error)
+                });
+                checked(asked.validate_only, entries.collect())
+            }
+        ),
+        ApiKey::AlterUserScramCredentials => {
+            read!(
+                alter_user_scram_credentials::AlterUserScramCredentialsRequest,
+                AlterUserScramCredentialsResponse,
+                |asked, told| {
+                    let mechanism =
+                        |code| ScramHash::from_code(code).map_or("?", ScramHash::mechanism);
+                    let deletions = asked
+                        .deletions
+                        .iter()
+                        .map(|one| (&*one.name, format!("delete {}", mechanism(one.mechanism))));
+                    let upsertions = asked
+                        .upsertions
+                        .iter()
+                        .map(|one| (&*one.name, format!("set {}", mechanism(one.mechanism))));
+                    let errors: BTreeMap<_, _> = told
+                        .results
+                        .iter()
+                        .map(|one| (&*one.user, one.error_code))
+                        .collect();
+                    let users = deletions.chain(upsertions).map(|(user, change)| {
+                        target(
+                            format!("User:{user}"),
+                            change,
+                            errors.get(user).copied().unwrap_or_default(),
+                        )
+                    });
+                    users.collect()
+                }
+            )
+        }
+        _ => return None,
+    })
+}
+
+fn topic(name: &str) -> String {
+    format!("Topic:{name}")
+}
+
+fn cluster() -> String {
+    "Cluster".to_owned()
+}
+
+fn partition(name: &str, index: i32, error: ErrorCode) -> Target {
+    target(topic(name), format!("partition {index}"), error)
+}
+
+/// A request that was refused as a whole, or was about nothing, has one line.
+fn or_whole(parts: Vec<Target>, whole: String, error: ErrorCode) -> Vec<Target> {
+    if parts.is_empty() {
+        vec![target(whole, None, error)]
+    } else {
+        parts
+    }
+}
+
+fn joined(parts: impl Iterator<Item = String>) -> String {
+    parts.collect::<Vec<_>>().join(", ")
+}
+
+/// The value is shown only if its key is known not to be a secret.
+fn setting(kind: i8, key: &str, value: Option<&str>) -> String {
+    let is_public = kind == LOGGERS
+        || topic_keys::find(key).is_some()
+        || group_keys::GROUP_KEYS
+            .iter()
+            .any(|known| known.key.name == key)
+        || broker_keys::find(key).is_some_and(|key| !key.is_sensitive());
+    match value {
+        Some(value) if is_public => format!("{key}={value}"),
+        Some(_) => format!("{key}=(hidden)"),
+        None => key.to_owned(),
+    }
+}
+
+fn configs<'a>(
+    changes: &BTreeMap<(i8, &str), String>,
+    results: impl Iterator<Item = (i8, &'a str, ErrorCode)>,
+) -> Vec<Target> {
+    let results = results.map(|(kind, name, error)| {
+        let resource = match kind {
+            TOPIC => topic(name),
+            BROKER if name.is_empty() => cluster(),
+            BROKER | LOGGERS => format!("Broker:{name}"),
+            GROUP => format!("Group:{name}"),
+            other => format!("{other}:{name}"),
+        };
+        target(resource, changes.get(&(kind, name)).cloned(), error)
+    });
+    results.collect()
+}
+
+fn acl(creation: &m::create_acls::AclCreation<'_>, error: ErrorCode) -> Target {
+    let detail = acl_fields::acl(creation).ok().map(|acl| acl.to_string());
+    target("Acl".to_owned(), detail, error)
+}
+
+fn deleted_acls(result: &m::delete_acls::DeleteAclsFilterResult<'_>) -> Vec<Target> {
+    let deleted = result.matching_acls.iter().map(|one| {
+        let creation = m::create_acls::AclCreation {
+            resource_type: one.resource_type,
+            resource_name: one.resource_name.clone(),
+            resource_pattern_type: one.pattern_type,
+            principal: one.principal.clone(),
+            host: one.host.clone(),
+            operation: one.operation,
+            permission_type: one.permission_type,
+        };
+        acl(&creation, one.error_code)
+    });
+    or_whole(deleted.collect(), "Acl".to_owned(), result.error_code)
+}

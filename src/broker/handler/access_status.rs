@@ -1,0 +1,28 @@
+//! A node's access control as a resource of `DescribeConfigs` that only ottla has: its rules, and who was or would be denied.
+
+use crate::broker::context::Context;
+use crate::config::ConfigSource;
+use crate::config::describe::ConfigEntry;
+use crate::config::key::Kind;
+use crate::security::access::{DENIAL_ENTRY, STATUS_ENTRY};
+
+pub(super) fn entries(cx: &Context) -> Vec<ConfigEntry> {
+    let (status, denials) = cx.broker.security.access.status();
+    let denials = denials.iter().map(|denial| entry(DENIAL_ENTRY, denial));
+    std::iter::once(entry(STATUS_ENTRY, &status))
+        .chain(denials)
+        .collect()
+}
+
+fn entry(name: &str, value: &impl serde::Serialize) -> ConfigEntry {
+    ConfigEntry {
+        name: name.to_owned(),
+        value: serde_json::to_string(value).ok(),
+        is_read_only: true,
+        is_sensitive: false,
+        source: ConfigSource::Static,
+        synonyms: Vec::new(),
+        kind: Kind::String,
+        documentation: "",
+    }
+}

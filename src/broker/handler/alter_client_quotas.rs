@@ -1,0 +1,143 @@
+//! `AlterClientQuotas`: each entity's changes are checked together, and those of the valid entities are made together.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use super::security::{Failure, ask, check_cluster, fields};
+use crate::broker::authorize::Operation;
+use crate::broker::context::Context;
+use crate::controller::command::AlterQuotas;
+use crate::metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
+use crate::wire::messages::alter_client_quotas::{
+    AlterClientQuotasRequest, AlterClientQuotasResponse, EntityData, EntryData, OpData,
+    RequestedEntityData, RequestedEntryData,
+};
+
+type Change = (QuotaEntity, QuotaKey, Option<QuotaValue>);
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: AlterClientQuotasRequest<'r>,
+) -> AlterClientQuotasResponse<'r> {
+    let access = check_cluster(cx, Operation::AlterConfigs);
+    let mut named = BTreeSet::new();
+    let checked = request
+        .entries
+        .iter()
+        .map(|entry| access.clone().and_then(|()| changes(entry, &mut named)));
+    let checked: Vec<Result<Vec<Change>, Failure>> = checked.collect();
+    let command = AlterQuotas {
+        changes: checked.iter().flatten().flatten().cloned().collect(),
+        validate_only: request.validate_only,
+    };
+    let altered = alter(cx, command).await;
+    let entries = request
+        .entries
+        .into_iter()
+        .zip(checked)
+        .map(|(entry, checked)| {
+            let (error_code, error_message) = fields(&checked.and_then(|_| altered.clone()));
+            let entity = entry.entity.into_iter().map(|part| EntityData {
+                entity_type: part.entity_type,
+                entity_name: part.entity_name,
+            });
+            EntryData {
+                error_code,
+                error_message,
+                entity: entity.collect(),
+            }
+        });
+    AlterClientQuotasResponse {
+        throttle_time_ms: 0,
+        entries: entries.collect(),
+    }
+}
+
+async fn alter(cx: &Context, command: AlterQuotas) -> Result<(), Failure> {
+    if !command.changes.is_empty() {
+        ask(cx, cx.broker.admin.controller.alter_quotas(command)).await??;
+    }
+    Ok(())
+}
+
+/// `named` are the entities of the request's earlier entries.
+fn changes(
+    entry: &RequestedEntryData<'_>,
+    named: &mut BTreeSet<QuotaEntity>,
+) -> Result<Vec<Change>, Failure> {
+    let entity = entity(&entry.entity)?;
+    if !named.insert(entity.clone()) {
+        return Err(Failure::invalid("Ignoring duplicate entity"));
+    }
+    let (mut keys, mut changes) = (BTreeSet::new(), Vec::new());
+    for op in &entry.ops {
+        if !keys.insert(&op.key) {
+            return Err(Failure::invalid(format!("Duplicate quota key {}", op.key)));
+        }
+        let is_of_entity =
+            |key: &QuotaKey| (*key == QuotaKey::ConnectionCreationRate) == entity.ip.is_some();
+        match QuotaKey::from_name(&op.key).filter(is_of_entity) {
+            Some(key) if op.remove => changes.push((entity.clone(), key, None)),
+            Some(key) => changes.push((entity.clone(), key, Some(value(key, op)?))),
+            None if op.remove => {}
+            None => {
+                return Err(Failure::invalid(format!(
+                    "Invalid configuration key {}",
+                    op.key
+                )));
+            }
+        }
+    }
+    Ok(changes)
+}
+
+fn entity(parts: &[RequestedEntityData<'_>]) -> Result<QuotaEntity, Failure> {
+    let mut entity = QuotaEntity::default();
+    for RequestedEntityData {
+        entity_type: kind,
+        entity_name: name,
+    } in parts
+    {
+        let place = entity.part_mut(kind).ok_or_else(|| {
+            Failure::invalid(format!("Unhandled client quota entity type: {kind}"))
+        })?;
+        if name.as_deref() == Some("") {
+            return Err(Failure::invalid(format!("Empty {kind} not supported")));
+        }
+        *place = Some(EntityName::from_wire(name.as_deref()));
+    }
+    match &entity.ip {
+        None if parts.is_empty() => Err(Failure::invalid("Invalid empty client quota entity")),
+        Some(_) if entity.parts().count() > 1 => Err(Failure::invalid(
+            "Invalid quota entity combination, IP entity should not be combined with User or ClientId",
+        )),
+        Some(EntityName::Named(host)) if host != "localhost" && host.parse::<IpAddr>().is_err() => {
+            Err(Failure::invalid(format!(
+                "{host} is not a valid IP address."
+            )))
+        }
+        _ => Ok(entity),
+    }
+}
+
+fn value(key: QuotaKey, op: &OpData<'_>) -> Result<QuotaValue, Failure> {
+    let name = key.name();
+    let value = QuotaValue::new(op.value)
+        .ok_or_else(|| Failure::invalid(format!("Quota {name} must be greater than 0")))?;
+    let largest = match key {
+        QuotaKey::RequestPercentage | QuotaKey::ControllerMutationRate => return Ok(value),
+        QuotaKey::ConnectionCreationRate => f64::from(i32::MAX),
+        QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate => 2_f64.powi(63),
+    };
+    if op.value > largest {
+        return Err(Failure::invalid(format!(
+            "Proposed value for {name} is too large."
+        )));
+    }
+    if op.value.fract() > 1e-6 {
+        return Err(Failure::invalid(format!(
+            "{name} cannot be a fractional value."
+        )));
+    }
+    Ok(value)
+}

@@ -1,0 +1,126 @@
+//! `AlterUserScramCredentials`: one change and one result for each user. The salted password is turned into keys here, and goes no further.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use super::security::{Failure, ask, check_cluster, fields};
+use crate::broker::authorize::Operation;
+use crate::broker::context::Context;
+use crate::controller::command::{AlterCredentials, CredentialChange};
+use crate::metadata::credential::ScramHash;
+use crate::security::principal::FIRST_START;
+use crate::security::scram::{ITERATIONS, SaltedPassword};
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+    AlterUserScramCredentialsResult, ScramCredentialUpsertion,
+};
+
+type Checked<'r> = (Cow<'r, str>, Result<CredentialChange, Failure>);
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: AlterUserScramCredentialsRequest<'r>,
+) -> AlterUserScramCredentialsResponse<'r> {
+    let access = check_cluster(cx, Operation::Alter);
+    let deletions = request
+        .deletions
+        .iter()
+        .map(|one| (one.name.clone(), deletion(&one.name, one.mechanism)));
+    let upsertions = request
+        .upsertions
+        .iter()
+        .map(|one| (one.name.clone(), upsertion(one)));
+    let mut checked: Vec<Checked<'r>> = deletions.chain(upsertions).collect();
+    let is_first_administrator = &*cx.connection.principal == FIRST_START;
+    if !is_first_administrator {
+        refuse_repeated(&mut checked);
+    }
+    let changes = checked.iter().filter_map(|(_, change)| change.clone().ok());
+    let command = AlterCredentials {
+        changes: changes.collect(),
+        is_first_administrator,
+    };
+    let altered = match &access {
+        Ok(()) if !command.changes.is_empty() => {
+            ask(cx, cx.broker.admin.controller.alter_credentials(command)).await
+        }
+        _ => Ok(Vec::new()),
+    };
+    let mut altered = altered.map(Vec::into_iter);
+    let results = checked.into_iter().map(|(user, change)| {
+        let result = access.clone().and(change).and_then(|_| match &mut altered {
+            Ok(results) => Ok(results.next().transpose()?),
+            Err(failure) => Err(failure.clone()),
+        });
+        let (error_code, error_message) = fields(&result);
+        AlterUserScramCredentialsResult {
+            user,
+            error_code,
+            error_message,
+        }
+    });
+    AlterUserScramCredentialsResponse {
+        throttle_time_ms: 0,
+        results: results.collect(),
+    }
+}
+
+/// Leaves one entry for each user: an error if there were several.
+fn refuse_repeated(checked: &mut Vec<Checked<'_>>) {
+    let (mut seen, mut repeated) = (BTreeSet::new(), BTreeSet::new());
+    checked.retain(|(user, _)| {
+        let is_first = seen.insert(user.clone());
+        if !is_first {
+            repeated.insert(user.clone());
+        }
+        is_first
+    });
+    for (_, change) in checked
+        .iter_mut()
+        .filter(|(user, change)| change.is_ok() && repeated.contains(user))
+    {
+        *change = Err(Failure::new(
+            ErrorCode::DuplicateResource,
+            "A user credential cannot be altered twice in the same request",
+        ));
+    }
+}
+
+fn deletion(user: &str, mechanism: i8) -> Result<CredentialChange, Failure> {
+    if user.is_empty() {
+        return Err(unacceptable("Username must not be empty"));
+    }
+    let hash = ScramHash::from_code(mechanism);
+    Ok(CredentialChange {
+        user: user.to_owned(),
+        hash: hash.ok_or_else(|| {
+            Failure::new(
+                ErrorCode::UnsupportedSaslMechanism,
+                "Unknown SCRAM mechanism",
+            )
+        })?,
+        credential: None,
+    })
+}
+
+fn upsertion(upsertion: &ScramCredentialUpsertion<'_>) -> Result<CredentialChange, Failure> {
+    let mut change = deletion(&upsertion.name, upsertion.mechanism)?;
+    let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
+    if iterations < *ITERATIONS.start() {
+        return Err(unacceptable("Too few iterations"));
+    }
+    if iterations > *ITERATIONS.end() {
+        return Err(unacceptable("Too many iterations"));
+    }
+    if upsertion.salted_password.is_empty() {
+        return Err(unacceptable("Salted password must not be empty"));
+    }
+    let salted = SaltedPassword::from_bytes(change.hash, upsertion.salted_password.to_vec());
+    change.credential = Some(salted.credential(&upsertion.salt, iterations));
+    Ok(change)
+}
+
+fn unacceptable(message: &'static str) -> Failure {
+    Failure::new(ErrorCode::UnacceptableCredential, message)
+}

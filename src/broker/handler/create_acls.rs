@@ -1,0 +1,41 @@
+//! `CreateAcls`: each ACL is checked for itself, and the valid ones are added together.
+
+use super::acl_fields;
+use super::security::{Failure, ask, check_acl_access, fields};
+use crate::broker::authorize::Operation;
+use crate::broker::context::Context;
+use crate::metadata::acl::Acl;
+use crate::wire::messages::create_acls::{
+    AclCreationResult, CreateAclsRequest, CreateAclsResponse,
+};
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: CreateAclsRequest<'r>,
+) -> CreateAclsResponse<'r> {
+    let access = check_acl_access(cx, Operation::Alter);
+    let checked = request
+        .creations
+        .iter()
+        .map(|creation| access.clone().and_then(|()| acl_fields::acl(creation)));
+    let checked: Vec<Result<Acl, Failure>> = checked.collect();
+    let created = create(cx, checked.iter().flatten().cloned().collect()).await;
+    let results = checked.into_iter().map(|acl| {
+        let (error_code, error_message) = fields(&acl.and_then(|_| created.clone()));
+        AclCreationResult {
+            error_code,
+            error_message,
+        }
+    });
+    CreateAclsResponse {
+        throttle_time_ms: 0,
+        results: results.collect(),
+    }
+}
+
+async fn create(cx: &Context, acls: Vec<Acl>) -> Result<(), Failure> {
+    if !acls.is_empty() {
+        ask(cx, cx.broker.admin.controller.create_acls(acls)).await??;
+    }
+    Ok(())
+}

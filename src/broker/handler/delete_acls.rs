@@ -1,0 +1,64 @@
+//! `DeleteAcls`: removes what the filters match, and says what that was.
+
+use super::acl_fields;
+use super::security::{Failure, ask, check_acl_access, fields};
+use crate::broker::authorize::Operation;
+use crate::broker::context::Context;
+use crate::metadata::acl::{Acl, AclFilter};
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::delete_acls::{
+    DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest, DeleteAclsResponse,
+};
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: DeleteAclsRequest<'r>,
+) -> DeleteAclsResponse<'r> {
+    let access = check_acl_access(cx, Operation::Alter);
+    let checked = request
+        .filters
+        .iter()
+        .map(|filter| access.clone().and_then(|()| acl_fields::filter(filter)));
+    let checked: Vec<Result<AclFilter, Failure>> = checked.collect();
+    let valid: Vec<AclFilter> = checked.iter().flatten().cloned().collect();
+    let deleted = if valid.is_empty() {
+        Ok(Vec::new())
+    } else {
+        ask(cx, cx.broker.admin.controller.delete_acls(valid)).await
+    };
+    let mut deleted = deleted.map(Vec::into_iter);
+    let results = checked.into_iter().map(|filter| {
+        let matched = filter.and_then(|_| match &mut deleted {
+            Ok(lists) => Ok(lists.next().unwrap_or_default()),
+            Err(failure) => Err(failure.clone()),
+        });
+        let (error_code, error_message) = fields(&matched);
+        DeleteAclsFilterResult {
+            error_code,
+            error_message,
+            matching_acls: matched
+                .unwrap_or_default()
+                .into_iter()
+                .map(matching)
+                .collect(),
+        }
+    });
+    DeleteAclsResponse {
+        throttle_time_ms: 0,
+        filter_results: results.collect(),
+    }
+}
+
+fn matching<'r>(acl: Acl) -> DeleteAclsMatchingAcl<'r> {
+    DeleteAclsMatchingAcl {
+        error_code: ErrorCode::None,
+        error_message: None,
+        resource_type: acl.resource_type.code(),
+        resource_name: acl.name.into(),
+        pattern_type: acl.pattern_type.code(),
+        principal: acl.principal.into(),
+        host: acl.host.into(),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+    }
+}

@@ -1,0 +1,68 @@
+//! `DescribeAcls`: the ACLs that a filter matches, by resource pattern.
+
+use super::acl_fields;
+use super::security::{Failure, check_acl_access, fields};
+use crate::broker::authorize::Operation;
+use crate::broker::context::Context;
+use crate::metadata::acl::Acl;
+use crate::wire::messages::delete_acls::DeleteAclsFilter;
+use crate::wire::messages::describe_acls::{
+    AclDescription, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
+};
+
+#[allow(clippy::unused_async, reason = "every handler is called the same way")]
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: DescribeAclsRequest<'r>,
+) -> DescribeAclsResponse<'r> {
+    let found = describe(cx, request);
+    let (error_code, error_message) = fields(&found);
+    DescribeAclsResponse {
+        throttle_time_ms: 0,
+        error_code,
+        error_message: error_message.or_else(|| Some("".into())),
+        resources: found.unwrap_or_default(),
+    }
+}
+
+fn describe<'r>(
+    cx: &Context,
+    request: DescribeAclsRequest<'r>,
+) -> Result<Vec<DescribeAclsResource<'r>>, Failure> {
+    check_acl_access(cx, Operation::Describe)?;
+    let filter = acl_fields::filter(&DeleteAclsFilter {
+        resource_type_filter: request.resource_type_filter,
+        resource_name_filter: request.resource_name_filter,
+        pattern_type_filter: request.pattern_type_filter,
+        principal_filter: request.principal_filter,
+        host_filter: request.host_filter,
+        operation: request.operation,
+        permission_type: request.permission_type,
+    })?;
+    let image = cx.broker.metadata.image();
+    let matched: Vec<&Acl> = image
+        .acls()
+        .iter()
+        .filter(|acl| filter.matches(acl))
+        .collect();
+    let patterns = matched.chunk_by(|a, b| {
+        (a.resource_type, a.pattern_type, &a.name) == (b.resource_type, b.pattern_type, &b.name)
+    });
+    Ok(patterns.filter_map(resource).collect())
+}
+
+fn resource<'r>(acls: &[&Acl]) -> Option<DescribeAclsResource<'r>> {
+    let described = acls.iter().map(|acl| AclDescription {
+        principal: acl.principal.clone().into(),
+        host: acl.host.clone().into(),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+    });
+    let first = acls.first()?;
+    Some(DescribeAclsResource {
+        resource_type: first.resource_type.code(),
+        resource_name: first.name.clone().into(),
+        pattern_type: first.pattern_type.code(),
+        acls: described.collect(),
+    })
+}

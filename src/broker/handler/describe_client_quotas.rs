@@ -1,0 +1,106 @@
+//! `DescribeClientQuotas`: the entities that a filter matches, with their quotas.
+
+use std::collections::BTreeMap;
+
+use super::security::{Failure, check_cluster, fields};
+use crate::broker::authorize::Operation;
+use crate::broker::context::Context;
+use crate::metadata::quota::{CLIENT_ID, EntityName, IP, QuotaEntity, USER};
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::describe_client_quotas::{
+    ComponentData, DescribeClientQuotasRequest, DescribeClientQuotasResponse, EntityData,
+    EntryData, ValueData,
+};
+
+/// The values of `match_type`.
+const EXACT: i8 = 0;
+const DEFAULT: i8 = 1;
+const ANY_NAME: i8 = 2;
+
+/// The entity types that an entity must have, each with its name unless any will do.
+type Filter<'a> = BTreeMap<&'a str, Option<EntityName>>;
+
+#[allow(clippy::unused_async, reason = "every handler is called the same way")]
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: DescribeClientQuotasRequest<'r>,
+) -> DescribeClientQuotasResponse<'r> {
+    let found = describe(cx, &request);
+    let (error_code, error_message) = fields(&found);
+    DescribeClientQuotasResponse {
+        throttle_time_ms: 0,
+        error_code,
+        error_message: error_message.or_else(|| Some("".into())),
+        entries: found.ok(),
+    }
+}
+
+fn describe<'r>(
+    cx: &Context,
+    request: &DescribeClientQuotasRequest<'r>,
+) -> Result<Vec<EntryData<'r>>, Failure> {
+    check_cluster(cx, Operation::DescribeConfigs)?;
+    let filter = filter(&request.components)?;
+    let image = cx.broker.metadata.image();
+    let mut matched: BTreeMap<&QuotaEntity, Vec<ValueData<'r>>> = BTreeMap::new();
+    for (entity, key, value) in image.quotas().iter() {
+        let wanted = entity.parts().filter(|(kind, name)| {
+            filter
+                .get(kind)
+                .is_some_and(|wanted| wanted.as_ref().is_none_or(|wanted| wanted == *name))
+        });
+        if wanted.count() == filter.len()
+            && (!request.strict || entity.parts().count() == filter.len())
+        {
+            matched.entry(entity).or_default().push(ValueData {
+                key: key.name().into(),
+                value: value.get(),
+            });
+        }
+    }
+    let entries = matched.into_iter().map(|(entity, values)| {
+        let parts = entity.parts().map(|(kind, name)| EntityData {
+            entity_type: kind.into(),
+            entity_name: name.to_wire().map(|name| name.to_owned().into()),
+        });
+        EntryData {
+            entity: parts.collect(),
+            values,
+        }
+    });
+    Ok(entries.collect())
+}
+
+fn filter<'a>(components: &'a [ComponentData<'_>]) -> Result<Filter<'a>, Failure> {
+    let mut filter = Filter::new();
+    for component in components {
+        let kind = &*component.entity_type;
+        if kind.is_empty() || filter.contains_key(kind) {
+            return Err(Failure::invalid(format!(
+                "Entity type `{kind}` is empty or appears more than once in the filter."
+            )));
+        }
+        if ![USER, CLIENT_ID, IP].contains(&kind) {
+            return Err(Failure::new(
+                ErrorCode::UnsupportedVersion,
+                format!("Unsupported entity type {kind}"),
+            ));
+        }
+        let name = match (component.match_type, component.matched.as_deref()) {
+            (EXACT, name @ Some(_)) | (DEFAULT, name @ None) => Some(EntityName::from_wire(name)),
+            (ANY_NAME, None) => None,
+            (other, _) => {
+                return Err(Failure::invalid(format!(
+                    "Match type {other} is unknown, or does not fit its match string."
+                )));
+            }
+        };
+        filter.insert(kind, name);
+    }
+    if filter.contains_key(IP) && filter.len() > 1 {
+        return Err(Failure::invalid(
+            "IP filter component should not be used with user or clientId filter component.",
+        ));
+    }
+    Ok(filter)
+}

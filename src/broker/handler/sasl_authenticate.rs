@@ -1,0 +1,19 @@
+//! `SaslAuthenticate` where no login is under way. `net` answers those that belong to one.
+
+use crate::broker::context::Context;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+
+#[allow(clippy::unused_async, reason = "every handler is called the same way")]
+pub(crate) async fn handle<'r>(
+    _cx: &Context,
+    _request: SaslAuthenticateRequest<'r>,
+) -> SaslAuthenticateResponse<'r> {
+    SaslAuthenticateResponse {
+        error_code: ErrorCode::IllegalSaslState,
+        error_message: Some(
+            "SaslAuthenticate request received after successful authentication".into(),
+        ),
+        ..SaslAuthenticateResponse::default()
+    }
+}

@@ -1,0 +1,16 @@
+//! `SaslHandshake` where no login is due: on a listener without SASL, or after the login. `net` answers those that begin one.
+
+use crate::broker::context::Context;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+
+#[allow(clippy::unused_async, reason = "every handler is called the same way")]
+pub(crate) async fn handle<'r>(
+    _cx: &Context,
+    _request: SaslHandshakeRequest<'r>,
+) -> SaslHandshakeResponse<'r> {
+    SaslHandshakeResponse {
+        error_code: ErrorCode::IllegalSaslState,
+        mechanisms: Vec::new(),
+    }
+}

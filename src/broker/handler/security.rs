@@ -1,0 +1,92 @@
+//! What the handlers of users, ACLs and quotas share: the checks in front, and the way to the controller.
+
+use std::borrow::Cow;
+
+use crate::broker::admin::NoAnswer;
+use crate::broker::authorize::{Operation, Resource, authorize};
+use crate::broker::context::{Context, REQUEST_TIMEOUT_MS};
+use crate::controller::ControllerError;
+use crate::controller::command::SecurityError;
+use crate::security::access::is_enforced;
+use crate::wire::error_code::ErrorCode;
+
+/// An error as these responses have it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Failure {
+    pub(crate) code: ErrorCode,
+    pub(crate) message: Cow<'static, str>,
+}
+
+impl Failure {
+    pub(crate) fn new(code: ErrorCode, message: impl Into<Cow<'static, str>>) -> Self {
+        let message = message.into();
+        Self { code, message }
+    }
+
+    pub(crate) fn invalid(message: impl Into<Cow<'static, str>>) -> Self {
+        Self::new(ErrorCode::InvalidRequest, message)
+    }
+}
+
+impl From<NoAnswer> for Failure {
+    fn from(error: NoAnswer) -> Self {
+        Self::new(error.code, error.message)
+    }
+}
+
+impl From<SecurityError> for Failure {
+    fn from(error: SecurityError) -> Self {
+        let code = match error {
+            SecurityError::Level(_) => ErrorCode::UnsupportedVersion,
+            // Clients try again.
+            SecurityError::Incomplete => ErrorCode::NotController,
+            SecurityError::NoSuchCredential => ErrorCode::ResourceNotFound,
+        };
+        Self::new(code, error.to_string())
+    }
+}
+
+/// The fields `error_code` and `error_message` of a result.
+pub(super) fn fields<T>(result: &Result<T, Failure>) -> (ErrorCode, Option<Cow<'static, str>>) {
+    match result {
+        Ok(_) => (ErrorCode::None, None),
+        Err(failure) => (failure.code, Some(failure.message.clone())),
+    }
+}
+
+pub(super) fn check_cluster(cx: &Context, operation: Operation) -> Result<(), Failure> {
+    if authorize(cx, operation, Resource::Cluster) {
+        return Ok(());
+    }
+    let message = format!(
+        "{} may not {operation} the cluster.",
+        cx.connection.principal
+    );
+    Err(Failure::new(ErrorCode::ClusterAuthorizationFailed, message))
+}
+
+/// The same for requests about ACLs, which need an authorizer.
+pub(super) fn check_acl_access(cx: &Context, operation: Operation) -> Result<(), Failure> {
+    check_cluster(cx, operation)?;
+    if cx.broker.security.access.has_authorizer() {
+        return Ok(());
+    }
+    let message = "No Authorizer is configured: set authorizer.class.name on every node.";
+    Err(Failure::new(ErrorCode::SecurityDisabled, message))
+}
+
+/// Whether the cluster waits for `ottla cluster upgrade` before it has users, ACLs and quotas.
+pub(crate) fn is_level_too_low(cx: &Context) -> bool {
+    !is_enforced(&cx.broker.metadata.load())
+}
+
+/// The controller's answer.
+pub(super) async fn ask<T>(
+    cx: &Context,
+    answer: impl Future<Output = Result<T, ControllerError>>,
+) -> Result<T, Failure> {
+    if is_level_too_low(cx) {
+        return Err(SecurityError::Level(cx.broker.metadata.load().feature_level()).into());
+    }
+    Ok(cx.ask(REQUEST_TIMEOUT_MS, answer).await?)
+}

@@ -1,0 +1,248 @@
+//! Who may connect to a node and what they may do: the settings, checked against each other. No file is read here.
+
+mod lookup;
+mod warnings;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::listener::conflict;
+use super::sasl::{Mechanism, PasswordLogin, SaslConfig};
+use super::tls::{ClientAuth, TlsConfig};
+use super::{ConfigError, Listener, SecurityProtocol, StaticConfig};
+
+pub use lookup::Lookup;
+
+/// The name under which the settings of the HTTP listener are looked up.
+pub const HTTP_LISTENER: &str = "HTTP";
+
+/// A password or a key: `Debug` does not show it.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Secret(String);
+
+impl Secret {
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+}
+
+impl From<String> for Secret {
+    fn from(text: String) -> Self {
+        Self(text)
+    }
+}
+
+impl std::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("(hidden)")
+    }
+}
+
+/// What one listener asks of its connections.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ListenerSecurity {
+    pub name: String,
+    pub tls: Option<TlsConfig>,
+    pub sasl: SaslConfig,
+    /// What this node logs in with at the same listener of other nodes.
+    pub login: Option<PasswordLogin>,
+}
+
+impl ListenerSecurity {
+    /// Whether every client has to prove who it is.
+    pub fn authenticates(&self) -> bool {
+        let tls = self.tls.as_ref();
+        !self.sasl.mechanisms.is_empty()
+            || tls.is_some_and(|tls| tls.client_auth == ClientAuth::Required)
+    }
+}
+
+/// The rules that apply besides the ACLs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AuthorizerConfig {
+    pub super_users: BTreeSet<String>,
+    /// `allow.everyone.if.no.acl.found`.
+    pub allows_without_acl: bool,
+}
+
+/// The user that a cluster without users is given.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FirstAdministrator {
+    pub user: String,
+    pub password: PasswordSource,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PasswordSource {
+    Given(Secret),
+    File(PathBuf),
+}
+
+/// Where administrative requests are recorded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AuditTarget {
+    /// Standard error, which systemd passes to the journal.
+    Journal,
+    File(PathBuf),
+}
+
+/// Everything about security that a node is told at start.
+#[derive(Clone, Debug)]
+pub struct SecurityConfig {
+    /// One for each client listener, in their order.
+    pub listeners: Vec<ListenerSecurity>,
+    pub quorum: ListenerSecurity,
+    /// Set if HTTP is served over TLS.
+    pub https: Option<TlsConfig>,
+    /// Holds the secret that nodes prove to each other.
+    pub secret_file: Option<PathBuf>,
+    /// The cluster is on its way from plain to secured.
+    pub allows_unauthenticated_nodes: bool,
+    /// `None`: everybody may do everything.
+    pub authorizer: Option<AuthorizerConfig>,
+    pub administrator: Option<FirstAdministrator>,
+    pub audit: Option<AuditTarget>,
+    /// How long the answer to a failed login is held back.
+    pub failure_delay: Duration,
+    /// The largest request before a login, in bytes.
+    pub login_frame_bytes: u32,
+}
+
+/// The listeners that a node has.
+pub(super) struct Listeners<'a> {
+    pub(super) clients: &'a [Listener],
+    pub(super) inter_broker: &'a str,
+    pub(super) quorum: (&'a str, SecurityProtocol),
+    pub(super) has_https: bool,
+    /// Whether there are other nodes to talk to.
+    pub(super) has_peers: bool,
+}
+
+impl SecurityConfig {
+    pub(super) fn resolve(
+        values: &StaticConfig,
+        listeners: &Listeners<'_>,
+    ) -> Result<Self, ConfigError> {
+        let given = |name: &str| values.text(name).map(str::to_owned);
+        let settings = Lookup::new(&given);
+        let secret_file = settings.text("cluster.secret.file").map(PathBuf::from);
+        let needs_login = listeners.has_peers && secret_file.is_none();
+        let client = |listener: &Listener| {
+            let dials = needs_login && listener.name == listeners.inter_broker;
+            let login = dials.then_some("sasl.mechanism.inter.broker.protocol");
+            self::listener(&settings, (&listener.name, listener.protocol), login)
+        };
+        let clients: Result<_, _> = listeners.clients.iter().map(client).collect();
+        let login = needs_login.then_some("sasl.mechanism.controller.protocol");
+        let mut quorum = listener(&settings, listeners.quorum, login)?;
+        if needs_login
+            && quorum.sasl.mechanisms.is_empty()
+            && let Some(mut tls) = quorum.tls.take()
+        {
+            // Nothing else would tell a node from a stranger.
+            tls.client_auth = ClientAuth::Required;
+            quorum.tls = Some(tls.check_server(&quorum.name)?);
+        }
+        let https = listeners.has_https.then(|| https(&settings));
+        let receive_size = settings.number("sasl.server.max.receive.size")?;
+        Ok(Self {
+            listeners: clients?,
+            quorum,
+            https: https.transpose()?,
+            secret_file,
+            allows_unauthenticated_nodes: settings.flag("cluster.allow.unauthenticated.nodes"),
+            authorizer: authorizer(&settings),
+            administrator: administrator(&settings),
+            audit: match settings.text("audit.log").as_deref() {
+                None | Some("off") => None,
+                Some("journal") => Some(AuditTarget::Journal),
+                Some(path) => Some(AuditTarget::File(path.into())),
+            },
+            failure_delay: Duration::from_millis(
+                settings.number("connection.failed.authentication.delay.ms")?,
+            ),
+            login_frame_bytes: u32::try_from(receive_size).unwrap_or(u32::MAX),
+        })
+    }
+}
+
+/// `login`: the key that names this node's mechanism, if it has to log in at this listener of others.
+fn listener(
+    settings: &Lookup<'_>,
+    (name, protocol): (&str, SecurityProtocol),
+    login: Option<&'static str>,
+) -> Result<ListenerSecurity, ConfigError> {
+    let settings = settings.of_listener(name);
+    let mut security = ListenerSecurity {
+        name: name.to_owned(),
+        ..ListenerSecurity::default()
+    };
+    if protocol.has_tls() {
+        let mut tls = TlsConfig::resolve(&settings)?;
+        // KIP-684: the setting for all listeners does not apply to those with SASL.
+        if protocol.has_sasl() && !settings.is_own("ssl.client.auth") {
+            tls.client_auth = ClientAuth::None;
+        }
+        security.tls = Some(tls.check_server(name)?);
+    }
+    if protocol.has_sasl() {
+        security.sasl = SaslConfig::resolve(&settings, name)?;
+        security.login = login
+            .map(|key| own_login(&settings, name, key))
+            .transpose()?;
+    }
+    Ok(security)
+}
+
+fn own_login(
+    settings: &Lookup<'_>,
+    listener: &str,
+    key: &'static str,
+) -> Result<PasswordLogin, ConfigError> {
+    let mechanism = settings.text(key).and_then(|name| Mechanism::parse(&name));
+    let login = mechanism.map(|mechanism| PasswordLogin::resolve(settings, mechanism));
+    login.transpose()?.flatten().ok_or_else(|| {
+        conflict(
+            key,
+            format!(
+                "nodes have to log in at each other's listener {listener}: give all of them the same --secret-file, or name PLAIN or a \
+                 SCRAM mechanism here, with username and password in its sasl.jaas.config"
+            ),
+        )
+    })
+}
+
+/// A certificate is one way to log in over HTTP, and probes have none: it is required only if this listener's own setting says so.
+fn https(settings: &Lookup<'_>) -> Result<TlsConfig, ConfigError> {
+    let settings = settings.of_listener(HTTP_LISTENER);
+    let mut tls = TlsConfig::resolve(&settings)?;
+    if tls.client_auth == ClientAuth::Required && !settings.is_own("ssl.client.auth") {
+        tls.client_auth = ClientAuth::Requested;
+    }
+    tls.check_server(HTTP_LISTENER)
+}
+
+fn authorizer(settings: &Lookup<'_>) -> Option<AuthorizerConfig> {
+    settings.text("authorizer.class.name")?;
+    let names = settings.text("super.users").unwrap_or_default();
+    let names = names
+        .split(';')
+        .map(str::trim)
+        .filter(|name| !name.is_empty());
+    Some(AuthorizerConfig {
+        super_users: names.map(str::to_owned).collect(),
+        allows_without_acl: settings.flag("allow.everyone.if.no.acl.found"),
+    })
+}
+
+fn administrator(settings: &Lookup<'_>) -> Option<FirstAdministrator> {
+    let file = settings
+        .text("admin.password.file")
+        .map(|path| PasswordSource::File(path.into()));
+    let given = || settings.secret("admin.password").map(PasswordSource::Given);
+    Some(FirstAdministrator {
+        password: file.or_else(given)?,
+        user: settings.text("admin.user")?,
+    })
+}

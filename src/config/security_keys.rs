@@ -1,0 +1,174 @@
+//! The broker configs for TLS, SASL, ACLs and quotas, sorted by name.
+//!
+//! - Their values are checked where a listener needs them: a Kafka file with settings for a listener that it does not use starts.
+//! - Different from Kafka on purpose: `sasl.enabled.mechanisms` defaults to SCRAM, because there is no GSSAPI.
+
+use crate::config::key::{ConfigKey, Effect, Kind, Update, Valid};
+
+/// Before the keys of one listener: `listener.name.internal.ssl.client.auth`.
+pub(super) const LISTENER_PREFIX: &str = "listener.name.";
+
+pub(super) fn find(name: &str) -> Option<ConfigKey> {
+    let at = SECURITY_KEYS.binary_search_by(|key| key.name.cmp(name));
+    SECURITY_KEYS.get(at.ok()?).copied()
+}
+
+/// The key behind the prefix of a listener, or of a listener and a mechanism.
+pub(super) fn find_prefixed(name: &str) -> Option<ConfigKey> {
+    let (_listener, rest) = name.strip_prefix(LISTENER_PREFIX)?.split_once('.')?;
+    let is_of_listeners = |key: &ConfigKey| {
+        let prefixes = ["ssl.", "sasl.", "connections.max.reauth.ms"];
+        prefixes.iter().any(|prefix| key.name.starts_with(prefix))
+    };
+    find(rest)
+        .or_else(|| find(rest.split_once('.')?.1))
+        .filter(is_of_listeners)
+}
+
+const fn key(
+    name: &'static str,
+    kind: Kind,
+    default: Option<&'static str>,
+    doc: &'static str,
+) -> ConfigKey {
+    ConfigKey {
+        name,
+        kind,
+        default,
+        valid: Valid::Any,
+        update: Update::ReadOnly,
+        effect: Effect::Used,
+        doc,
+    }
+}
+
+const fn dynamic(key: ConfigKey) -> ConfigKey {
+    ConfigKey {
+        update: Update::Dynamic,
+        ..key
+    }
+}
+
+#[rustfmt::skip]
+pub(super) static SECURITY_KEYS: &[ConfigKey] = &[
+    key("admin.password", Kind::Password, None,
+        "The password of the first administrator, who is created if the cluster has no user."),
+    key("admin.password.file", Kind::String, None,
+        "A file with that password."),
+    key("admin.user", Kind::String, Some("admin"),
+        "The name of the first administrator."),
+    key("allow.everyone.if.no.acl.found", Kind::String, Some("false"),
+        "With true, a resource that no ACL covers is open to everybody."),
+    key("audit.log", Kind::String, Some("off"),
+        "Where administrative requests are recorded as JSON lines: off, journal (standard error) or a file."),
+    key("authorizer.class.name", Kind::String, Some(""),
+        "Any value turns ACLs on, with the rules of Kafka's StandardAuthorizer."),
+    key("cluster.allow.unauthenticated.nodes", Kind::Boolean, Some("false"),
+        "For the way from plain to secured: other nodes are served and reached with or without TLS and the secret."),
+    key("cluster.secret.file", Kind::String, None,
+        "A file with a secret of at least 16 bytes that all nodes share, and prove to each other."),
+    key("connection.failed.authentication.delay.ms", Kind::Int, Some("100"),
+        "How long the answer to a failed login is held back."),
+    key("connections.max.reauth.ms", Kind::Long, Some("0"),
+        "How long a SASL session lasts before its client has to log in again; 0 is for ever."),
+    key("controller.quota.window.num", Kind::Int, Some("11"),
+        "With controller.quota.window.size.seconds: for how long unused controller_mutation_rate is saved up."),
+    key("controller.quota.window.size.seconds", Kind::Int, Some("1"),
+        "See controller.quota.window.num."),
+    key("http.anonymous", Kind::List, Some("health"),
+        "What HTTP serves without a login once clients have to log in: health, metrics."),
+    dynamic(key("max.connection.creation.rate", Kind::Int, Some("2147483647"),
+        "How many connections a second each listener accepts; further ones wait.")),
+    dynamic(key("max.connections.per.ip.overrides", Kind::String, Some(""),
+        "Limits that replace max.connections.per.ip for some addresses: `host:count,...`.")),
+    key("open.to.all", Kind::Boolean, Some("false"),
+        "Says that listeners beyond loopback are meant to be without authentication, which ends the warning."),
+    key("quota.window.num", Kind::Int, Some("11"),
+        "Unused byte rates and request time are saved up for one window less than this."),
+    key("quota.window.size.seconds", Kind::Int, Some("1"),
+        "The length of a quota window: what a new client may use at once."),
+    key("sasl.enabled.mechanisms", Kind::List, Some("SCRAM-SHA-256,SCRAM-SHA-512"),
+        "The mechanisms of SASL listeners: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER."),
+    key("sasl.jaas.config", Kind::Password, None,
+        "A JAAS line: user_NAME options are the users of PLAIN, username and password are this node's login at others."),
+    key("sasl.mechanism.controller.protocol", Kind::String, Some("GSSAPI"),
+        "How this node logs in at the quorum's listener, unless cluster.secret.file is set."),
+    key("sasl.mechanism.inter.broker.protocol", Kind::String, Some("GSSAPI"),
+        "How this node logs in at other brokers, unless cluster.secret.file is set."),
+    key("sasl.oauthbearer.allow.unverified.audience", Kind::Boolean, Some("false"),
+        "Accept tokens for any audience if no audience is expected."),
+    key("sasl.oauthbearer.allow.unverified.issuer", Kind::Boolean, Some("false"),
+        "Accept tokens of any issuer if no issuer is expected."),
+    key("sasl.oauthbearer.clock.skew.seconds", Kind::Int, Some("30"),
+        "By how much the issuer's clock may differ from this node's."),
+    key("sasl.oauthbearer.expected.audience", Kind::List, Some(""),
+        "A token must be for one of these audiences."),
+    key("sasl.oauthbearer.expected.issuer", Kind::String, None,
+        "A token must name this issuer."),
+    key("sasl.oauthbearer.jwks.endpoint.refresh.ms", Kind::Long, Some("3600000"),
+        "How often the issuer's keys are fetched; a token with an unknown key fetches them sooner."),
+    key("sasl.oauthbearer.jwks.endpoint.url", Kind::String, None,
+        "Where the keys that sign tokens are: a file:, http: or https: URL."),
+    key("sasl.oauthbearer.sub.claim.name", Kind::String, Some("sub"),
+        "The claim of a token that names the user."),
+    key("sasl.server.max.receive.size", Kind::Int, Some("524288"),
+        "The largest request before a client has logged in."),
+    key("ssl.cipher.suites", Kind::List, Some(""),
+        "The cipher suites offered; empty is all that ottla has."),
+    key("ssl.client.auth", Kind::String, Some("none"),
+        "Whether clients show a certificate: none, requested or required."),
+    key("ssl.enabled.protocols", Kind::List, Some("TLSv1.2,TLSv1.3"),
+        "The versions of TLS offered: TLSv1.2, TLSv1.3."),
+    key("ssl.endpoint.identification.algorithm", Kind::String, Some("https"),
+        "Empty turns off the check that another node's certificate names its host."),
+    key("ssl.key.location", Kind::String, None,
+        "A PEM file with this node's private key, if ssl.keystore.location has the certificates only."),
+    key("ssl.key.password", Kind::Password, None,
+        "The password of an encrypted PEM key."),
+    key("ssl.keystore.certificate.chain", Kind::Password, None,
+        "This node's certificate chain as PEM text, instead of a file."),
+    key("ssl.keystore.key", Kind::Password, None,
+        "This node's private key as PEM text, instead of a file."),
+    key("ssl.keystore.location", Kind::String, None,
+        "A PEM or PKCS12 file with this node's certificate chain and key. It is read again when it changes."),
+    key("ssl.keystore.password", Kind::Password, None,
+        "The password of a PKCS12 key store."),
+    key("ssl.keystore.type", Kind::String, Some("JKS"),
+        "PEM or PKCS12. The content of the file decides, except that types which are no files are refused."),
+    key("ssl.principal.mapping.rules", Kind::String, Some("DEFAULT"),
+        "How the subject of a client's certificate becomes a user name: DEFAULT, or RULE:pattern/replacement/[LU], ..."),
+    key("ssl.truststore.certificates", Kind::Password, None,
+        "The trusted certificates as PEM text, instead of a file."),
+    key("ssl.truststore.location", Kind::String, None,
+        "A PEM or PKCS12 file with the trusted certificates. It is read again when it changes."),
+    key("ssl.truststore.password", Kind::Password, None,
+        "The password of a PKCS12 trust store."),
+    key("ssl.truststore.type", Kind::String, Some("JKS"),
+        "As ssl.keystore.type."),
+    key("super.users", Kind::String, None,
+        "Principals that ACLs do not apply to, separated by semicolons: User:alice;User:bob."),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_is_sorted() {
+        assert!(SECURITY_KEYS.is_sorted_by(|a, b| a.name < b.name));
+    }
+
+    #[test]
+    fn keys_are_found_behind_a_listener_and_a_mechanism() {
+        let found = |name| find_prefixed(name).map(|key| key.name);
+        assert_eq!(
+            found("listener.name.a.ssl.client.auth"),
+            Some("ssl.client.auth")
+        );
+        assert_eq!(
+            found("listener.name.a.plain.sasl.jaas.config"),
+            Some("sasl.jaas.config")
+        );
+        assert_eq!(found("listener.name.a.super.users"), None);
+    }
+}

@@ -1,0 +1,144 @@
+//! Who asks over HTTP, and whether they may. Users and rules are those of the client listeners.
+//!
+//! As long as no client listener authenticates, everybody is `User:ANONYMOUS` here too.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use hyper::HeaderMap;
+use hyper::header::AUTHORIZATION;
+
+use crate::config::HttpConfig;
+use crate::metadata::acl::Operation;
+use crate::security::authorizer::{Caller, Resource};
+use crate::security::users::Refusal;
+use crate::security::{Security, principal};
+
+/// The other end of a connection.
+#[derive(Clone, Debug)]
+pub(super) struct Client {
+    pub(super) address: SocketAddr,
+    /// It is on this machine.
+    pub(super) is_local: bool,
+    /// The principal of its certificate.
+    pub(super) certified: Option<Arc<str>>,
+}
+
+/// What a path tells.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Health,
+    Metrics,
+    /// Dumps, and whatever is unknown.
+    Other,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Allowed,
+    /// A probe's status, without its reasons: they name topics and nodes.
+    StatusOnly,
+    /// No login, or a wrong one.
+    Unauthenticated,
+    Denied(String),
+}
+
+#[derive(Debug)]
+pub(super) struct Guard {
+    pub(super) security: Arc<Security>,
+    pub(super) config: HttpConfig,
+}
+
+impl Guard {
+    pub(super) async fn judge(&self, headers: &HeaderMap, client: &Client, kind: Kind) -> Verdict {
+        let is_open = match kind {
+            Kind::Health => self.config.is_health_anonymous,
+            Kind::Metrics => self.config.are_metrics_anonymous,
+            Kind::Other => false,
+        };
+        let principal = match self.principal(headers, client).await {
+            Ok(principal) => principal,
+            Err(refusal) => {
+                tracing::warn!(peer = %client.address, reason = %refusal, "authentication failed over HTTP");
+                tokio::time::sleep(self.security.http.failure_delay).await;
+                return Verdict::Unauthenticated;
+            }
+        };
+        let verdict = principal.map_or(Verdict::Unauthenticated, |principal| {
+            self.authorize(&principal, client, kind, is_open)
+        });
+        match verdict {
+            Verdict::Allowed => verdict,
+            _ if is_open && kind == Kind::Health => Verdict::StatusOnly,
+            _ if is_open => Verdict::Allowed,
+            _ => verdict,
+        }
+    }
+
+    fn authorize(&self, principal: &str, client: &Client, kind: Kind, is_open: bool) -> Verdict {
+        let operation = match kind {
+            Kind::Health | Kind::Metrics => Operation::Describe,
+            Kind::Other => Operation::DescribeConfigs,
+        };
+        let caller = Caller {
+            principal,
+            address: client.address.ip(),
+        };
+        let access = &self.security.access;
+        let is_allowed = if is_open {
+            access.permits(caller, operation, Resource::Cluster)
+        } else {
+            access.authorize(caller, operation, Resource::Cluster)
+        };
+        if is_allowed {
+            Verdict::Allowed
+        } else {
+            Verdict::Denied(format!(
+                "{principal} needs an ACL that allows {operation} on the cluster"
+            ))
+        }
+    }
+
+    /// Whether clients log in, so that dumps need not be kept to the node's own machine.
+    pub(super) fn has_logins(&self) -> bool {
+        self.security.has_logins
+    }
+
+    /// `None` if the client has to log in and has not tried.
+    async fn principal(
+        &self,
+        headers: &HeaderMap,
+        client: &Client,
+    ) -> Result<Option<Arc<str>>, Refusal> {
+        if !self.security.has_logins {
+            let anonymous = || principal::ANONYMOUS.into();
+            return Ok(Some(client.certified.clone().unwrap_or_else(anonymous)));
+        }
+        let Some(header) = headers.get(AUTHORIZATION) else {
+            return Ok(client.certified.clone());
+        };
+        let malformed =
+            || Refusal("the Authorization header is neither Basic nor Bearer".to_owned());
+        let parts = header
+            .to_str()
+            .ok()
+            .and_then(|header| header.split_once(' '));
+        let (scheme, value) = parts.ok_or_else(malformed)?;
+        let identity = if scheme.eq_ignore_ascii_case("bearer") {
+            self.security.check_token(value.trim()).await?
+        } else {
+            let text = BASE64
+                .decode(value.trim())
+                .ok()
+                .and_then(|bytes| String::from_utf8(bytes).ok());
+            let text = text
+                .filter(|_| scheme.eq_ignore_ascii_case("basic"))
+                .ok_or_else(malformed)?;
+            let (user, password) = text.split_once(':').ok_or_else(malformed)?;
+            self.security.check_password(user, password).await?
+        };
+        Ok(Some(identity.principal))
+    }
+}

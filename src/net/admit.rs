@@ -1,0 +1,200 @@
+//! From an accepted socket to a connection that may be served: the TLS handshake, then the login.
+//!
+//! - A2: the service sees nothing but `ApiVersions` before both are done.
+//! - Strangers take nothing from those who are served. They have no share of the memory for requests, and handshakes run on another thread.
+//! - They are bounded in time, in bytes and in number: when there are too many, the one that has taken longest is closed.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{BufMut as _, BytesMut};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::sync::{Semaphore, oneshot};
+
+use super::connection::End;
+use super::session::Session;
+use super::stream::{ReadAhead, Stream};
+use crate::broker::reply::{CloseReason, Reply, Service};
+use crate::security::users::Refusal;
+use crate::security::{Policy, principal, tls};
+use crate::wire::frame;
+
+/// For the handshake and the login together.
+const WITHIN: Duration = Duration::from_secs(30);
+/// The first byte of a TLS client. No frame begins with it: it would be of 350 MB.
+const TLS_HANDSHAKE: u8 = 0x16;
+/// Frames above this are rare before a login, and only so many of them are read at once.
+const USUAL_FRAME_BYTES: usize = 16 << 10;
+const LONG_FRAMES_MAX: usize = 4;
+
+/// The connections of one core that have not proven who they are.
+#[derive(Debug)]
+pub(super) struct Admission {
+    policy: Arc<Policy>,
+    count_max: usize,
+    /// By arrival. Dropping the sender closes the connection.
+    waiting: RefCell<BTreeMap<u64, oneshot::Sender<()>>>,
+    arrivals: Cell<u64>,
+    long_frames: Semaphore,
+}
+
+/// A connection that may be served.
+pub(super) struct Admitted {
+    pub(super) stream: Stream,
+    pub(super) session: Option<Rc<Session>>,
+}
+
+fn refused(reason: impl Into<String>) -> End {
+    End::Closed(CloseReason::Refused(Refusal(reason.into())))
+}
+
+impl Admission {
+    pub(super) fn new(policy: Arc<Policy>, count_max: usize) -> Self {
+        Self {
+            policy,
+            count_max,
+            waiting: RefCell::default(),
+            arrivals: Cell::new(0),
+            long_frames: Semaphore::new(LONG_FRAMES_MAX),
+        }
+    }
+
+    /// Tells `service` who the client is.
+    pub(super) async fn admit(
+        &self,
+        socket: TcpStream,
+        service: &mut impl Service,
+    ) -> Result<Admitted, End> {
+        let session = Session::new(&self.policy);
+        if !self.policy.has_handshake() {
+            let stream = Stream::Plain(socket);
+            return Ok(Admitted { stream, session });
+        }
+        let arrival = self.arrivals.replace(self.arrivals.get() + 1);
+        let (place, displaced) = oneshot::channel();
+        {
+            let mut waiting = self.waiting.borrow_mut();
+            if waiting.len() >= self.count_max {
+                waiting.pop_first();
+            }
+            waiting.insert(arrival, place);
+        }
+        // Boxed: a connection's task would otherwise keep room for a handshake for as long as it lives.
+        let stream = tokio::select! {
+            stream = Box::pin(self.authenticate(socket, session.as_ref(), service)) => stream,
+            () = tokio::time::sleep(WITHIN) => Err(refused(format!("no handshake and login within {} s", WITHIN.as_secs()))),
+            _ = displaced => Err(refused("too many connections have not finished their handshake and login, and this is the oldest")),
+        };
+        self.waiting.borrow_mut().remove(&arrival);
+        let coming = session
+            .as_ref()
+            .and_then(|session| session.coming_refusal());
+        let stream = stream.map_err(|end| coming.map_or(end, |refusal| refused(refusal.0)))?;
+        Ok(Admitted { stream, session })
+    }
+
+    async fn authenticate(
+        &self,
+        socket: TcpStream,
+        session: Option<&Rc<Session>>,
+        service: &mut impl Service,
+    ) -> Result<Stream, End> {
+        let (mut stream, certified) = self.encrypt(socket).await?;
+        if let Some(session) = session.filter(|session| session.is_pending()) {
+            self.log_in(&mut stream, session, service).await?;
+        } else {
+            let principal = certified.unwrap_or_else(|| principal::ANONYMOUS.into());
+            self.policy
+                .admit(&principal)
+                .map_err(CloseReason::Refused)?;
+            service.authenticated(principal);
+        }
+        Ok(stream)
+    }
+
+    /// The stream, and the principal of the client's certificate.
+    async fn encrypt(&self, socket: TcpStream) -> Result<(Stream, Option<Arc<str>>), End> {
+        let Some(encryption) = &self.policy.encryption else {
+            return Ok((Stream::Plain(socket), None));
+        };
+        let mut first = [0];
+        if socket.peek(&mut first).await? == 0 {
+            return Err(End::Left);
+        }
+        if first != [TLS_HANDSHAKE] && self.policy.accepts_plain {
+            return Ok((Stream::Plain(socket), None));
+        }
+        // A plain client is left to rustls as well: its alert is what makes clients suggest `security.protocol`.
+        let accepted = self
+            .policy
+            .aside(encryption.accept(ReadAhead::new(socket)))
+            .await;
+        let stream = accepted.ok_or(End::Stopping)?;
+        let stream = stream.map_err(|error| refused(format!("TLS: {}", tls::explain(&error))))?;
+        // With SASL the login names the user, whatever the certificate says.
+        let certified = if self.policy.requires_login {
+            Ok(None)
+        } else {
+            encryption.principal(&stream)
+        };
+        Ok((
+            Stream::tls(stream),
+            certified.map_err(CloseReason::Refused)?,
+        ))
+    }
+
+    async fn log_in(
+        &self,
+        stream: &mut Stream,
+        session: &Rc<Session>,
+        service: &mut impl Service,
+    ) -> Result<(), End> {
+        loop {
+            let frame = self.read_frame(stream).await?;
+            let reply = session
+                .intercept(&frame)
+                .unwrap_or_else(|| service.start(frame));
+            let sent = match reply.settled().await {
+                Reply::Ready(response) => {
+                    let bytes = response.segments.into_bytes().unwrap_or_default();
+                    async { stream.write_all(&bytes).await.and(stream.flush().await) }.await
+                }
+                Reply::Close(reason) => return Err(reason.into()),
+                Reply::Silent | Reply::Waiting(_) | Reply::Held(_) => Ok(()),
+            };
+            let principal = session
+                .take_news()
+                .transpose()
+                .map_err(CloseReason::Refused)?;
+            sent?;
+            if let Some(principal) = principal {
+                service.authenticated(principal);
+                return Ok(());
+            }
+        }
+    }
+
+    /// Reads one frame and nothing behind it.
+    async fn read_frame(&self, stream: &mut Stream) -> Result<BytesMut, End> {
+        let mut size = [0; 4];
+        stream.read_exact(&mut size).await.map_err(|_| End::Left)?;
+        let size = frame::announced_size(&size, self.policy.login_frame_bytes)?.unwrap_or(0);
+        let _long = if size > USUAL_FRAME_BYTES {
+            self.long_frames.acquire().await.ok()
+        } else {
+            None
+        };
+        let mut frame = BytesMut::with_capacity(size);
+        while frame.len() < size {
+            let missing = size - frame.len();
+            if stream.read_buf(&mut (&mut frame).limit(missing)).await? == 0 {
+                return Err(End::LeftInFrame);
+            }
+        }
+        Ok(frame)
+    }
+}

@@ -1,0 +1,115 @@
+//! Secures a connection that this process has opened: the TLS handshake, then the login.
+
+use std::io;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use super::{PeerConnection, PeerError};
+use crate::net::stream::{ReadAhead, Stream};
+use crate::security::client::Login;
+use crate::security::tls::{self, ClientTls};
+use crate::wire::error_code::ErrorCode;
+use crate::wire::frame::encode_request;
+use crate::wire::header::{RequestHeader, decode_response_header};
+use crate::wire::messages::Request;
+use crate::wire::messages::sasl_authenticate::SaslAuthenticateRequest;
+use crate::wire::messages::sasl_handshake::SaslHandshakeRequest;
+use crate::wire::reader::Reader;
+
+/// Of both requests: every broker since Kafka 2.2 has it, and it tells how long the session lasts.
+const VERSION: i16 = 1;
+
+pub(super) async fn encrypt(
+    socket: TcpStream,
+    host: &str,
+    tls: &ClientTls,
+    within: Duration,
+) -> Result<Stream, PeerError> {
+    let name = host.to_owned().try_into();
+    let name =
+        name.map_err(|_| PeerError::Tls(format!("{host} is no name that a certificate can have")))?;
+    let connecting = TlsConnector::from(tls.current()).connect(name, ReadAhead::new(socket));
+    match timeout(within, connecting).await {
+        Ok(Ok(stream)) => Ok(Stream::tls(stream)),
+        Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
+            Err(PeerError::Tls(tls::explain(&error)))
+        }
+        Ok(Err(error)) => Err(PeerError::Closed(error)),
+        Err(_) => Err(PeerError::Timeout { after: within }),
+    }
+}
+
+/// Returns how long the session lasts, if it has an end. Each answer may take `within`.
+pub(super) async fn log_in(
+    connection: &PeerConnection,
+    login: &Login,
+    within: Duration,
+) -> Result<Option<Duration>, PeerError> {
+    let mechanism = login.mechanism();
+    let request = SaslHandshakeRequest {
+        mechanism: mechanism.name().into(),
+    };
+    let frame = ask(connection, &request, within).await?;
+    let response = read::<SaslHandshakeRequest<'_>>(&frame)?;
+    if response.error_code.is_error() {
+        return Err(PeerError::Login(match &*response.mechanisms {
+            [] => format!("the listener has no {mechanism} logins"),
+            offered => format!(
+                "the listener does not offer {mechanism}, but {}",
+                offered.join(", ")
+            ),
+        }));
+    }
+    let (mut message, mut conversation) = login.begin();
+    loop {
+        let request = SaslAuthenticateRequest {
+            auth_bytes: message.into(),
+        };
+        let frame = ask(connection, &request, within).await?;
+        let response = read::<SaslAuthenticateRequest<'_>>(&frame)?;
+        if response.error_code != ErrorCode::None {
+            let told = response.error_message.as_deref();
+            return Err(PeerError::Login(
+                told.unwrap_or_else(|| response.error_code.message())
+                    .to_owned(),
+            ));
+        }
+        let next = conversation.answer(&response.auth_bytes);
+        let Some(next) = next.map_err(|error| PeerError::Login(error.to_string()))? else {
+            let lifetime = u64::try_from(response.session_lifetime_ms).ok();
+            return Ok(lifetime
+                .filter(|millis| *millis > 0)
+                .map(Duration::from_millis));
+        };
+        (message, conversation) = next;
+    }
+}
+
+async fn ask<R: Request>(
+    connection: &PeerConnection,
+    request: &R,
+    within: Duration,
+) -> Result<bytes::Bytes, PeerError> {
+    let encode = |correlation_id| {
+        let header = RequestHeader {
+            api: R::API,
+            version: VERSION,
+            correlation_id,
+            client_id: None,
+        };
+        encode_request(&header, |writer| request.encode(writer, VERSION))
+    };
+    connection.call(encode, within).await
+}
+
+fn read<R: Request>(frame: &[u8]) -> Result<R::Response<'_>, PeerError> {
+    let mut reader = Reader::new(frame);
+    let response = decode_response_header(&mut reader, R::API, VERSION)
+        .and_then(|_| R::decode_response(&mut reader, VERSION));
+    response.map_err(|error| {
+        PeerError::Login(format!("the answer to {} can't be read: {error}", R::API))
+    })
+}

@@ -1,0 +1,367 @@
+//! The SASL session of one connection: the requests that log in, and log in again before the session ends (KIP-152, KIP-368).
+//!
+//! - A2: while a login is required or under way, every other request but `ApiVersions` ends the connection.
+//! - A failed login is answered after a delay, and ends the connection.
+//! - As in Kafka, logging in again can change neither the mechanism nor the principal, and a request after the session's end closes
+//!   the connection.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use tokio::time::Instant;
+
+use crate::broker::reply::{CloseReason, Reply, Response};
+use crate::clock;
+use crate::config::sasl::Mechanism;
+use crate::security::users::{Exchange, Identity, Refusal, Step, told};
+use crate::security::{Policy, shortened};
+use crate::wire::api::ApiKey;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::frame::{self, encode_response};
+use crate::wire::header::RequestHeader;
+use crate::wire::messages::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use crate::wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+use crate::wire::reader::Reader;
+use crate::wire::writer::Writer;
+
+/// How soon a client may log in again: each login costs a hash.
+const DISTANCE: Duration = Duration::from_secs(1);
+/// As good as for ever, and still a moment that a clock can name.
+const LIFETIME_MAX: Duration = Duration::from_hours(365 * 24);
+
+#[derive(Debug)]
+pub(super) struct Session {
+    policy: Arc<Policy>,
+    state: RefCell<State>,
+    /// Of the last login that succeeded.
+    established: RefCell<Option<Established>>,
+    /// Nothing but the login is served.
+    is_pending: Cell<bool>,
+    /// Who has logged in, or why the connection ends; for the connection to take.
+    news: RefCell<Option<Result<Arc<str>, Refusal>>>,
+}
+
+#[derive(Debug, Default)]
+enum State {
+    #[default]
+    Idle,
+    Exchanging(Login, Exchange),
+}
+
+/// What the handshake has agreed on.
+#[derive(Clone, Copy, Debug)]
+struct Login {
+    mechanism: Mechanism,
+    /// `connections.max.reauth.ms`.
+    lifetime: Option<Duration>,
+    /// After a handshake of version 0, messages come as frames of their own, without a header.
+    is_bare: bool,
+}
+
+#[derive(Debug)]
+struct Established {
+    mechanism: Mechanism,
+    principal: Arc<str>,
+    ends: Option<Instant>,
+    /// When the client last began to log in again.
+    renewed: Option<Instant>,
+}
+
+/// Which request an answer belongs to.
+#[derive(Clone, Copy)]
+struct Asked {
+    api: ApiKey,
+    version: i16,
+    correlation_id: i32,
+}
+
+impl Asked {
+    fn answer(self, body: impl FnOnce(&mut Writer, i16)) -> Reply {
+        let Self {
+            api,
+            version,
+            correlation_id,
+        } = self;
+        let encoded = encode_response(api, version, correlation_id, |writer| body(writer, version));
+        encoded.map_or_else(
+            |source| Reply::Close(CloseReason::Response { api, source }),
+            |segments| Reply::Ready(Response::from(segments)),
+        )
+    }
+}
+
+impl Session {
+    /// `None` if the listener has no logins.
+    pub(super) fn new(policy: &Arc<Policy>) -> Option<Rc<Self>> {
+        policy.has_logins().then(|| {
+            Rc::new(Self {
+                is_pending: Cell::new(policy.requires_login),
+                policy: policy.clone(),
+                state: RefCell::default(),
+                established: RefCell::default(),
+                news: RefCell::default(),
+            })
+        })
+    }
+
+    /// Whether nothing but the login is served.
+    pub(super) fn is_pending(&self) -> bool {
+        self.is_pending.get()
+    }
+
+    /// The principal of a first login that has just succeeded, or why the connection must end after the answers that it has.
+    pub(super) fn take_news(&self) -> Option<Result<Arc<str>, Refusal>> {
+        self.news.take()
+    }
+
+    /// Why the login under way is going to fail: a client may leave without waiting to hear it.
+    pub(super) fn coming_refusal(&self) -> Option<Refusal> {
+        match &*self.state.borrow() {
+            State::Exchanging(login, exchange) => exchange
+                .refusal()
+                .map(|refusal| named(login.mechanism, refusal)),
+            State::Idle => None,
+        }
+    }
+
+    /// The reply to a frame that belongs to the session, or may not be served; `None` if it is for the service. No later frame may start
+    /// before the reply is decided and [`Session::take_news`] was asked.
+    pub(super) fn intercept(self: &Rc<Self>, frame: &BytesMut) -> Option<Reply> {
+        let key = frame.first_chunk().copied().map_or(-1, i16::from_be_bytes);
+        let reply = match self.state.take() {
+            State::Exchanging(login, exchange) => {
+                self.clone().go_on(login, exchange, frame.clone())
+            }
+            State::Idle if key == ApiKey::SaslHandshake.code() && self.may_begin() => {
+                self.clone().begin(frame.clone())
+            }
+            State::Idle if self.is_pending() => {
+                return (key != ApiKey::ApiVersions.code()).then(|| unexpected(key));
+            }
+            State::Idle => {
+                let ends = self.established.borrow().as_ref()?.ends?;
+                return (Instant::now() >= ends).then_some(Reply::Close(CloseReason::SessionEnded));
+            }
+        };
+        Some(reply)
+    }
+
+    /// A session without an end has no reason to be renewed; the service then answers as on a listener without SASL.
+    fn may_begin(&self) -> bool {
+        self.established.borrow().as_ref().is_none_or(|session| {
+            session.ends.is_some()
+                && session
+                    .renewed
+                    .is_none_or(|renewed| renewed.elapsed() >= DISTANCE)
+        })
+    }
+
+    fn begin(self: Rc<Self>, frame: BytesMut) -> Reply {
+        Reply::held(async move {
+            let (asked, mut body) = match header(&frame) {
+                Ok(found) => found,
+                Err(reason) => return Reply::Close(reason),
+            };
+            let name = match SaslHandshakeRequest::decode(&mut body, asked.version) {
+                Ok(request) => request.mechanism,
+                Err(source) => {
+                    return Reply::Close(CloseReason::Body {
+                        api: asked.api,
+                        source,
+                    });
+                }
+            };
+            let mechanisms: Vec<_> = self
+                .policy
+                .users
+                .mechanisms()
+                .map(|one| one.name().into())
+                .collect();
+            let error_code = match self.agree(&name, asked.version == 0) {
+                Ok(login) => {
+                    self.is_pending.set(true);
+                    self.state
+                        .replace(State::Exchanging(login, Exchange::begin(login.mechanism)));
+                    ErrorCode::None
+                }
+                // A listener without SASL, which only nodes log in at.
+                Err(_) if mechanisms.is_empty() && !self.is_pending() => {
+                    ErrorCode::IllegalSaslState
+                }
+                Err(refusal) => {
+                    self.fail(refusal).await;
+                    ErrorCode::UnsupportedSaslMechanism
+                }
+            };
+            let response = SaslHandshakeResponse {
+                error_code,
+                mechanisms,
+            };
+            asked.answer(|writer, version| response.encode(writer, version))
+        })
+    }
+
+    fn agree(&self, name: &str, is_bare: bool) -> Result<Login, Refusal> {
+        let offered = self.policy.users.offered(name);
+        let (mechanism, lifetime) = offered.ok_or_else(|| {
+            Refusal(format!(
+                "the SASL mechanism {:?} is not offered",
+                shortened(name)
+            ))
+        })?;
+        if let Some(session) = &mut *self.established.borrow_mut() {
+            if session.mechanism != mechanism || is_bare {
+                return Err(Refusal(format!(
+                    "{:?} logs in again in another way than with {}",
+                    shortened(&session.principal),
+                    session.mechanism
+                )));
+            }
+            session.renewed = Some(Instant::now());
+        }
+        Ok(Login {
+            mechanism,
+            lifetime,
+            is_bare,
+        })
+    }
+
+    fn go_on(self: Rc<Self>, login: Login, exchange: Exchange, frame: BytesMut) -> Reply {
+        Reply::held(async move {
+            if login.is_bare {
+                let answer = self.step(login, exchange, &frame).await;
+                let bare = answer.and_then(|(message, _)| frame::encode_bare(&message).ok());
+                return bare.map_or(Reply::Silent, |segments| Reply::Ready(segments.into()));
+            }
+            let (asked, mut body) = match header(&frame) {
+                Ok((asked, _)) if asked.api != ApiKey::SaslAuthenticate => {
+                    return unexpected(asked.api.code());
+                }
+                Ok(found) => found,
+                Err(reason) => return Reply::Close(reason),
+            };
+            let message = match SaslAuthenticateRequest::decode(&mut body, asked.version) {
+                Ok(request) => request.auth_bytes,
+                Err(source) => {
+                    return Reply::Close(CloseReason::Body {
+                        api: asked.api,
+                        source,
+                    });
+                }
+            };
+            let response = match self.step(login, exchange, &message).await {
+                Some((message, lifetime)) => SaslAuthenticateResponse {
+                    auth_bytes: message.into(),
+                    session_lifetime_ms: lifetime.map_or(0, |time| {
+                        i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
+                    }),
+                    ..SaslAuthenticateResponse::default()
+                },
+                None => SaslAuthenticateResponse {
+                    error_code: ErrorCode::SaslAuthenticationFailed,
+                    error_message: Some(told(login.mechanism).into()),
+                    ..SaslAuthenticateResponse::default()
+                },
+            };
+            asked.answer(|writer, version| response.encode(writer, version))
+        })
+    }
+
+    /// The server's next message, and how long the session lasts if that is the last one. `None` if the login has failed.
+    async fn step(
+        &self,
+        login: Login,
+        exchange: Exchange,
+        message: &[u8],
+    ) -> Option<(Vec<u8>, Option<Duration>)> {
+        let stepped = self
+            .policy
+            .step(exchange, message)
+            .await
+            .and_then(|step| match step {
+                Step::Challenge(message, exchange) => {
+                    self.state.replace(State::Exchanging(login, exchange));
+                    Ok((message, None))
+                }
+                Step::Done(message, identity) => Ok((message, self.establish(login, identity)?)),
+            });
+        match stepped {
+            Ok(answer) => Some(answer),
+            Err(refusal) => {
+                self.fail(named(login.mechanism, &refusal)).await;
+                None
+            }
+        }
+    }
+
+    /// Returns how long the session lasts.
+    fn establish(&self, login: Login, identity: Identity) -> Result<Option<Duration>, Refusal> {
+        let Identity { principal, expires } = identity;
+        self.policy.admit(&principal)?;
+        let left = expires.map(|end| end.as_millis().saturating_sub(clock::wall().as_millis()));
+        // 0 would tell the client that the session has no end.
+        let left = left.map(|left| Duration::from_millis(left.max(1).unsigned_abs()));
+        let lifetime = left.into_iter().chain(login.lifetime).min();
+        let ends = lifetime.map(|lifetime| Instant::now() + lifetime.min(LIFETIME_MAX));
+        match &mut *self.established.borrow_mut() {
+            Some(session) if session.principal == principal => session.ends = ends,
+            Some(session) => {
+                return Err(Refusal(format!(
+                    "{:?} logs in again as {:?}",
+                    shortened(&session.principal),
+                    shortened(&principal)
+                )));
+            }
+            none => {
+                self.news.replace(Some(Ok(principal.clone())));
+                *none = Some(Established {
+                    mechanism: login.mechanism,
+                    principal,
+                    ends,
+                    renewed: None,
+                });
+            }
+        }
+        self.is_pending.set(false);
+        Ok(lifetime)
+    }
+
+    async fn fail(&self, refusal: Refusal) {
+        self.is_pending.set(true);
+        tokio::time::sleep(self.policy.failure_delay).await;
+        self.news.replace(Some(Err(refusal)));
+    }
+}
+
+fn header(frame: &[u8]) -> Result<(Asked, Reader<'_>), CloseReason> {
+    let mut reader = Reader::new(frame);
+    let RequestHeader {
+        api,
+        version,
+        correlation_id,
+        ..
+    } = RequestHeader::decode(&mut reader)?;
+    Ok((
+        Asked {
+            api,
+            version,
+            correlation_id,
+        },
+        reader,
+    ))
+}
+
+fn named(mechanism: Mechanism, refusal: &Refusal) -> Refusal {
+    Refusal(format!("{mechanism}: {refusal}"))
+}
+
+fn unexpected(key: i16) -> Reply {
+    let request =
+        ApiKey::from_code(key).map_or_else(|| format!("key {key}"), |api| api.to_string());
+    Reply::Close(CloseReason::Refused(Refusal(format!(
+        "a request ({request}) came before the login"
+    ))))
+}

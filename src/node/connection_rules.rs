@@ -1,0 +1,74 @@
+//! Keeps the limits on connections in step with the node's settings and the quotas of addresses.
+
+use std::net::{IpAddr, ToSocketAddrs as _};
+use std::sync::Arc;
+
+use crate::broker::Broker;
+use crate::config::LiveConfig;
+use crate::metadata::image::QuotasImage;
+use crate::metadata::quota::EntityName;
+use crate::net::{ConnectionQuota, ConnectionRules};
+
+/// May wait for a name server.
+pub(super) fn resolve(live: &LiveConfig, quotas: &QuotasImage) -> ConnectionRules {
+    let mut rules = ConnectionRules {
+        count_max: live.connections_max as usize,
+        per_ip_max: live.connections_per_ip_max as usize,
+        rate: live.connection_rate.map(f64::from),
+        ..ConnectionRules::default()
+    };
+    for (host, count) in live.connections_by_host.iter().flatten() {
+        rules
+            .count_by_ip
+            .extend(addresses(host).map(|ip| (ip, *count as usize)));
+    }
+    // An address has no other quota than its rate of connections.
+    for (entity, _, rate) in quotas.iter() {
+        match &entity.ip {
+            Some(EntityName::Default) => rules.per_ip_rate = Some(rate.get()),
+            Some(EntityName::Named(host)) => rules
+                .rate_by_ip
+                .extend(addresses(host).map(|ip| (ip, rate.get()))),
+            None => {}
+        }
+    }
+    rules
+}
+
+fn addresses(host: &str) -> impl Iterator<Item = IpAddr> {
+    let found = (host, 0).to_socket_addrs();
+    let found = found.inspect_err(|error| tracing::warn!(host, %error, "a limit on connections has no effect: its host is not found"));
+    found
+        .into_iter()
+        .flatten()
+        .map(|address| address.ip().to_canonical())
+}
+
+pub(super) async fn follow(broker: Arc<Broker>, quota: Arc<ConnectionQuota>) {
+    let (mut settings, mut versions) = (broker.live.subscribe(), broker.metadata.versions());
+    let mut applied = None;
+    loop {
+        let (live, image) = (
+            settings.borrow_and_update().clone(),
+            broker.metadata.image(),
+        );
+        let now = Some((live.clone(), image.quotas().digest()));
+        if applied != now {
+            applied = now;
+            if let Ok(rules) =
+                tokio::task::spawn_blocking(move || resolve(&live, image.quotas())).await
+            {
+                quota.set(rules);
+            }
+        } else {
+            drop(image);
+        }
+        let changed = tokio::select! {
+            changed = settings.changed() => changed,
+            changed = versions.changed() => changed,
+        };
+        if changed.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! The node's access control: applies the authorizer to the latest metadata, and remembers who was denied what.
+//!
+//! - A1: with an authorizer, nothing is done for a principal that its rules deny.
+//! - Releases before feature level 4 took `authorizer.class.name` and ignored it. In such a cluster denials are only noted until
+//!   `ottla cluster upgrade`. A new cluster has no level until its first nodes have all registered, and enforces meanwhile.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use ottla_storage::time::MonoMillis;
+use serde::{Deserialize, Serialize};
+
+use super::authorizer::{Authorizer, Caller, Resource, Verdict};
+use super::{principal, shortened};
+use crate::clock;
+use crate::config::SecurityConfig;
+use crate::config::security::AuthorizerConfig;
+use crate::metadata::acl::Operation;
+use crate::metadata::record::SECURITY_SINCE;
+use crate::metadata::{MetadataImage, Publisher};
+
+/// The resource type under which `DescribeConfigs` tells [`Access::status`]. Kafka has no such number.
+pub const STATUS_RESOURCE: i8 = 111;
+/// The name of its entry whose value is an [`AccessStatus`] in JSON.
+pub const STATUS_ENTRY: &str = "status";
+/// The name of each entry whose value is a [`Denial`].
+pub const DENIAL_ENTRY: &str = "denial";
+/// Different denials that are remembered.
+const DENIALS_MAX: usize = 2_000;
+/// The same denial is logged this seldom: clients retry.
+const LOG_EVERY: Duration = Duration::from_mins(1);
+
+/// Something that the rules did not allow.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Denial {
+    pub principal: String,
+    pub address: IpAddr,
+    pub operation: String,
+    /// As `Topic:orders`.
+    pub resource: String,
+}
+
+/// What a node tells `ottla acl check` and `ottla cluster upgrade` about its access control.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AccessStatus {
+    pub has_authorizer: bool,
+    pub is_enforced: bool,
+    /// Those of `super.users`, and the first administrator.
+    pub super_users: Vec<String>,
+    pub allows_without_acl: bool,
+    /// Whether there were more denials than the node remembers.
+    pub has_more_denials: bool,
+}
+
+#[derive(Debug, Default)]
+struct Denials {
+    logged: BTreeMap<Denial, MonoMillis>,
+    has_overflowed: bool,
+    /// Before this moment a full table has nothing old enough to forget.
+    next_sweep: Option<MonoMillis>,
+}
+
+/// One for each node.
+#[derive(Debug)]
+pub struct Access {
+    config: Option<AuthorizerConfig>,
+    /// Nodes prove the cluster's secret, so nobody else is a follower.
+    knows_nodes: bool,
+    metadata: Publisher,
+    denials: Mutex<Denials>,
+}
+
+impl Access {
+    pub fn new(config: &SecurityConfig, metadata: Publisher) -> Self {
+        Self {
+            config: config.authorizer.clone(),
+            knows_nodes: config.secret_file.is_some() && !config.allows_unauthenticated_nodes,
+            metadata,
+            denials: Mutex::default(),
+        }
+    }
+
+    pub const fn has_authorizer(&self) -> bool {
+        self.config.is_some()
+    }
+
+    /// Whether the caller may; a denial is logged.
+    pub fn authorize(
+        &self,
+        caller: Caller<'_>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        self.decide(caller, operation, resource, |verdict, is_enforced| {
+            self.note(caller, (operation, resource), verdict, is_enforced);
+        })
+    }
+
+    /// The same without a log line, for what only filters a listing or has an alternative.
+    pub fn permits(
+        &self,
+        caller: Caller<'_>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        self.decide(caller, operation, resource, |_, _| {})
+    }
+
+    /// See [`Authorizer::may_write_any_topic`].
+    pub fn may_write_any_topic(&self, caller: Caller<'_>) -> bool {
+        self.config.as_ref().is_none_or(|config| {
+            let image = self.metadata.load();
+            !is_enforced(&image) || authorizer(config, &image).may_write_any_topic(caller)
+        })
+    }
+
+    fn decide(
+        &self,
+        caller: Caller<'_>,
+        operation: Operation,
+        resource: Resource<'_>,
+        denied: impl FnOnce(Verdict<'_>, bool),
+    ) -> bool {
+        if self.knows_nodes && operation == Operation::ClusterAction {
+            return principal::is_node(caller.principal);
+        }
+        let Some(config) = &self.config else {
+            return true;
+        };
+        let image = self.metadata.load();
+        let verdict = authorizer(config, &image).judge(caller, operation, resource);
+        if verdict.is_allowed() {
+            return true;
+        }
+        let is_enforced = is_enforced(&image);
+        denied(verdict, is_enforced);
+        !is_enforced
+    }
+
+    fn note(
+        &self,
+        caller: Caller<'_>,
+        (operation, resource): (Operation, Resource<'_>),
+        verdict: Verdict<'_>,
+        is_enforced: bool,
+    ) {
+        let denial = Denial {
+            principal: shortened(caller.principal).to_owned(),
+            address: caller.address,
+            operation: operation.to_string(),
+            resource: shortened(&resource.to_string()).to_owned(),
+        };
+        let mut denials = self.denials.lock().unwrap_or_else(PoisonError::into_inner);
+        if !denials.is_due(&denial, clock::mono(), is_enforced) {
+            return;
+        }
+        drop(denials);
+        let Denial {
+            principal,
+            address,
+            resource,
+            ..
+        } = denial;
+        if is_enforced {
+            tracing::info!(?principal, %address, %operation, ?resource, "denied: {verdict}");
+        } else {
+            tracing::info!(?principal, %address, %operation, ?resource, "will be denied after `ottla cluster upgrade`");
+        }
+    }
+
+    /// The rules, and the denials that are remembered.
+    pub fn status(&self) -> (AccessStatus, Vec<Denial>) {
+        let Some(config) = &self.config else {
+            return Default::default();
+        };
+        let image = self.metadata.load();
+        let administrator = image.users().administrator();
+        let administrator = administrator.map(|name| principal::of_user(name).to_string());
+        let denials = self.denials.lock().unwrap_or_else(PoisonError::into_inner);
+        let status = AccessStatus {
+            has_authorizer: true,
+            is_enforced: is_enforced(&image),
+            super_users: config
+                .super_users
+                .iter()
+                .cloned()
+                .chain(administrator)
+                .collect(),
+            allows_without_acl: config.allows_without_acl,
+            has_more_denials: denials.has_overflowed,
+        };
+        (status, denials.logged.keys().cloned().collect())
+    }
+}
+
+impl Denials {
+    /// Remembers a denial; whether it is time to log it. Before enforcement none is forgotten: the upgrade's dry run lists them.
+    fn is_due(&mut self, denial: &Denial, now: MonoMillis, is_enforced: bool) -> bool {
+        let is_recent = |logged: MonoMillis| now.since(logged) < LOG_EVERY;
+        match self.logged.get(denial) {
+            Some(logged) if !is_enforced || is_recent(*logged) => return false,
+            None if self.logged.len() >= DENIALS_MAX => {
+                if is_enforced && self.next_sweep.is_none_or(|next| now >= next) {
+                    self.next_sweep = Some(now.saturating_add(LOG_EVERY));
+                    self.logged.retain(|_, logged| is_recent(*logged));
+                }
+                if self.logged.len() >= DENIALS_MAX {
+                    self.has_overflowed = true;
+                    return false;
+                }
+            }
+            _ => {}
+        }
+        self.logged.insert(denial.clone(), now);
+        true
+    }
+}
+
+fn authorizer<'a>(config: &'a AuthorizerConfig, image: &'a MetadataImage) -> Authorizer<'a> {
+    Authorizer {
+        config,
+        administrator: image.users().administrator(),
+        acls: image.acls(),
+    }
+}
+
+/// Whether the cluster's level lets an authorizer deny.
+pub fn is_enforced(image: &MetadataImage) -> bool {
+    !(1..SECURITY_SINCE).contains(&image.feature_level())
+}

@@ -1,0 +1,93 @@
+//! The audit log: one JSON line for each administrative act, written by a thread of its own.
+//!
+//! - A request is answered after its lines are written. If the disk hangs, administration waits; nothing is dropped.
+//! - The file is opened for each write, so it can be rotated by renaming it.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use serde::Serialize;
+
+use super::SetupError;
+use super::worker::Worker;
+use crate::clock;
+use crate::config::security::AuditTarget;
+
+/// One thing that somebody did, or tried to do.
+#[derive(Clone, Debug, Serialize)]
+pub struct Act<'a> {
+    pub principal: &'a str,
+    /// The client's `host:port`.
+    pub address: String,
+    pub listener: &'a str,
+    pub client_id: Option<&'a str>,
+    /// The request's name, such as `CreateTopics`.
+    pub api: &'a str,
+    /// What it was about, such as `Topic:orders`.
+    pub target: String,
+    /// What was asked for. Never a secret.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
+    pub allowed: bool,
+    /// Kafka's name of the error; null if it was carried out.
+    pub error: Option<&'a str>,
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    time: &'a str,
+    #[serde(flatten)]
+    act: &'a Act<'a>,
+}
+
+#[derive(Debug)]
+pub struct AuditLog {
+    target: AuditTarget,
+    writer: Worker,
+}
+
+impl AuditLog {
+    pub(super) fn open(target: &AuditTarget) -> Result<Self, SetupError> {
+        if let AuditTarget::File(path) = target {
+            append_to(path).map_err(|cause| {
+                SetupError::content(
+                    format_args!("audit.log={}", path.display()),
+                    format_args!("can't be written: {cause}"),
+                )
+            })?;
+        }
+        Ok(Self {
+            target: target.clone(),
+            writer: Worker::start("audit").map_err(SetupError::Thread)?,
+        })
+    }
+
+    pub async fn record(&self, acts: &[Act<'_>]) {
+        let time = jiff::Timestamp::from_millisecond(clock::wall().as_millis()).unwrap_or_default();
+        let time = &format!("{time:.3}");
+        let line = |act| serde_json::to_string(&Line { time, act }).unwrap_or_default() + "\n";
+        let (lines, target): (String, _) = (acts.iter().map(line).collect(), self.target.clone());
+        let write = async move {
+            let written = match &target {
+                AuditTarget::Journal => io::stderr().write_all(lines.as_bytes()),
+                AuditTarget::File(path) => {
+                    append_to(path).and_then(|mut file| file.write_all(lines.as_bytes()))
+                }
+            };
+            if let Err(error) = written {
+                tracing::error!(%error, lines, "could not write the audit log");
+            }
+        };
+        self.writer.run(write).await;
+    }
+}
+
+fn append_to(path: &Path) -> io::Result<File> {
+    OpenOptions::new()
+        .append(true)
+        .create(true)
+        .mode(0o600)
+        .open(path)
+}

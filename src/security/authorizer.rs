@@ -1,0 +1,194 @@
+//! Whether a principal may do something to a resource: the rules of Kafka's `StandardAuthorizer`, in their order.
+//!
+//! 1. Nodes and super users may do everything.
+//! 2. An ACL that denies goes before every one that allows.
+//! 3. An ACL that allows Read, Write, Delete or Alter also allows Describe, and `AlterConfigs` allows `DescribeConfigs`. Denying implies nothing.
+//! 4. A resource that no ACL covers, whoever it is for, is open only with `allow.everyone.if.no.acl.found`.
+
+use core::net::IpAddr;
+use std::fmt;
+
+use ipnet::IpNet;
+
+use super::principal::{self, EVERYBODY};
+use crate::config::security::AuthorizerConfig;
+use crate::metadata::acl::{
+    Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD,
+};
+use crate::metadata::image::AclsImage;
+
+/// What a request is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource<'a> {
+    Cluster,
+    Topic(&'a str),
+    TransactionalId(&'a str),
+    Group(&'a str),
+}
+
+impl<'a> Resource<'a> {
+    pub const fn parts(self) -> (ResourceType, &'a str) {
+        match self {
+            Self::Cluster => (ResourceType::Cluster, CLUSTER_NAME),
+            Self::Topic(name) => (ResourceType::Topic, name),
+            Self::TransactionalId(name) => (ResourceType::TransactionalId, name),
+            Self::Group(name) => (ResourceType::Group, name),
+        }
+    }
+}
+
+impl fmt::Display for Resource<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (kind, name) = self.parts();
+        write!(f, "{kind}:{name}")
+    }
+}
+
+/// Who asks, and from where.
+#[derive(Clone, Copy, Debug)]
+pub struct Caller<'a> {
+    pub principal: &'a str,
+    pub address: IpAddr,
+}
+
+/// The rule that decided.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict<'a> {
+    SuperUser,
+    /// Allowed or denied, as it says.
+    Acl(&'a Acl),
+    /// No ACL covers the resource, and such resources are open.
+    Unprotected,
+    /// Nothing allows it.
+    NoAcl,
+}
+
+impl Verdict<'_> {
+    pub fn is_allowed(self) -> bool {
+        match self {
+            Self::SuperUser | Self::Unprotected => true,
+            Self::Acl(acl) => acl.permission == Permission::Allow,
+            Self::NoAcl => false,
+        }
+    }
+}
+
+impl fmt::Display for Verdict<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::SuperUser => f.write_str("a super user"),
+            Self::Acl(acl) => write!(f, "the ACL \"{acl}\""),
+            Self::Unprotected => f.write_str(
+                "no ACL covers the resource, and allow.everyone.if.no.acl.found is true",
+            ),
+            Self::NoAcl => f.write_str("no ACL allows it"),
+        }
+    }
+}
+
+/// Everything that decides.
+#[derive(Clone, Copy, Debug)]
+pub struct Authorizer<'a> {
+    pub config: &'a AuthorizerConfig,
+    /// The first administrator's name, without `User:`.
+    pub administrator: Option<&'a str>,
+    pub acls: &'a AclsImage,
+}
+
+impl<'a> Authorizer<'a> {
+    pub fn judge(
+        &self,
+        caller: Caller<'_>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Verdict<'a> {
+        if self.is_super_user(caller.principal) {
+            return Verdict::SuperUser;
+        }
+        let (kind, name) = resource.parts();
+        let (mut is_covered, mut allowing) = (false, None);
+        for acls in self.acls.covering(kind, name) {
+            is_covered = true;
+            for acl in of_caller(acls, caller).filter(|acl| decides(acl, operation)) {
+                match acl.permission {
+                    Permission::Deny => return Verdict::Acl(acl),
+                    Permission::Allow => allowing = allowing.or(Some(acl)),
+                }
+            }
+        }
+        match allowing {
+            Some(acl) => Verdict::Acl(acl),
+            None if !is_covered && self.config.allows_without_acl => Verdict::Unprotected,
+            None => Verdict::NoAcl,
+        }
+    }
+
+    /// Whether there is a name of a topic that the caller may write to: such a caller gets a producer id.
+    pub fn may_write_any_topic(&self, caller: Caller<'_>) -> bool {
+        // Kafka asks about this very name, which finds super users, wildcards and `allow.everyone.if.no.acl.found`.
+        if self
+            .judge(caller, Operation::Write, Resource::Topic("hardcode"))
+            .is_allowed()
+        {
+            return true;
+        }
+        let mut allowing = self.acls.iter().filter(|acl| {
+            acl.resource_type == ResourceType::Topic
+                && acl.permission == Permission::Allow
+                && [caller.principal, EVERYBODY].contains(&acl.principal.as_str())
+        });
+        allowing.any(|acl| {
+            let name = match acl.pattern_type {
+                PatternType::Literal => acl.name.clone(),
+                // Longer than the prefix, and no topic's name: only prefixes and wildcards deny it.
+                PatternType::Prefixed => format!("{}\0", acl.name),
+            };
+            self.judge(caller, Operation::Write, Resource::Topic(&name))
+                .is_allowed()
+        })
+    }
+
+    fn is_super_user(&self, principal: &str) -> bool {
+        principal::is_node(principal)
+            || self.config.super_users.contains(principal)
+            || (self.administrator.is_some()
+                && principal::user_name(principal) == self.administrator)
+    }
+}
+
+/// Those of a list sorted by principal that are about the caller.
+fn of_caller<'a>(acls: &'a [Acl], caller: Caller<'_>) -> impl Iterator<Item = &'a Acl> {
+    let about = [caller.principal, EVERYBODY]
+        .into_iter()
+        .flat_map(move |principal| {
+            let first = acls.partition_point(|acl| acl.principal.as_str() < principal);
+            let from = acls.iter().skip(first);
+            from.take_while(move |acl| acl.principal == principal)
+        });
+    about.filter(move |acl| is_from(&acl.host, caller.address))
+}
+
+fn is_from(host: &str, address: IpAddr) -> bool {
+    host == WILDCARD
+        || host
+            .parse::<IpAddr>()
+            .is_ok_and(|host| host.to_canonical() == address)
+        || host
+            .parse::<IpNet>()
+            .is_ok_and(|range| range.contains(&address))
+}
+
+/// Whether an ACL says something about the operation.
+fn decides(acl: &Acl, operation: Operation) -> bool {
+    use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
+    let is_implied = matches!(
+        (operation, acl.operation),
+        (Describe, Read | Write | Delete | Alter) | (DescribeConfigs, AlterConfigs)
+    );
+    acl.operation == All
+        || acl.operation == operation
+        || (is_implied && acl.permission == Permission::Allow)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,40 @@
+//! The secret that nodes share, as a SCRAM credential: both sides prove that they have it, and neither sends it.
+
+use std::path::Path;
+
+use super::scram::{ITERATIONS, SaltedPassword};
+use super::{SetupError, files};
+use crate::metadata::credential::{Credential, ScramHash};
+
+/// The name in the exchange.
+pub(super) const USER: &str = "node";
+pub(super) const HASH: ScramHash = ScramHash::Sha256;
+/// The same everywhere, so that the keys are derived once and not for each connection.
+const SALT: &[u8] = b"ottla cluster secret";
+/// Whoever overhears an exchange can try secrets offline.
+const BYTES_MIN: usize = 16;
+
+#[derive(Debug)]
+pub struct NodeSecret {
+    pub(super) salted: SaltedPassword,
+    pub(super) credential: Credential,
+}
+
+impl NodeSecret {
+    /// # Errors
+    /// The file can't be read, or the secret is too short.
+    pub fn read(path: &Path) -> Result<Self, SetupError> {
+        let secret = files::read_secret(path)?;
+        let secret = secret.expose().trim().replace("\r\n", "\n");
+        if secret.len() < BYTES_MIN {
+            let problem = format!(
+                "has fewer than {BYTES_MIN} bytes: make a secret with `openssl rand -base64 32`"
+            );
+            return Err(SetupError::content(path.display(), problem));
+        }
+        let iterations = *ITERATIONS.start();
+        let salted = SaltedPassword::derive(HASH, secret.as_bytes(), SALT, iterations);
+        let credential = salted.credential(SALT, iterations);
+        Ok(Self { salted, credential })
+    }
+}

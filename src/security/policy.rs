@@ -1,0 +1,133 @@
+//! What one listener asks of a connection before it serves it.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use super::subject::{MappingRules, distinguished_name};
+use super::tls::ServerTls;
+use super::users::{Exchange, Refusal, Step, Users};
+use super::worker::Worker;
+use super::{principal, shortened};
+
+/// The server's side of TLS on one listener.
+#[derive(Debug)]
+pub struct Encryption {
+    pub(super) tls: Arc<ServerTls>,
+    pub(super) rules: MappingRules,
+}
+
+impl Encryption {
+    /// The handshake, which may run on any thread.
+    pub fn accept<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        socket: S,
+    ) -> impl Future<Output = io::Result<TlsStream<S>>> + use<S> {
+        TlsAcceptor::from(self.tls.current()).accept(socket)
+    }
+
+    /// The principal of the client's certificate; `None` if it showed none.
+    ///
+    /// # Errors
+    /// No mapping rule matches the certificate's subject.
+    pub fn principal<S>(&self, stream: &TlsStream<S>) -> Result<Option<Arc<str>>, Refusal> {
+        let Some(certificate) = stream
+            .get_ref()
+            .1
+            .peer_certificates()
+            .and_then(<[_]>::first)
+        else {
+            return Ok(None);
+        };
+        let subject = distinguished_name(certificate);
+        let subject = subject.ok_or_else(|| {
+            Refusal("the subject of the client's certificate can't be read".to_owned())
+        })?;
+        match self.rules.apply(&subject) {
+            Some(name) => Ok(Some(principal::of_user(&name))),
+            None => Err(Refusal(format!(
+                "no rule of ssl.principal.mapping.rules matches {:?}",
+                shortened(&subject)
+            ))),
+        }
+    }
+}
+
+/// Who is served once they have proven who they are.
+#[derive(Debug, Default)]
+pub(super) enum Admitted {
+    #[default]
+    Everybody,
+    /// Whoever has the cluster's secret.
+    Nodes,
+    SuperUsers(BTreeSet<String>),
+}
+
+/// The default asks nothing.
+#[derive(Debug, Default)]
+pub struct Policy {
+    pub encryption: Option<Encryption>,
+    pub users: Users,
+    /// Nothing is served before a SASL login.
+    pub requires_login: bool,
+    /// Connections without TLS are served as well: the cluster is on its way from plain to secured.
+    pub accepts_plain: bool,
+    /// How long the answer to a failed login is held back.
+    pub failure_delay: Duration,
+    /// The largest request before the login.
+    pub login_frame_bytes: u32,
+    pub(super) admitted: Admitted,
+    /// The listener's own, so that a flood of handshakes on one port does not hold up another.
+    pub(super) worker: Option<Worker>,
+}
+
+impl Policy {
+    /// Whether a connection has to do anything before its first request.
+    pub const fn has_handshake(&self) -> bool {
+        self.encryption.is_some() || self.requires_login
+    }
+
+    /// Whether SASL requests are answered at all.
+    pub const fn has_logins(&self) -> bool {
+        !self.users.config.mechanisms.is_empty() || self.users.node_secret.is_some()
+    }
+
+    /// Runs the cryptography of a handshake on the listener's worker. `None` if the node stops.
+    pub async fn aside<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        self.worker.as_ref()?.run(work).await
+    }
+
+    /// See [`Users::step`].
+    ///
+    /// # Errors
+    /// The login has failed.
+    pub async fn step(&self, exchange: Exchange, message: &[u8]) -> Result<Step, Refusal> {
+        self.users
+            .step(exchange, message, self.worker.as_ref())
+            .await
+    }
+
+    /// # Errors
+    /// The listener is not for this principal.
+    pub fn admit(&self, principal: &str) -> Result<(), Refusal> {
+        let way_out = match &self.admitted {
+            Admitted::Nodes if !principal::is_node(principal) => {
+                "it has not proven the cluster's secret"
+            }
+            Admitted::SuperUsers(names) if !names.contains(principal) => "it is not in super.users",
+            _ => return Ok(()),
+        };
+        Err(Refusal(format!(
+            "{:?} is no node of this cluster: {way_out}",
+            shortened(principal)
+        )))
+    }
+}

@@ -1,0 +1,29 @@
+//! Who is at the other end, in Kafka's notation `Type:name`.
+//!
+//! Every login of a client makes a `User:`, so no client can pass for a node.
+
+use std::sync::Arc;
+
+/// A connection without authentication.
+pub const ANONYMOUS: &str = "User:ANONYMOUS";
+/// In an ACL: every user.
+pub const EVERYBODY: &str = "User:*";
+/// Whoever has proven the cluster's secret.
+pub const NODE: &str = "Node:member";
+/// A node that creates the first administrator.
+pub const FIRST_START: &str = "Node:first-start";
+
+const USER: &str = "User:";
+
+pub fn of_user(name: &str) -> Arc<str> {
+    format!("{USER}{name}").into()
+}
+
+/// `None` for a node.
+pub fn user_name(principal: &str) -> Option<&str> {
+    principal.strip_prefix(USER)
+}
+
+pub fn is_node(principal: &str) -> bool {
+    principal == NODE || principal == FIRST_START
+}

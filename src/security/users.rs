@@ -1,0 +1,258 @@
+//! The server's side of the SASL mechanisms of one listener: from a client's messages to its principal.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_storage::time::WallMillis;
+use subtle::ConstantTimeEq as _;
+
+use super::jwks::Issuer;
+use super::messages::{Bearer, Plain};
+use super::node_secret::{self, NodeSecret};
+use super::scram::{self, ClientFirst};
+use super::worker::Worker;
+use super::{nonce, principal, shortened};
+use crate::config::sasl::{Mechanism, SaslConfig};
+use crate::metadata::Publisher;
+use crate::metadata::credential::ScramHash;
+
+/// What OAUTHBEARER tells a client whose token is refused.
+const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
+
+/// Who has logged in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    pub principal: Arc<str>,
+    /// When its token ends.
+    pub expires: Option<WallMillis>,
+}
+
+impl Identity {
+    fn of_user(name: &str) -> Self {
+        Self {
+            principal: principal::of_user(name),
+            expires: None,
+        }
+    }
+}
+
+/// Why a login failed, for the log. The client is told less: see [`told`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Refusal(pub String);
+
+impl Refusal {
+    fn of_user(user: &str, reason: impl std::fmt::Display) -> Self {
+        Self(format!("user {:?}: {reason}", shortened(user)))
+    }
+}
+
+/// What a client whose login failed is told: Kafka's texts, which do not say whether the user exists.
+pub fn told(mechanism: Mechanism) -> String {
+    match mechanism {
+        Mechanism::Plain => "Authentication failed: Invalid username or password".to_owned(),
+        Mechanism::OAuthBearer => INVALID_TOKEN.to_owned(),
+        Mechanism::Scram(_) | Mechanism::Node => {
+            format!(
+                "Authentication failed during authentication due to invalid credentials with SASL mechanism {mechanism}"
+            )
+        }
+    }
+}
+
+/// A login that waits for the client's next message.
+#[derive(Debug)]
+pub struct Exchange(State);
+
+#[derive(Debug)]
+enum State {
+    First(Mechanism),
+    Proof(Box<scram::Server>, String, Identity),
+    /// RFC 7628: the client acknowledges the error before the login fails.
+    Refused(Refusal),
+}
+
+impl Exchange {
+    pub const fn begin(mechanism: Mechanism) -> Self {
+        Self(State::First(mechanism))
+    }
+
+    /// Why it is going to fail, if that is known already.
+    pub const fn refusal(&self) -> Option<&Refusal> {
+        match &self.0 {
+            State::Refused(refusal) => Some(refusal),
+            State::First(_) | State::Proof(..) => None,
+        }
+    }
+}
+
+/// The answer to one message of a login that has not failed.
+#[derive(Debug)]
+pub enum Step {
+    Challenge(Vec<u8>, Exchange),
+    Done(Vec<u8>, Identity),
+}
+
+/// Everybody who can log in at one listener.
+#[derive(Debug, Default)]
+pub struct Users {
+    pub(super) config: SaslConfig,
+    pub(super) issuer: Option<Arc<Issuer>>,
+    /// Set where other nodes connect.
+    pub(super) node_secret: Option<Arc<NodeSecret>>,
+    pub(super) metadata: Publisher,
+}
+
+impl Users {
+    /// The mechanisms that clients are told of.
+    pub fn mechanisms(&self) -> impl Iterator<Item = Mechanism> {
+        self.config
+            .mechanisms
+            .iter()
+            .map(|(mechanism, _)| *mechanism)
+    }
+
+    /// The mechanism of that name if it is offered, and how long its sessions last.
+    pub fn offered(&self, name: &str) -> Option<(Mechanism, Option<Duration>)> {
+        let of_nodes = self.node_secret.as_ref().map(|_| (Mechanism::Node, None));
+        let mut all = self.config.mechanisms.iter().copied().chain(of_nodes);
+        all.find(|(mechanism, _)| mechanism.name() == name)
+    }
+
+    /// Takes the client's next message. Passwords are hashed on `worker`.
+    ///
+    /// # Errors
+    /// The login has failed.
+    pub async fn step(
+        &self,
+        exchange: Exchange,
+        message: &[u8],
+        worker: Option<&Worker>,
+    ) -> Result<Step, Refusal> {
+        let malformed =
+            |mechanism| Refusal(format!("the client's message is not one of {mechanism}"));
+        match exchange.0 {
+            State::First(mechanism @ Mechanism::Plain) => {
+                let plain = Plain::parse(message).ok_or_else(|| malformed(mechanism))?;
+                if !plain.acting.is_empty() && plain.acting != plain.user {
+                    return Err(Refusal::of_user(plain.user, scram::ScramError::OtherUser));
+                }
+                let identity = self
+                    .check_password(plain.user, plain.password, worker)
+                    .await?;
+                Ok(Step::Done(Vec::new(), identity))
+            }
+            State::First(mechanism @ Mechanism::OAuthBearer) => {
+                let bearer = Bearer::parse(message).ok_or_else(|| malformed(mechanism))?;
+                match self.check_token(bearer.token).await {
+                    Ok(identity)
+                        if bearer.acting.is_empty()
+                            || principal::user_name(&identity.principal) == Some(bearer.acting) =>
+                    {
+                        Ok(Step::Done(Vec::new(), identity))
+                    }
+                    Ok(_) => Err(Refusal::of_user(
+                        bearer.acting,
+                        "the token is another user's",
+                    )),
+                    Err(refusal) => Ok(Step::Challenge(
+                        INVALID_TOKEN.into(),
+                        Exchange(State::Refused(refusal)),
+                    )),
+                }
+            }
+            State::First(mechanism @ (Mechanism::Scram(_) | Mechanism::Node)) => {
+                self.challenge(mechanism, message)
+            }
+            State::Proof(server, user, identity) => match server.verify(message) {
+                Ok(signature) => Ok(Step::Done(signature, identity)),
+                Err(scram::ScramError::Proof) if principal::is_node(&identity.principal) => Err(
+                    Refusal("its cluster.secret.file differs from this node's".to_owned()),
+                ),
+                Err(error) => Err(Refusal::of_user(&user, error)),
+            },
+            State::Refused(refusal) => Err(refusal),
+        }
+    }
+
+    fn challenge(&self, mechanism: Mechanism, message: &[u8]) -> Result<Step, Refusal> {
+        let first = ClientFirst::parse(message).map_err(|error| Refusal(error.to_string()))?;
+        let user = first.user.clone();
+        let found = match mechanism {
+            Mechanism::Scram(hash) => {
+                let credential = self.metadata.load().users().find(&user, hash).cloned();
+                credential.map(|credential| (hash, (*credential).clone(), Identity::of_user(&user)))
+            }
+            _ => self.node_secret.as_ref().map(|secret| {
+                let identity = Identity {
+                    principal: principal::NODE.into(),
+                    expires: None,
+                };
+                (node_secret::HASH, secret.credential.clone(), identity)
+            }),
+        };
+        let (hash, credential, identity) = found
+            .ok_or_else(|| Refusal::of_user(&user, format_args!("no such user for {mechanism}")))?;
+        let (challenge, server) = first.challenge(hash, credential, &nonce());
+        Ok(Step::Challenge(
+            challenge,
+            Exchange(State::Proof(Box::new(server), user, identity)),
+        ))
+    }
+
+    /// Checks a password in the clear: against the users of the JAAS line if it has any, else against the SCRAM users.
+    pub(super) async fn check_password(
+        &self,
+        user: &str,
+        password: &str,
+        worker: Option<&Worker>,
+    ) -> Result<Identity, Refusal> {
+        let is_right = if self.config.plain_users.is_empty() {
+            self.is_scram_password(user, password, worker).await
+        } else {
+            let known = self.config.plain_users.get(user);
+            known.map(|known| known.expose().as_bytes().ct_eq(password.as_bytes()).into())
+        };
+        match is_right {
+            Some(true) => Ok(Identity::of_user(user)),
+            Some(false) => Err(Refusal::of_user(user, "wrong password")),
+            None => Err(Refusal::of_user(user, "no such user")),
+        }
+    }
+
+    /// `None` if there is no such user.
+    async fn is_scram_password(
+        &self,
+        user: &str,
+        password: &str,
+        worker: Option<&Worker>,
+    ) -> Option<bool> {
+        let image = self.metadata.image();
+        let found = |hash| Some((hash, image.users().find(user, hash)?.clone()));
+        let credentials: Vec<_> = ScramHash::ALL.into_iter().filter_map(found).collect();
+        if credentials.is_empty() {
+            return None;
+        }
+        let password = password.to_owned();
+        let check = async move {
+            let mut all = credentials.iter();
+            all.any(|(hash, credential)| scram::is_password(*hash, credential, password.as_bytes()))
+        };
+        Some(worker?.run(check).await == Some(true))
+    }
+
+    pub(super) async fn check_token(&self, token: &str) -> Result<Identity, Refusal> {
+        let issuer = self
+            .issuer
+            .as_ref()
+            .ok_or_else(|| Refusal("tokens are not accepted".to_owned()))?;
+        let claims = issuer
+            .verify(token)
+            .await
+            .map_err(|error| Refusal(error.to_string()))?;
+        Ok(Identity {
+            expires: Some(claims.expires),
+            ..Identity::of_user(&claims.subject)
+        })
+    }
+}
