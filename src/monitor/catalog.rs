@@ -109,7 +109,11 @@ metrics! {
         Accepted: counter [listener] ottla_connections_accepted_total kafka_server_socket_server_metrics_connection_creation_total
             = "Accepted connections.";
         Refused: counter [listener] ottla_connections_refused_total
-            = "Connections closed at once for max.connections or max.connections.per.ip.";
+            = "Connections closed at once for a limit on their number or rate.";
+        Unauthenticated: counter [listener] ottla_authentications_failed_total kafka_server_socket_server_metrics_failed_authentication_total
+            = "Connections closed because their TLS handshake or login failed or took too long.";
+        Throttled: counter [] ottla_quota_throttle_seconds_total
+            = "Time that clients over a quota were told to wait.";
         AcceptRate: gauge [listener] kafka_server_socket_server_metrics_connection_creation_rate
             = "Connections recently accepted per second.";
         CloseRate: gauge [listener] kafka_server_socket_server_metrics_connection_close_rate

@@ -92,6 +92,10 @@ pub(super) fn write(
     }
     page.set(Metric::WaitingFetches, broker.purgatory.parked());
     page.set(Metric::FetchSessions, broker.fetch_session_count());
+    page.set(
+        Metric::Throttled,
+        Duration::from_millis(broker.quotas.throttled_ms.get()),
+    );
 
     let cores = broker.metrics.busy_times();
     for (core, busy) in cores.iter().enumerate() {
@@ -107,6 +111,11 @@ pub(super) fn write(
         page.add(Metric::Connections, &[name], open);
         page.add(Metric::Accepted, &[name], accepted);
         page.add(Metric::Refused, &[name], counts.refused.get());
+        page.add(
+            Metric::Unauthenticated,
+            &[name],
+            counts.unauthenticated.get(),
+        );
         now.connections
             .insert(name.clone(), [accepted, accepted.saturating_sub(open)]);
     }
