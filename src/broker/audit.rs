@@ -4,15 +4,21 @@
 
 mod targets;
 
+use std::collections::BTreeMap;
+
 use super::context::{Body, Context};
 use super::reply::Reply;
 use crate::security::audit::Act;
+use crate::security::shortened;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::header::decode_response_header;
 use crate::wire::reader::Reader;
+use targets::Target;
 
 /// Bytes of a frame's size.
 const SIZE_BYTES: usize = 4;
+/// Lines of one request with the same error.
+const FAILURES_MAX: usize = 20;
 
 pub(super) fn is_recorded(cx: &Context) -> bool {
     cx.broker.security.audit.is_some()
@@ -53,14 +59,16 @@ async fn record(cx: &Context, request: &Body, response: &[u8]) {
     let targets = targets.inspect_err(
         |error| tracing::error!(api = %cx.api, %error, "a request is missing in the audit log"),
     );
-    let acts = targets.unwrap_or_default().into_iter().map(|target| Act {
-        principal: &cx.connection.principal,
+    let mut targets = targets.unwrap_or_default();
+    summarise_failures(&mut targets);
+    let acts = targets.iter().map(|target| Act {
+        principal: shortened(&cx.connection.principal),
         address: cx.connection.peer.to_string(),
         listener: &cx.connection.listener,
-        client_id: cx.client_id.as_deref(),
+        client_id: cx.client_id.as_deref().map(shortened),
         api: cx.api.name(),
-        target: target.name,
-        detail: target.detail,
+        target: shortened(&target.name),
+        detail: target.detail.as_deref(),
         allowed: !matches!(
             target.error,
             ErrorCode::TopicAuthorizationFailed
@@ -70,4 +78,30 @@ async fn record(cx: &Context, request: &Body, response: &[u8]) {
         error: target.error.is_error().then(|| target.error.name()),
     });
     log.record(&acts.collect::<Vec<_>>()).await;
+}
+
+/// Anybody can send a request that fails for a million names. Everything that was done keeps its line; of what failed the first few do,
+/// and one more line for each error counts the rest.
+fn summarise_failures(targets: &mut Vec<Target>) {
+    let mut counts = BTreeMap::new();
+    targets.retain_mut(|target| {
+        if !target.error.is_error() {
+            return true;
+        }
+        target.detail = target
+            .detail
+            .as_deref()
+            .map(|detail| shortened(detail).to_owned());
+        let count = counts.entry(target.error).or_insert(0);
+        *count += 1;
+        *count <= FAILURES_MAX
+    });
+    let rests = counts
+        .into_iter()
+        .filter(|(_, count)| *count > FAILURES_MAX);
+    targets.extend(rests.map(|(error, count)| Target {
+        name: format!("{} more", count - FAILURES_MAX),
+        detail: None,
+        error,
+    }));
 }

@@ -26,10 +26,10 @@ pub struct Act<'a> {
     /// The request's name, such as `CreateTopics`.
     pub api: &'a str,
     /// What it was about, such as `Topic:orders`.
-    pub target: String,
+    pub target: &'a str,
     /// What was asked for. Never a secret.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub detail: Option<String>,
+    pub detail: Option<&'a str>,
     pub allowed: bool,
     /// Kafka's name of the error; null if it was carried out.
     pub error: Option<&'a str>,

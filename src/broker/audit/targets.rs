@@ -7,6 +7,7 @@ use crate::broker::handler::config_resource::{BROKER, GROUP, TOPIC};
 use crate::config::{broker_keys, group_keys, topic_keys};
 use crate::controller::command::LOGGERS;
 use crate::metadata::credential::ScramHash;
+use crate::security::shortened;
 use crate::wire::api::ApiKey;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages as m;
@@ -131,7 +132,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                     .responses
                     .iter()
                     .map(|one| (one.resource_type, &*one.resource_name, one.error_code));
-                checked(asked.validate_only, configs(&changes.collect(), results))
+                checked(asked.validate_only, configs(changes.collect(), results))
             }
         ),
         ApiKey::IncrementalAlterConfigs => {
@@ -156,7 +157,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                         .responses
                         .iter()
                         .map(|one| (one.resource_type, &*one.resource_name, one.error_code));
-                    checked(asked.validate_only, configs(&changes.collect(), results))
+                    checked(asked.validate_only, configs(changes.collect(), results))
                 }
             )
         }
@@ -213,12 +214,12 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
             offset_delete::OffsetDeleteRequest,
             OffsetDeleteResponse,
             |asked, told| {
-                let group = format!("Group:{}", asked.group_id);
+                let group = format!("Group:{}", shortened(&asked.group_id));
                 let partitions = told.topics.iter().flat_map(|all| {
                     all.partitions.iter().map(|one| {
                         target(
                             group.clone(),
-                            format!("{}-{}", all.name, one.partition_index),
+                            format!("{}-{}", shortened(&all.name), one.partition_index),
                             one.error_code,
                         )
                     })
@@ -263,39 +264,35 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
         ApiKey::DeleteAcls => read!(
             delete_acls::DeleteAclsRequest,
             DeleteAclsResponse,
-            |_, told| { told.filter_results.iter().flat_map(deleted_acls).collect() }
+            |_, told| told.filter_results.iter().flat_map(deleted_acls).collect()
         ),
         ApiKey::AlterClientQuotas => read!(
             alter_client_quotas::AlterClientQuotasRequest,
             AlterClientQuotasResponse,
             |asked, told| {
-                let entries = asked.entries.iter().map(|entry| {
-                    let is_same = |result: &&m::alter_client_quotas::EntryData<'_>| {
-                        result.entity.len() == entry.entity.len()
-                            && result.entity.iter().zip(&entry.entity).all(|(a, b)| {
-                                a.entity_type == b.entity_type && a.entity_name == b.entity_name
-                            })
-                    };
-                    let names = entry.entity.iter().map(|one| {
-                        format!(
-                            "{}={}",
-                            one.entity_type,
-                            one.entity_name.as_deref().unwrap_or("<default>")
-                        )
-                    });
-                    let changes = entry.ops.iter().map(|op| {
+                let changes = asked.entries.iter().map(|entry| {
+                    let names = entry
+                        .entity
+                        .iter()
+                        .map(|one| (&*one.entity_type, one.entity_name.as_deref()));
+                    let ops = entry.ops.iter().map(|op| {
                         if op.remove {
                             format!("delete {}", op.key)
                         } else {
                             format!("set {}={}", op.key, op.value)
                         }
                     });
-                    let error = told
-                        .entries
-                        .iter()
-                        .find(is_same)
-                        .map_or(ErrorCode::InvalidRequest, |result| result.error_code);
-                    target(format!("Quota:{}", joined(names)), joined(changes), error)
+                    (quota(names), joined(ops))
+                });
+                let mut changes: BTreeMap<String, String> = changes.rev().collect();
+                let entries = told.entries.iter().map(|entry| {
+                    let name = quota(
+                        entry
+                            .entity
+                            .iter()
+                            .map(|one| (&*one.entity_type, one.entity_name.as_deref())),
+                    );
+                    target(name.clone(), changes.remove(&name), entry.error_code)
                 });
                 checked(asked.validate_only, entries.collect())
             }
@@ -336,7 +333,15 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
 }
 
 fn topic(name: &str) -> String {
-    format!("Topic:{name}")
+    format!("Topic:{}", shortened(name))
+}
+
+fn quota<'a>(entity: impl Iterator<Item = (&'a str, Option<&'a str>)>) -> String {
+    let mut parts: Vec<String> = entity
+        .map(|(kind, name)| format!("{kind}={}", name.unwrap_or("<default>")))
+        .collect();
+    parts.sort();
+    format!("Quota:{}", parts.join(", "))
 }
 
 fn cluster() -> String {
@@ -376,7 +381,7 @@ fn setting(kind: i8, key: &str, value: Option<&str>) -> String {
 }
 
 fn configs<'a>(
-    changes: &BTreeMap<(i8, &str), String>,
+    mut changes: BTreeMap<(i8, &'a str), String>,
     results: impl Iterator<Item = (i8, &'a str, ErrorCode)>,
 ) -> Vec<Target> {
     let results = results.map(|(kind, name, error)| {
@@ -387,7 +392,7 @@ fn configs<'a>(
             GROUP => format!("Group:{name}"),
             other => format!("{other}:{name}"),
         };
-        target(resource, changes.get(&(kind, name)).cloned(), error)
+        target(resource, changes.remove(&(kind, name)), error)
     });
     results.collect()
 }
