@@ -15,6 +15,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, oneshot};
 
+use super::buffer::SMALL;
 use super::connection::End;
 use super::session::Session;
 use super::stream::{ReadAhead, Stream};
@@ -27,9 +28,9 @@ use crate::wire::frame;
 const WITHIN: Duration = Duration::from_secs(30);
 /// The first byte of a TLS client. No frame begins with it: it would be of 350 MB.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// Frames above this are rare before a login, and only so many of them are read at once.
-const USUAL_FRAME_BYTES: usize = 16 << 10;
+/// Frames above [`SMALL`] are rare before a login. Only so many are read at once, each for a short time.
 const LONG_FRAMES_MAX: usize = 4;
+const LONG_FRAME_WITHIN: Duration = Duration::from_secs(2);
 
 /// The connections of one core that have not proven who they are.
 #[derive(Debug)]
@@ -183,18 +184,27 @@ impl Admission {
         let mut size = [0; 4];
         stream.read_exact(&mut size).await.map_err(|_| End::Left)?;
         let size = frame::announced_size(&size, self.policy.login_frame_bytes)?.unwrap_or(0);
-        let _long = if size > USUAL_FRAME_BYTES {
-            self.long_frames.acquire().await.ok()
-        } else {
-            None
-        };
-        let mut frame = BytesMut::with_capacity(size);
-        while frame.len() < size {
-            let missing = size - frame.len();
-            if stream.read_buf(&mut (&mut frame).limit(missing)).await? == 0 {
-                return Err(End::LeftInFrame);
-            }
+        let mut frame = BytesMut::new();
+        fill(stream, &mut frame, size.min(SMALL)).await?;
+        if size > SMALL {
+            let _turn = self.long_frames.acquire().await;
+            let filled =
+                tokio::time::timeout(LONG_FRAME_WITHIN, fill(stream, &mut frame, size)).await;
+            filled.map_err(|_| End::Stalled {
+                received: frame.len(),
+            })??;
         }
         Ok(frame)
     }
+}
+
+/// Reads until `frame` has `size` bytes. It grows as they come.
+async fn fill(stream: &mut Stream, frame: &mut BytesMut, size: usize) -> Result<(), End> {
+    while frame.len() < size {
+        let missing = size - frame.len();
+        if stream.read_buf(&mut frame.limit(missing)).await? == 0 {
+            return Err(End::LeftInFrame);
+        }
+    }
+    Ok(())
 }
