@@ -281,7 +281,6 @@ mod tests {
             "PLAINTEXT://h",
             "PLAINTEXT://h:99999",
             "PLAINTEXT://:1,PLAINTEXT://:2",
-            "SSL://:1",
             "X://:1",
             "PLAINTEXT://::1:9",
         ] {

@@ -149,6 +149,8 @@ mod tests {
 
     /// The keys behind [`LiveConfig`].
     const KEYS: &[&str] = &[
+        "max.connection.creation.rate",
+        "max.connections.per.ip.overrides",
         "follower.replication.throttled.rate",
         "group.consumer.assignment.interval.ms",
         "leader.replication.throttled.rate",

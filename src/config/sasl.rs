@@ -1,5 +1,7 @@
 //! Kafka's `sasl.*` settings: the mechanisms of one listener, and the login of a client.
 
+mod token;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
@@ -8,6 +10,8 @@ use super::listener::conflict;
 use super::security::{Lookup, Secret};
 use super::{ConfigError, jaas};
 use crate::metadata::credential::ScramHash;
+
+pub use token::TokenConfig;
 
 /// A way to log in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,20 +57,6 @@ pub struct SaslConfig {
     /// The users of PLAIN. If there are none, it checks passwords against the SCRAM users.
     pub plain_users: BTreeMap<String, Secret>,
     pub tokens: Option<TokenConfig>,
-}
-
-/// Which tokens OAUTHBEARER accepts.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TokenConfig {
-    pub jwks_url: String,
-    pub jwks_refresh: Duration,
-    /// Empty accepts every audience.
-    pub audiences: Vec<String>,
-    /// `None` accepts every issuer.
-    pub issuer: Option<String>,
-    /// The claim that names the user.
-    pub subject_claim: String,
-    pub clock_skew: Duration,
 }
 
 /// What a client logs in with.

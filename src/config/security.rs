@@ -246,3 +246,6 @@ fn administrator(settings: &Lookup<'_>) -> Option<FirstAdministrator> {
         user: settings.text("admin.user")?,
     })
 }
+
+#[cfg(test)]
+mod tests;

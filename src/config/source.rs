@@ -576,7 +576,7 @@ mod tests {
     #[test]
     fn what_other_kafkas_know_is_no_typo() {
         for key in [
-            "allow.everyone.if.no.acl.found",
+            "authorizer.zookeeper.url",
             "config.providers.env.class",
             "confluent.license",
             "offsets.commit.required.acks",

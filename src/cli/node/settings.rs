@@ -7,7 +7,6 @@ use serde::Serialize;
 
 use super::Start;
 use crate::cli::output::{OutputFormat, Report, Table, print};
-use crate::config::key::Effect;
 use crate::config::{NodeConfig, Sources, broker_keys};
 
 #[derive(Debug, clap::Args)]
@@ -49,7 +48,7 @@ pub(super) fn run(options: &Options) -> Result<()> {
                 .filter(|known| !known.is_sensitive())
                 .map(|_| value.text.clone()),
             from: value.origin.to_string(),
-            used: known.is_some_and(|known| known.effect == Effect::Used),
+            used: config.is_used(key),
         }
     });
     let settings = Settings {

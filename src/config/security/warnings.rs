@@ -1,7 +1,11 @@
 //! What a node says at each start about settings that protect less than they seem to.
 
+use crate::config::key::Effect;
 use crate::config::listener::is_loopback;
-use crate::config::{Bracketed, NodeConfig};
+use crate::config::sasl::Mechanism;
+use crate::config::security::HTTP_LISTENER;
+use crate::config::security_keys::LISTENER_PREFIX;
+use crate::config::{Bracketed, NodeConfig, broker_keys};
 
 /// The classes whose rules ottla has.
 const KAFKAS_AUTHORIZERS: [&str; 2] = [
@@ -31,10 +35,46 @@ impl NodeConfig {
         open
     }
 
+    /// Whether a key that was given has an effect. One with a listener's prefix has none unless the listener's name, and the mechanism's, is
+    /// right and in lower case.
+    pub fn is_used(&self, name: &str) -> bool {
+        let Some(key) = broker_keys::find_given(name).filter(|key| key.effect == Effect::Used)
+        else {
+            return false;
+        };
+        let Some(scope) = name
+            .strip_prefix(LISTENER_PREFIX)
+            .and_then(|rest| rest.strip_suffix(key.name))
+        else {
+            return true;
+        };
+        let security = &self.security;
+        let listeners = security.listeners.iter().chain([&security.quorum]);
+        let mut names = listeners
+            .map(|listener| listener.name.as_str())
+            .chain([HTTP_LISTENER]);
+        let (listener, mechanism) = scope.split_once('.').unwrap_or_default();
+        let is_mechanism = || {
+            !key.name.starts_with("ssl.")
+                && Mechanism::parse(mechanism.trim_end_matches('.')).is_some()
+        };
+        scope == scope.to_ascii_lowercase()
+            && names.any(|name| name.eq_ignore_ascii_case(listener))
+            && (mechanism.is_empty() || is_mechanism())
+    }
+
     /// One line for each thing that an operator should know.
     pub(in crate::config) fn security_warnings(&self) -> Vec<String> {
         let security = &self.security;
-        let mut warnings = Vec::new();
+        let given = self.values.iter().map(|(name, _)| name);
+        let astray = given.filter(|name| {
+            broker_keys::find(name).is_none()
+                && broker_keys::find_given(name).is_some()
+                && !self.is_used(name)
+        });
+        let mut warnings: Vec<String> = astray
+            .map(|name| format!("{name} has no effect: it names no listener of this node, or no mechanism, in lower case"))
+            .collect();
         for listener in security.listeners.iter().chain([&security.quorum]) {
             warnings.extend(listener.sasl.unsupported.iter().map(|name| {
                 format!(

@@ -1,0 +1,17 @@
+//! What a token must be like. Apart from its settings, so that the fuzz targets can take it alone.
+
+use std::time::Duration;
+
+/// Which tokens OAUTHBEARER accepts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenConfig {
+    pub jwks_url: String,
+    pub jwks_refresh: Duration,
+    /// Empty accepts every audience.
+    pub audiences: Vec<String>,
+    /// `None` accepts every issuer.
+    pub issuer: Option<String>,
+    /// The claim that names the user.
+    pub subject_claim: String,
+    pub clock_skew: Duration,
+}

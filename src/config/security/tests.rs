@@ -1,0 +1,179 @@
+//! Security settings as Kafka's files have them.
+
+use super::*;
+use crate::config::{NodeConfig, Sources};
+
+/// `lines` are `key=value`, separated by line ends.
+fn load(lines: &str) -> Result<NodeConfig, String> {
+    let pairs = lines.lines().filter_map(|line| line.trim().split_once('='));
+    let sources = Sources {
+        flags: pairs
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect(),
+        ..Sources::default()
+    };
+    NodeConfig::load(&sources).map_err(|error| error.to_string())
+}
+
+const PEERS: &str = "controller.quorum.voters=1@h1:9093,2@h2:9093";
+
+#[test]
+fn a_listeners_own_settings_go_before_the_general_ones() {
+    let config = load(
+        r#"listeners=SSL://:1,OUT://:2
+        listener.security.protocol.map=OUT:SASL_SSL
+        ssl.keystore.location=all.p12
+        ssl.truststore.location=ca.pem
+        ssl.client.auth=required
+        ssl.keystore.password=hunter2
+        sasl.enabled.mechanisms=GSSAPI,PLAIN,SCRAM-SHA-512
+        listener.name.out.ssl.keystore.location=out.pem
+        listener.name.out.plain.connections.max.reauth.ms=5000
+        listener.name.out.plain.sasl.jaas.config=M required user_bob="hunter2";"#,
+    )
+    .unwrap();
+    let [ssl, out] = &config.security.listeners[..] else {
+        panic!("two listeners");
+    };
+    let (ssl_tls, out_tls) = (ssl.tls.as_ref().unwrap(), out.tls.as_ref().unwrap());
+    assert_eq!(
+        (ssl_tls.identity[0].to_string(), ssl_tls.client_auth),
+        ("all.p12".to_owned(), ClientAuth::Required)
+    );
+    assert_eq!(
+        (out_tls.identity[0].to_string(), out_tls.client_auth),
+        ("out.pem".to_owned(), ClientAuth::None)
+    );
+    let sessions: Vec<_> = out
+        .sasl
+        .mechanisms
+        .iter()
+        .map(|(_, session)| *session)
+        .collect();
+    assert_eq!(sessions, [Some(Duration::from_secs(5)), None]);
+    assert_eq!(out.sasl.plain_users["bob"].expose(), "hunter2");
+    assert_eq!(config.values.unused().count(), 0);
+    assert!(
+        config
+            .security_warnings()
+            .concat()
+            .contains("does not offer GSSAPI")
+    );
+    assert!(!format!("{config:?}").contains("hunter2"), "A3");
+}
+
+/// The listener stayed open, and the setting that was to close it counted as used.
+#[test]
+fn a_prefix_that_matches_no_listener_is_reported() {
+    for (scope, is_used) in [
+        ("plaintext", true),
+        ("controller.plain", true),
+        ("PLAINTEXT", false),
+        ("plaintxt", false),
+        ("plaintext.plan", false),
+    ] {
+        let key = format!("listener.name.{scope}.sasl.jaas.config");
+        let config = load(&format!("{key}=M required;")).unwrap();
+        assert_eq!(config.is_used(&key), is_used, "{key}");
+        assert_eq!(
+            config.security_warnings().concat().contains(&key),
+            !is_used,
+            "{key}"
+        );
+    }
+}
+
+#[test]
+fn what_cannot_work_names_its_key() {
+    let oauth = "listeners=SASL_PLAINTEXT://:1\nsasl.enabled.mechanisms=OAUTHBEARER";
+    for (lines, key) in [
+        ("listeners=SSL://:1".to_owned(), "ssl.keystore.location"),
+        (
+            "listeners=SSL://:1\nssl.keystore.location=k\nssl.client.auth=required".to_owned(),
+            "ssl.truststore.location",
+        ),
+        (
+            "listeners=SSL://:1\nssl.keystore.location=k\nssl.client.auth=yes".to_owned(),
+            "ssl.client.auth",
+        ),
+        (
+            "listeners=SASL_PLAINTEXT://:1\nsasl.enabled.mechanisms=GSSAPI".to_owned(),
+            "sasl.enabled.mechanisms",
+        ),
+        (oauth.to_owned(), "sasl.oauthbearer.jwks.endpoint.url"),
+        (
+            format!("{oauth}\nsasl.oauthbearer.jwks.endpoint.url=file:/k"),
+            "sasl.oauthbearer.expected.audience",
+        ),
+        (
+            format!("listeners=SASL_PLAINTEXT://:1\n{PEERS}"),
+            "sasl.mechanism.inter.broker.protocol",
+        ),
+        (
+            format!(
+                "listener.security.protocol.map=CONTROLLER:SSL\nssl.keystore.location=k\n{PEERS}"
+            ),
+            "ssl.truststore.location",
+        ),
+    ] {
+        let error = load(&lines).unwrap_err();
+        assert!(error.starts_with(key), "{lines}: {error}");
+    }
+    assert!(
+        load("ssl.client.auth=yes\nsasl.jaas.config=broken").is_ok(),
+        "no listener needs them"
+    );
+}
+
+#[test]
+fn ports_beyond_loopback_without_authentication_are_named() {
+    let open = |lines: &str| load(lines).unwrap().open_listeners();
+    assert!(open("").is_empty());
+    assert_eq!(
+        open("listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2"),
+        ["PLAINTEXT://:1"]
+    );
+    assert_eq!(
+        open("listeners=SSL://h1:1\nssl.keystore.location=k"),
+        ["SSL://h1:1"]
+    );
+    assert_eq!(open(PEERS), ["the quorum's port h1:9093"]);
+    assert!(open(&format!("{PEERS}\ncluster.secret.file=s")).is_empty());
+    assert_eq!(
+        open(&format!(
+            "{PEERS}\ncluster.secret.file=s\ncluster.allow.unauthenticated.nodes=true"
+        ))
+        .len(),
+        1
+    );
+    assert!(
+        open(&format!(
+            "{PEERS}\nlisteners=PLAINTEXT://:1\nopen.to.all=true"
+        ))
+        .is_empty()
+    );
+}
+
+#[test]
+fn an_authorizer_of_any_class_is_enforced() {
+    let config = load("authorizer.class.name=com.example.Own\nsuper.users=User:a; b").unwrap();
+    assert_eq!(
+        config
+            .security
+            .authorizer
+            .as_ref()
+            .unwrap()
+            .super_users
+            .len(),
+        2
+    );
+    let warnings = config.security_warnings().concat();
+    assert!(
+        warnings.contains("com.example.Own") && warnings.contains("write User:b"),
+        "{warnings}"
+    );
+    assert_eq!(
+        load("authorizer.class.name=").unwrap().security.authorizer,
+        None
+    );
+}
