@@ -17,9 +17,10 @@ pub mod principal;
 pub mod scram;
 mod setup;
 pub mod subject;
+mod text;
 pub mod tls;
 pub mod token;
-mod trust;
+pub mod trust;
 pub mod users;
 pub mod worker;
 
@@ -27,13 +28,12 @@ use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 
-use base64::Engine as _;
-
 use crate::config::ConfigError;
 
 pub use client::ClientSecurity;
 pub use policy::Policy;
 pub use setup::Security;
+pub use text::{nonce, shortened};
 
 /// Why certificates, keys or secrets can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -62,16 +62,4 @@ impl SetupError {
             problem: problem.to_string(),
         }
     }
-}
-
-/// Random text for a SCRAM exchange or a salt, from the system's generator by way of a cryptographic one.
-pub fn nonce() -> String {
-    base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(rand::random::<[u8; 24]>())
-}
-
-/// As much of a text from the network as a log line should hold.
-pub fn shortened(text: &str) -> &str {
-    const BYTES_MAX: usize = 300;
-    text.get(..text.floor_char_boundary(BYTES_MAX))
-        .unwrap_or_default()
 }

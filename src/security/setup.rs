@@ -65,21 +65,17 @@ impl Security {
         };
         let (mut listeners, mut to_brokers) = (Vec::new(), ClientSecurity::default());
         for listener in &config.listeners {
-            let is_for_nodes = listener.name == node.inter_broker_listener;
-            listeners.push(Arc::new(builder.policy(listener, is_for_nodes)?));
-            if is_for_nodes && !node.peers.is_empty() {
+            listeners.push(Arc::new(builder.policy(listener)?));
+            if listener.name == node.inter_broker_listener && !node.peers.is_empty() {
                 to_brokers = builder.dialling(listener, false)?;
             }
         }
         let has_logins = config.listeners.iter().any(ListenerSecurity::authenticates);
-        let mut http = builder.policy(
-            &ListenerSecurity {
-                name: HTTP_LISTENER.to_owned(),
-                tls: config.https.clone(),
-                ..ListenerSecurity::default()
-            },
-            false,
-        )?;
+        let mut http = builder.policy(&ListenerSecurity {
+            name: HTTP_LISTENER.to_owned(),
+            tls: config.https.clone(),
+            ..ListenerSecurity::default()
+        })?;
         if has_logins && node.http.is_some() && http.worker.is_none() {
             http.worker = Some(handshake_worker()?);
         }
@@ -139,11 +135,7 @@ fn handshake_worker() -> Result<Worker, SetupError> {
 }
 
 impl Builder<'_> {
-    fn policy(
-        &mut self,
-        listener: &ListenerSecurity,
-        is_for_nodes: bool,
-    ) -> Result<Policy, SetupError> {
+    fn policy(&mut self, listener: &ListenerSecurity) -> Result<Policy, SetupError> {
         let encryption = listener
             .tls
             .as_ref()
@@ -155,7 +147,8 @@ impl Builder<'_> {
         let users = Users {
             config: listener.sasl.clone(),
             issuer,
-            node_secret: self.secret.clone().filter(|_| is_for_nodes),
+            // On every listener: while a roll changes the inter-broker listener, nodes use different ones.
+            node_secret: self.secret.clone(),
             metadata: self.metadata.clone(),
         };
         let has_hard_work =
@@ -175,7 +168,7 @@ impl Builder<'_> {
     /// Whoever is served on the quorum's port can do anything to the cluster, whatever the ACLs say.
     fn quorum_policy(&mut self) -> Result<Policy, SetupError> {
         let config = self.config;
-        let mut policy = self.policy(&config.quorum, true)?;
+        let mut policy = self.policy(&config.quorum)?;
         if config.allows_unauthenticated_nodes {
             (policy.accepts_plain, policy.requires_login) = (true, false);
         } else if self.secret.is_some() {

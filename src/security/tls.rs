@@ -10,12 +10,12 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 
 use super::keystore::{Contents, Purpose};
-use super::trust::{ClientTrust, ServerTrust};
+use super::trust::{self, ClientTrust, ServerTrust};
 use super::{SetupError, files};
 use crate::clock;
 use crate::config::tls::{ClientAuth, Store, TlsConfig};
@@ -127,16 +127,11 @@ fn server(config: &TlsConfig, stored: &Stored) -> Result<ServerConfig, SetupErro
     let builder = if config.client_auth == ClientAuth::None {
         builder.with_no_client_auth()
     } else {
-        let (roots, listed) = trusted(config, stored)?;
-        let mut chains =
-            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone());
-        if config.client_auth == ClientAuth::Requested {
-            chains = chains.allow_unauthenticated();
-        }
-        let chains = chains
-            .build()
-            .map_err(|error| SetupError::content("the trust store", error))?;
-        builder.with_client_cert_verifier(Arc::new(ClientTrust { chains, listed }))
+        let trust = ClientTrust::new(
+            trusted(config, stored)?,
+            config.client_auth == ClientAuth::Required,
+        );
+        builder.with_client_cert_verifier(Arc::new(trust))
     };
     let mut server = builder.with_cert_resolver(identity(config, stored, &provider)?);
     server.session_storage = Arc::new(NoServerSessionStorage {});
@@ -146,13 +141,7 @@ fn server(config: &TlsConfig, stored: &Stored) -> Result<ServerConfig, SetupErro
 
 fn client(config: &TlsConfig, stored: &Stored) -> Result<ClientConfig, SetupError> {
     let provider = provider(config)?;
-    let (roots, listed) = trusted(config, stored)?;
-    let trust = ServerTrust {
-        roots,
-        listed,
-        algorithms: provider.signature_verification_algorithms,
-        verifies_host: config.verifies_host,
-    };
+    let trust = ServerTrust::new(trusted(config, stored)?, config.verifies_host);
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&versions(config))
         .map_err(|_| SetupError::NoCipherSuite)?
@@ -169,11 +158,7 @@ fn client(config: &TlsConfig, stored: &Stored) -> Result<ClientConfig, SetupErro
 
 /// With those of the configured cipher suites that rustls has: lists written for Java also name older ones.
 fn provider(config: &TlsConfig) -> Result<Arc<CryptoProvider>, SetupError> {
-    #[expect(
-        deprecated,
-        reason = "ring has no post-quantum key exchange: decision 0025"
-    )]
-    let mut provider = rustls::crypto::ring::default_provider();
+    let mut provider = trust::provider();
     provider.cipher_suites.retain(|suite| {
         let name = suite
             .suite()
@@ -248,26 +233,23 @@ fn identity(
     ))
 }
 
-/// The authorities, and the certificates of the trust store if there is one.
+/// The certificates of the trust store, or the system's if there is none.
 fn trusted(
     config: &TlsConfig,
     stored: &Stored,
-) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), SetupError> {
-    let mut roots = RootCertStore::empty();
+) -> Result<Vec<CertificateDer<'static>>, SetupError> {
     let Some((store, bytes)) = config.trust.as_ref().zip(stored.trust.as_ref()) else {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        return Ok((roots, Vec::new()));
+        return Ok(rustls_native_certs::load_native_certs().certs);
     };
     let mut contents = Contents::default();
     let password = config.trust_password.as_ref();
     contents
         .add(bytes, Purpose::Trust { password })
         .map_err(|problem| SetupError::content(store, problem))?;
-    roots.add_parsable_certificates(contents.certificates.iter().cloned());
-    if roots.is_empty() {
+    if contents.certificates.is_empty() {
         return Err(SetupError::content(store, "has no certificate"));
     }
-    Ok((roots, contents.certificates))
+    Ok(contents.certificates)
 }
 
 /// Why a handshake failed, with the way out where rustls's words do not give it.
@@ -275,11 +257,11 @@ pub fn explain(error: &std::io::Error) -> String {
     const HINTS: [(&str, &str); 6] = [
         (
             "UnknownIssuer",
-            "the certificate is not signed by anybody in the trust store",
+            "the certificate is not signed by an authority in the trust store",
         ),
         (
             "BadSignature",
-            "the certificate is not signed by anybody in the trust store",
+            "the certificate is not signed by an authority in the trust store",
         ),
         (
             "UnsupportedCertVersion",
@@ -301,3 +283,6 @@ pub fn explain(error: &std::io::Error) -> String {
         None => text,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -240,4 +240,4 @@ fn millis(claim: &Value) -> Result<i64, TokenError> {
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -98,7 +98,6 @@ pub enum Step {
 pub struct Users {
     pub(super) config: SaslConfig,
     pub(super) issuer: Option<Arc<Issuer>>,
-    /// Set where other nodes connect.
     pub(super) node_secret: Option<Arc<NodeSecret>>,
     pub(super) metadata: Publisher,
 }

@@ -1,0 +1,102 @@
+//! Key stores as tools write them and people save them.
+
+use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};
+
+use super::*;
+use crate::config::security::Lookup;
+
+fn made() -> rcgen::CertifiedKey<rcgen::KeyPair> {
+    rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap()
+}
+
+/// Loads `store` as a server's key store; the error's text.
+fn load(store: &[u8], password: Option<&str>) -> Result<(), String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, store).unwrap();
+    let given = |key: &str| match key {
+        "ssl.keystore.location" => Some(file.path().display().to_string()),
+        "ssl.keystore.password" => password.map(str::to_owned),
+        _ => None,
+    };
+    let loaded = ServerTls::server(&TlsConfig::resolve(&Lookup::new(&given)).unwrap());
+    let error = loaded.err().map(|error| error.to_string());
+    assert!(
+        error
+            .as_ref()
+            .is_none_or(|error| error.starts_with(file.path().to_str().unwrap())),
+        "{error:?}"
+    );
+    error.map_or(Ok(()), Err)
+}
+
+#[test]
+fn pem_loads_however_it_was_saved() {
+    let made = made();
+    let pem = made.signing_key.serialize_pem() + &made.cert.pem();
+    let utf16 = "\u{feff}"
+        .encode_utf16()
+        .chain(pem.encode_utf16())
+        .flat_map(u16::to_le_bytes);
+    for (how, saved) in [
+        ("as it is", pem.clone().into_bytes()),
+        (
+            "by Notepad",
+            format!("\u{feff}{}", pem.replace('\n', "\r\n")).into_bytes(),
+        ),
+        ("by PowerShell", utf16.collect()),
+        ("on one line", pem.replace('\n', " ").into_bytes()),
+        (
+            "with escaped line ends",
+            pem.replace('\n', "\\n").into_bytes(),
+        ),
+        (
+            "with OpenSSL's remarks",
+            format!("Bag Attributes\n    localKeyID: 01\n{pem}").into_bytes(),
+        ),
+    ] {
+        assert_eq!(load(&saved, None), Ok(()), "{how}");
+    }
+}
+
+#[test]
+fn pkcs12_needs_its_password() {
+    let made = made();
+    let key = PrivateKey::from_der(&made.signing_key.serialize_der()).unwrap();
+    let chain = PrivateKeyChain::new(
+        vec![1],
+        key,
+        [Certificate::from_der(made.cert.der()).unwrap()],
+    );
+    let mut store = KeyStore::new();
+    store.add_entry("node", KeyStoreEntry::PrivateKeyChain(chain));
+    let store = store.writer("changeit").write().unwrap();
+    assert_eq!(load(&store, Some("changeit")), Ok(()));
+    let error = load(&store, Some("hunter2")).unwrap_err();
+    assert!(
+        error.contains("ssl.keystore.password") && !error.contains("hunter2"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_store_that_cannot_work_says_what_it_lacks() {
+    let (made, other) = (made(), made());
+    let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+    for (store, said) in [
+        (certificate.clone().into_bytes(), "has no private key"),
+        (key.clone().into_bytes(), "has no certificate"),
+        (
+            (other.cert.pem() + &key).into_bytes(),
+            "does not belong to its first certificate",
+        ),
+        (certificate.as_bytes()[..100].to_vec(), "ends in the middle"),
+        (Vec::new(), "neither PEM nor PKCS12"),
+        (
+            vec![0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2],
+            "keytool -importkeystore",
+        ),
+    ] {
+        let error = load(&store, None).unwrap_err();
+        assert!(error.contains(said), "{error}");
+    }
+}
