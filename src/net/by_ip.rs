@@ -164,6 +164,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_address_above_its_rate_waits_and_is_then_refused() {
+        let (slow, other) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
+        let quota = ConnectionQuota::new(0, 0);
+        quota.set(ConnectionRules {
+            rate_by_ip: [(slow, 1.0)].into(),
+            ..ConnectionRules::default()
+        });
+        let mut rates = Rates::default();
+        let delays: Vec<_> = (0..100).map(|_| rates.delay(&quota, slow)).collect();
+        assert_eq!(delays[0], Some(Duration::ZERO));
+        assert!(delays.iter().flatten().any(|delay| !delay.is_zero()) && delays.contains(&None));
+        assert!(delays.iter().flatten().all(|delay| *delay <= WINDOW));
+        assert_eq!(rates.delay(&quota, other), Some(Duration::ZERO));
+    }
+
+    #[test]
     fn an_address_gets_its_place_back_and_is_forgotten() {
         let quota = Arc::new(ConnectionQuota::new(10, 2));
         let table = ByIp::new(quota.clone());
@@ -176,7 +192,11 @@ mod tests {
         drop(first);
         let third = table.admit(one);
         assert!(third.is_some());
-        quota.set(10, 1);
+        quota.set(ConnectionRules {
+            count_max: 10,
+            per_ip_max: 1,
+            ..ConnectionRules::default()
+        });
         assert!(table.admit(one).is_none(), "a lower limit counts at once");
         drop((second, third, elsewhere));
         assert!(table.counts().is_empty());

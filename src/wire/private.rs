@@ -30,7 +30,7 @@ pub enum PrivateApi {
 }
 
 impl PrivateApi {
-    const ALL: [Self; 6] = [
+    pub const ALL: [Self; 6] = [
         Self::Hello,
         Self::Consensus,
         Self::Snapshot,

@@ -1,6 +1,6 @@
 //! A client that does what it is told: raw frames, one connection, nothing retried.
 
-use std::io::{ErrorKind, Read as _, Write as _};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -12,18 +12,31 @@ use ottla::wire::reader::Reader;
 /// Far above what an answer takes, so that only a hang meets it.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// A socket, or TLS over one.
+pub(crate) trait Transport: Read + Write + Send {}
+
+impl<T: Read + Write + Send> Transport for T {}
+
 pub(crate) struct Client {
-    socket: TcpStream,
+    socket: Box<dyn Transport>,
     correlation_id: i32,
 }
 
 impl Client {
     pub(crate) fn connect(address: SocketAddr) -> Self {
+        Self::connect_with(address, |socket| socket)
+    }
+
+    /// Speaks through what `wrap` makes of the socket.
+    pub(crate) fn connect_with<T: Transport + 'static>(
+        address: SocketAddr,
+        wrap: impl FnOnce(TcpStream) -> T,
+    ) -> Self {
         let socket = TcpStream::connect(address).unwrap();
         socket.set_read_timeout(Some(PATIENCE)).unwrap();
         socket.set_nodelay(true).unwrap();
         Self {
-            socket,
+            socket: Box::new(wrap(socket)),
             correlation_id: 0,
         }
     }
@@ -42,14 +55,20 @@ impl Client {
 
     /// The next message, or `None` if the node closed the connection.
     pub(crate) fn receive(&mut self) -> Option<Vec<u8>> {
-        let mut size = [0; 4];
-        match self.socket.read_exact(&mut size) {
-            Err(error) if is_closed(error.kind()) => return None,
-            result => result.unwrap(),
-        }
+        let size = self.receive_bytes(4)?.try_into().unwrap();
         let mut message = vec![0; usize::try_from(i32::from_be_bytes(size)).unwrap()];
         self.socket.read_exact(&mut message).unwrap();
         Some(message)
+    }
+
+    /// The next bytes, or `None` if the node closed the connection before they all came.
+    pub(crate) fn receive_bytes(&mut self, count: usize) -> Option<Vec<u8>> {
+        let mut bytes = vec![0; count];
+        match self.socket.read_exact(&mut bytes) {
+            Err(error) if is_closed(error.kind()) => return None,
+            result => result.unwrap(),
+        }
+        Some(bytes)
     }
 
     pub(crate) fn is_closed_by_the_node(&mut self) -> bool {
@@ -104,6 +123,10 @@ impl Client {
 fn is_closed(kind: ErrorKind) -> bool {
     matches!(
         kind,
-        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe
+        // The last is an alert of TLS.
+        ErrorKind::UnexpectedEof
+            | ErrorKind::ConnectionReset
+            | ErrorKind::BrokenPipe
+            | ErrorKind::InvalidData
     )
 }

@@ -19,6 +19,7 @@ mod features;
 mod heartbeat;
 mod isr;
 mod reassignments;
+mod security;
 mod topics;
 
 pub(crate) fn broker(id: i32) -> BrokerId {

@@ -145,7 +145,7 @@ fn change_size(change: &PartitionChange) -> usize {
 mod tests {
     use super::*;
     use crate::controller::decide::STEP_RECORDS_MAX;
-    use crate::metadata::record::tests::every_record;
+    use crate::metadata::record::tests::{every_record, security_records};
     use crate::metadata::record::{Entry, FEATURE_MAX};
 
     /// What `Raft::propose` takes beyond a group: room for the frame and for what estimates miss.
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn an_estimate_is_never_below_the_truth() {
-        for record in every_record() {
+        for record in [every_record(), security_records()].concat() {
             let (estimated, truth) = (estimated_size(&record) * 100, encoded(&record, 100));
             assert!(
                 estimated + 100 >= truth,

@@ -106,8 +106,77 @@ pub(crate) fn every_record() -> Vec<Record> {
 const GOLDEN_V1: &[u8] = include_bytes!("golden-v1.bin");
 const GOLDEN_V2: &[u8] = include_bytes!("golden-v2.bin");
 const GOLDEN_V3: &[u8] = include_bytes!("golden-v3.bin");
+const GOLDEN_V4: &[u8] = include_bytes!("golden-v4.bin");
 
-/// What only the newest version says.
+/// One of each fact that version 4 has added.
+pub(crate) fn security_records() -> Vec<Record> {
+    use crate::metadata::acl::{Operation, PatternType, Permission, ResourceType};
+    use crate::metadata::quota::EntityName;
+    let acl = Acl {
+        resource_type: ResourceType::TransactionalId,
+        pattern_type: PatternType::Prefixed,
+        name: "payments-".to_owned(),
+        principal: "User:a-long-name".to_owned(),
+        host: "10.1.0.0/16".to_owned(),
+        operation: Operation::TwoPhaseCommit,
+        permission: Permission::Allow,
+    };
+    let credential = Credential {
+        salt: vec![1; 16],
+        iterations: 4_096,
+        stored_key: vec![2; 64],
+        server_key: vec![3; 64],
+    };
+    let entity = QuotaEntity {
+        user: Some(EntityName::Named("a-long-name".to_owned())),
+        client_id: Some(EntityName::Default),
+        ip: None,
+    };
+    vec![
+        Record::Credential {
+            user: "a-long-name".to_owned(),
+            hash: ScramHash::Sha512,
+            credential: Some(credential),
+        },
+        Record::Administrator {
+            user: Some("a-long-name".to_owned()),
+        },
+        Record::Acl {
+            acl,
+            is_present: true,
+        },
+        Record::Quota {
+            entity,
+            key: QuotaKey::ControllerMutationRate,
+            value: QuotaValue::new(2.5),
+        },
+    ]
+}
+
+#[test]
+fn version_4_has_users_acls_and_quotas_and_no_older_one_takes_them() {
+    let entry = |records| Entry {
+        decided_on: 3,
+        records,
+    };
+    let newest = entry([every_record(), vec![group_config()], security_records()].concat());
+    assert_eq!(Entry::decode(GOLDEN_V4).unwrap(), newest);
+    assert_eq!(newest.encode(4).unwrap(), GOLDEN_V4);
+    for record in security_records() {
+        for level in 0..SECURITY_SINCE {
+            assert_eq!(entry(vec![record.clone()]).encode(level), Err(NO_SECURITY));
+        }
+    }
+}
+
+/// A3: `ottla log` prints facts as `Debug` has them.
+#[test]
+fn a_credential_shows_neither_salt_nor_keys() {
+    let shown = format!("{:?}", security_records()[0]);
+    assert!(shown.contains("4096") && !shown.contains('['), "{shown}");
+}
+
+/// What version 2 has added.
 fn group_config() -> Record {
     Record::Config {
         resource: Resource::Group("g".to_owned()),
@@ -149,13 +218,13 @@ fn a_newer_version_says_upgrade_me() {
     }
     .encode(FEATURE_MAX)
     .unwrap();
-    bytes[4] = 4;
+    bytes[4] = 5;
     let error = Entry::decode(&bytes).unwrap_err();
     assert_eq!(
         error,
         DecodeError::Newer {
-            found: 4,
-            supported: 3
+            found: 5,
+            supported: 4
         }
     );
     assert!(error.to_string().contains("upgrade me"));
@@ -163,7 +232,7 @@ fn a_newer_version_says_upgrade_me() {
 
 #[test]
 fn every_changed_bit_is_noticed() {
-    for golden in [GOLDEN_V1, GOLDEN_V2, GOLDEN_V3] {
+    for golden in [GOLDEN_V1, GOLDEN_V2, GOLDEN_V3, GOLDEN_V4] {
         for at in 0..golden.len() * 8 {
             let mut bytes = golden.to_vec();
             bytes[at / 8] ^= 1 << (at % 8);

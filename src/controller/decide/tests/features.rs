@@ -18,7 +18,7 @@ fn founders(count: usize) -> Settings {
     }
 }
 
-fn update(world: &mut World, level: u16, change: FeatureChange) -> Result<(), String> {
+pub(super) fn update(world: &mut World, level: u16, change: FeatureChange) -> Result<(), String> {
     let command = UpdateFeatures {
         updates: vec![FeatureUpdate {
             feature: FEATURE.to_owned(),

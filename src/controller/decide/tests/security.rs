@@ -1,0 +1,152 @@
+//! Users, ACLs and quotas, and the level that they need.
+
+use super::features::update;
+use super::*;
+use crate::metadata::acl::{AclFilter, PatternFilter};
+use crate::metadata::credential::{Credential, ScramHash};
+use crate::metadata::record::SECURITY_SINCE;
+use crate::metadata::record::tests::security_records;
+use crate::metadata::snapshot;
+
+fn change(user: &str, hash: ScramHash, salt: Option<u8>) -> CredentialChange {
+    let credential = salt.map(|salt| Credential {
+        salt: vec![salt],
+        iterations: 4_096,
+        stored_key: vec![1],
+        server_key: vec![2],
+    });
+    let user = user.to_owned();
+    CredentialChange {
+        user,
+        hash,
+        credential,
+    }
+}
+
+fn alter(
+    world: &mut World,
+    changes: Vec<CredentialChange>,
+    is_first_administrator: bool,
+) -> Vec<Result<(), SecurityError>> {
+    match world.run(Command::AlterCredentials(AlterCredentials {
+        changes,
+        is_first_administrator,
+    })) {
+        Outcome::AlterCredentials(results) => results,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn the_first_administrator_is_made_once_and_ends_with_its_last_credential() {
+    let mut world = World::with_brokers(settings(), 1);
+    let both = |salt| {
+        ScramHash::ALL
+            .map(|hash| change("admin", hash, Some(salt)))
+            .to_vec()
+    };
+    assert_eq!(alter(&mut world, both(1), true), [Ok(()), Ok(())]);
+    // Another node asks a moment later.
+    assert_eq!(alter(&mut world, both(2), true), [Ok(()), Ok(())]);
+    assert_eq!(
+        world
+            .image
+            .users()
+            .find("admin", ScramHash::Sha512)
+            .unwrap()
+            .salt,
+        [1]
+    );
+
+    alter(
+        &mut world,
+        vec![change("admin", ScramHash::Sha256, None)],
+        false,
+    );
+    assert_eq!(world.image.users().administrator(), Some("admin"));
+    alter(
+        &mut world,
+        vec![change("admin", ScramHash::Sha512, None)],
+        false,
+    );
+    alter(
+        &mut world,
+        vec![change("admin", ScramHash::Sha512, Some(3))],
+        false,
+    );
+    assert_eq!(
+        world.image.users().administrator(),
+        None,
+        "a later user of that name"
+    );
+    let missing = alter(
+        &mut world,
+        vec![change("admin", ScramHash::Sha256, None)],
+        false,
+    );
+    assert_eq!(missing, [Err(SecurityError::NoSuchCredential)]);
+}
+
+#[test]
+fn an_acl_exists_once_and_is_listed_by_every_filter_that_deletes_it() {
+    let mut world = World::with_brokers(settings(), 1);
+    let Record::Acl { acl, .. } = security_records().remove(2) else {
+        panic!("the third is an ACL");
+    };
+    let create = Command::CreateAcls(vec![acl.clone(), acl.clone()]);
+    assert_eq!(world.decide(&create).records.len(), 1);
+    world.run(create.clone());
+    assert!(world.decide(&create).records.is_empty());
+    let filter = |pattern, name: &str| AclFilter {
+        resource_type: None,
+        pattern,
+        name: Some(name.to_owned()),
+        principal: None,
+        host: None,
+        operation: None,
+        permission: None,
+    };
+    let filters = vec![
+        filter(PatternFilter::Any, "payments-eu"),
+        filter(PatternFilter::Match, "payments-eu"),
+        filter(PatternFilter::Any, "payments-"),
+    ];
+    let matched = vec![vec![], vec![acl.clone()], vec![acl]];
+    assert_eq!(
+        world.run(Command::DeleteAcls(filters)),
+        Outcome::DeleteAcls(matched)
+    );
+    assert_eq!(
+        *world.image.acls(),
+        crate::metadata::image::AclsImage::default()
+    );
+}
+
+/// M1.
+#[test]
+fn they_go_through_a_snapshot_and_keep_the_level_from_falling() {
+    let mut world = World::with_brokers(settings(), 1);
+    world.apply(security_records());
+    let loaded = snapshot::decode(&snapshot::encode(&world.image).unwrap()).unwrap();
+    assert_eq!(loaded.to_records(), world.image.to_records());
+    assert_eq!(
+        loaded.security_records(true).collect::<Vec<_>>(),
+        security_records()
+    );
+
+    let lower = SECURITY_SINCE - 1;
+    let refusal = update(&mut world, lower, FeatureChange::SafeDowngrade).unwrap_err();
+    assert!(
+        refusal.contains("Users, ACLs and quotas would be deleted"),
+        "{refusal}"
+    );
+    update(&mut world, lower, FeatureChange::UnsafeDowngrade).unwrap();
+    assert_eq!(world.image.security_records(true).count(), 0);
+    snapshot::decode(&snapshot::encode(&world.image).unwrap()).unwrap();
+    let refused = alter(
+        &mut world,
+        vec![change("a", ScramHash::Sha256, Some(1))],
+        false,
+    );
+    assert_eq!(refused, [Err(SecurityError::Level(lower))]);
+}

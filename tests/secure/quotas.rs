@@ -1,0 +1,128 @@
+//! What clients over a quota are told. That the rates hold is measured by `tests/show/security-6`.
+
+use ottla::clock::uptime;
+use ottla::wire::error_code::ErrorCode;
+use ottla::wire::messages::alter_client_quotas::{
+    AlterClientQuotasRequest, OpData, RequestedEntityData, RequestedEntryData,
+};
+
+use crate::client::Client;
+use crate::records::{PRODUCE_VERSION, batch, create, create_topic, produce_request};
+use crate::sasl::{create_user, is_served, logged_in};
+use crate::{Lab, assert_says, until};
+
+fn set(client: &mut Client, (kind, name): (&str, Option<&str>), key: &str, value: f64) {
+    let entry = RequestedEntryData {
+        entity: vec![RequestedEntityData {
+            entity_type: kind.into(),
+            entity_name: name.map(Into::into),
+        }],
+        ops: vec![OpData {
+            key: key.into(),
+            value,
+            remove: false,
+        }],
+    };
+    let request = AlterClientQuotasRequest {
+        entries: vec![entry],
+        validate_only: false,
+    };
+    assert_eq!(
+        client.call(1, &request, |response| response.entries[0].error_code),
+        ErrorCode::None
+    );
+}
+
+#[test]
+fn a_producer_over_its_quota_is_answered_and_then_not_read() {
+    let lab = Lab::new();
+    let node = lab.start("SASL_PLAINTEXT", &["quota.window.num=2"]);
+    let connect = |name| logged_in(Client::connect(node.address()), name);
+    let mut admin = connect("admin");
+    assert_eq!(
+        (
+            create_user(&mut admin, "bob"),
+            create_topic(&mut admin, "t")
+        ),
+        (ErrorCode::None, ErrorCode::None)
+    );
+    set(
+        &mut admin,
+        ("user", Some("bob")),
+        "producer_byte_rate",
+        100_000.0,
+    );
+    let records = batch(&[&"x".repeat(500_000)]);
+    let produce = |client: &mut Client| {
+        client.call(
+            PRODUCE_VERSION,
+            &produce_request("t", 1, &records),
+            |response| {
+                assert_eq!(
+                    response.responses[0].partition_responses[0].error_code,
+                    ErrorCode::None
+                );
+                response.throttle_time_ms
+            },
+        )
+    };
+    assert_eq!(produce(&mut admin), 0);
+
+    // Five seconds' worth, of which one was saved up.
+    let (mut bob, sent) = (connect("bob"), uptime());
+    assert!((1..=4_010).contains(&produce(&mut bob)));
+    assert!(is_served(&mut bob));
+    assert!(
+        uptime().saturating_sub(sent).as_millis() >= 4_000,
+        "its next request was not held back"
+    );
+}
+
+#[test]
+fn partitions_beyond_the_quota_of_mutations_are_refused() {
+    let lab = Lab::new();
+    let node = lab.start("PLAINTEXT", &[]);
+    let connect = || Client::connect(node.address());
+    set(
+        &mut connect(),
+        ("client-id", None),
+        "controller_mutation_rate",
+        1.0,
+    );
+    assert_eq!(
+        create(&mut connect(), "invalid", 100, 9),
+        ErrorCode::InvalidReplicationFactor
+    );
+    assert_eq!(
+        create(&mut connect(), "large", 100, 1),
+        ErrorCode::None,
+        "what failed was not charged"
+    );
+    assert_eq!(
+        create(&mut connect(), "next", 1, 1),
+        ErrorCode::ThrottlingQuotaExceeded
+    );
+}
+
+#[test]
+fn connections_of_an_address_are_limited_in_rate_and_number() {
+    let lab = Lab::new();
+    let node = lab.start(
+        "PLAINTEXT",
+        &[
+            "max.connections.per.ip=0",
+            "max.connections.per.ip.overrides=localhost:1000",
+        ],
+    );
+    let connect = || Client::connect(node.address());
+    set(
+        &mut connect(),
+        ("ip", Some("127.0.0.1")),
+        "connection_creation_rate",
+        1.0,
+    );
+    until("a connection of a burst is refused", || {
+        !is_served(&mut [(); 10].map(|()| connect())[9])
+    });
+    assert_says(&node, &["connection_creation_rate"]);
+}
