@@ -5,6 +5,8 @@
 //! - The standard output carries results only; messages and progress go to the standard error.
 //! - `anyhow` ends here: no other part of the program uses it.
 
+mod access;
+mod acl;
 mod bench;
 mod broker;
 mod client;
@@ -13,6 +15,7 @@ mod completions;
 mod configs;
 mod confirm;
 mod consume;
+mod credentials;
 mod debug;
 mod dev;
 mod group;
@@ -22,8 +25,10 @@ mod node;
 mod output;
 mod produce;
 mod quorum;
+mod quota;
 mod reassign;
 mod topic;
+mod user;
 mod value;
 
 use std::ffi::OsString;
@@ -32,8 +37,10 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 
+use self::acl::Denied;
 use self::client::{Client, HostPort};
 use self::cluster::Unhealthy;
+use self::credentials::Credentials;
 use self::output::{OutputFormat, PipeClosed};
 use crate::VERSION;
 use crate::node::Disks;
@@ -71,6 +78,15 @@ enum Command {
     /// Consumer groups: who reads what, how far, and from where on
     #[command(subcommand)]
     Group(group::Command),
+    /// Users and their passwords
+    #[command(subcommand)]
+    User(user::Command),
+    /// Who may do what
+    #[command(subcommand)]
+    Acl(acl::Command),
+    /// How much users, client ids and addresses may use
+    #[command(subcommand)]
+    Quota(quota::Command),
     /// The brokers
     #[command(subcommand)]
     Broker(broker::Command),
@@ -114,11 +130,14 @@ struct Connect {
     /// Give up on an answer after this time
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = value::duration)]
     timeout: std::time::Duration,
+    #[command(flatten)]
+    credentials: Box<Credentials>,
 }
 
 impl Connect {
-    fn client(&self) -> Client {
-        Client::new(self.bootstrap.clone(), self.timeout)
+    fn client(&self) -> anyhow::Result<Client> {
+        let security = self.credentials.security()?;
+        Ok(Client::new(self.bootstrap.clone(), self.timeout, security))
     }
 }
 
@@ -154,6 +173,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> Exit
         Command::Produce(options) => block_on(produce::run(options)),
         Command::Consume(options) => block_on(consume::run(options)),
         Command::Group(command) => block_on(group::run(command)),
+        Command::User(command) => block_on(user::run(command)),
+        Command::Acl(command) => block_on(acl::run(command)),
+        Command::Quota(command) => block_on(quota::run(command)),
         Command::Broker(command) => block_on(broker::run(command)),
         Command::Reassign(command) => block_on(reassign::run(command)),
         Command::Cluster(command) => block_on(cluster::run(command)),
@@ -167,8 +189,10 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> Exit
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.downcast_ref::<PipeClosed>().is_some() => ExitCode::SUCCESS,
         Err(error) if error.downcast_ref::<Unhealthy>().is_some() => ExitCode::from(UNHEALTHY),
+        Err(error) if error.downcast_ref::<Denied>().is_some() => ExitCode::FAILURE,
         Err(error) => {
-            say(&format!("error: {}", message(&error)));
+            let message = message(&error);
+            say(&format!("error: {message}{}", client::if_denied(&message)));
             ExitCode::FAILURE
         }
     }
@@ -235,6 +259,11 @@ mod tests {
             "group delete g",
             "group reset-offsets g --all-topics --to-latest",
             "group delete-offsets g --topic t",
+            "user list",
+            "user create u",
+            "acl list",
+            "acl check u read topic:t",
+            "quota set user:u --off",
             "broker list",
             "cluster status",
             "cluster health",

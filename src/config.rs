@@ -11,7 +11,7 @@
 
 pub mod broker_keys;
 pub mod describe;
-mod file;
+pub(crate) mod file;
 pub mod group;
 pub mod group_keys;
 mod http;

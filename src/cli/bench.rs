@@ -147,7 +147,7 @@ async fn produce(options: &Writing) -> Result<()> {
 }
 
 async fn consume(options: &Reading) -> Result<()> {
-    let client = options.reporting.connect.client();
+    let client = options.reporting.connect.client()?;
     let reader = consume::open(client, &options.topic, Extent::Stored).await?;
     let meter = Rc::new(RefCell::new(Meter::start()?));
     let counting = Rc::clone(&meter);
@@ -174,7 +174,7 @@ async fn end_to_end(options: &Writing) -> Result<()> {
     }
     let mut sender = options.sender().await?;
     let connect = &options.reporting.connect;
-    let reader = consume::open(connect.client(), &options.topic, Extent::New).await?;
+    let reader = consume::open(connect.client()?, &options.topic, Extent::New).await?;
     let payloads = Payloads::new(options.content, &options.size);
     let run = payloads.run();
     let meter = Rc::new(RefCell::new(Meter::start()?));
@@ -220,7 +220,7 @@ async fn end_to_end(options: &Writing) -> Result<()> {
 impl Writing {
     async fn sender(&self) -> Result<Sender> {
         // A topic that a typo creates has neither the partitions nor the replicas that were to be measured.
-        let mut client = self.reporting.connect.client();
+        let mut client = self.reporting.connect.client()?;
         let topics = Topics::Named {
             names: std::slice::from_ref(&self.topic),
             may_create: false,

@@ -15,6 +15,7 @@ mod error;
 mod link;
 mod metadata;
 mod offsets;
+mod security;
 mod versions;
 
 use std::collections::BTreeMap;
@@ -37,12 +38,13 @@ pub(crate) use self::committed::{
     fetch_request, read_committed, read_fetched,
 };
 pub(crate) use self::coordinator::{Coordinator, is_elsewhere};
-pub(crate) use self::error::{ClientError, Said};
+pub(crate) use self::error::{ClientError, Said, if_denied, told};
 pub(crate) use self::link::Link;
 #[cfg(test)]
 pub(crate) use self::metadata::Broker;
 pub(crate) use self::metadata::{Metadata, Partition, Topic};
 pub(crate) use self::offsets::{At, Isolation, ListedOffsets};
+pub(crate) use self::security::{Security, tls_way_out};
 
 /// Between two tries of something that may soon succeed.
 pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
@@ -50,6 +52,7 @@ pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
     timeout: Duration,
+    security: Arc<Security>,
     /// In the order the user named them; the one that answered last stands first.
     bootstrap: Vec<Arc<Link>>,
     brokers: BTreeMap<i32, Arc<Link>>,
@@ -66,13 +69,23 @@ pub(crate) enum Topics<'a> {
 }
 
 impl Client {
-    pub(crate) fn new(bootstrap: Vec<HostPort>, timeout: Duration) -> Self {
-        let link = |address| Arc::new(Link::new(address, timeout));
+    pub(crate) fn new(
+        bootstrap: Vec<HostPort>,
+        timeout: Duration,
+        security: Arc<Security>,
+    ) -> Self {
+        let link = |address| Arc::new(Link::new(address, timeout, Arc::clone(&security)));
         Self {
             timeout,
             bootstrap: bootstrap.into_iter().map(link).collect(),
             brokers: BTreeMap::new(),
+            security,
         }
+    }
+
+    /// A client like this one that asks one broker only.
+    pub(crate) fn only(&self, address: HostPort) -> Self {
+        Self::new(vec![address], self.timeout, Arc::clone(&self.security))
     }
 
     pub(crate) fn timeout(&self) -> Duration {
@@ -96,7 +109,7 @@ impl Client {
                 break;
             };
             match link.call(request).await {
-                Err(error @ ClientError::Connect { .. }) => {
+                Err(error @ (ClientError::Connect { .. } | ClientError::Handshake { .. })) => {
                     unreachable.get_or_insert(error);
                 }
                 outcome => {
@@ -180,9 +193,10 @@ impl Client {
             listed.is_some_and(|broker| broker.address == *link.address())
         });
         for (id, broker) in &metadata.brokers {
-            self.brokers
-                .entry(*id)
-                .or_insert_with(|| Arc::new(Link::new(broker.address.clone(), timeout)));
+            self.brokers.entry(*id).or_insert_with(|| {
+                let security = Arc::clone(&self.security);
+                Arc::new(Link::new(broker.address.clone(), timeout, security))
+            });
         }
     }
 }

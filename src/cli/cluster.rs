@@ -1,6 +1,7 @@
 //! `ottla cluster`: the state of the whole, once or as it changes, whether it is well, and the level that it works at.
 
 mod disks;
+mod enforcement;
 mod health;
 mod status;
 mod upgrade;

@@ -85,7 +85,7 @@ pub(super) struct Options {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.connect.client();
+    let mut client = options.connect.client()?;
     let topics = Topics::Named {
         names: &options.topics,
         may_create: false,

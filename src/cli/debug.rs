@@ -2,6 +2,8 @@
 //!
 //! A node in trouble may not answer everything. What is missing is named, in the archive too, and the rest is kept.
 
+mod http;
+
 use std::fs::{File, OpenOptions};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -11,17 +13,13 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use http_body_util::{BodyExt as _, Limited};
-use hyper::header::HOST;
-use hyper::{Request, StatusCode};
-use hyper_util::rt::TokioIo;
 
-use super::client::HostPort;
-use super::output::{Stdout, classify, printable};
+use self::http::{Site, Url};
+use super::credentials::Credentials;
+use super::output::{Stdout, classify};
 use super::{message, say, value};
 use crate::config::DEFAULT_HTTP;
 use crate::monitor::dump::DUMPS;
-use crate::net::dial;
 use crate::{VERSION, clock};
 
 /// Files of the archive and their pages, besides the dumps.
@@ -30,7 +28,6 @@ const PAGES: [(&str, &str); 3] = [
     ("metrics.txt", "/metrics?names=ottla"),
     ("metrics-partitions.txt", "/metrics/partitions?names=ottla"),
 ];
-const PAGE_BYTES_MAX: usize = 1 << 30;
 const INCLUDED_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Debug, clap::Subcommand)]
@@ -43,26 +40,17 @@ pub(super) enum Command {
 pub(super) struct Options {
     /// The archive to make [default: ottla-bundle-TIME.tar.gz]
     file: Option<PathBuf>,
-    /// The HTTP listeners of the nodes
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = DEFAULT_HTTP, value_parser = address)]
-    http: Vec<HostPort>,
+    /// The HTTP listeners of the nodes, with https:// in front for TLS
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = DEFAULT_HTTP)]
+    http: Vec<Url>,
     /// Add a file as it is, such as the log of a process that ended; its last 64 MiB (repeatable)
     #[arg(long, value_name = "FILE")]
     include: Vec<PathBuf>,
     /// Give up on an answer after this time
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = value::duration)]
     timeout: Duration,
-}
-
-/// Takes the URL that a node logs, too. The port is needed: the default of a [`HostPort`] is Kafka's.
-fn address(text: &str) -> Result<HostPort, String> {
-    let text = text.trim_start_matches("http://").trim_end_matches('/');
-    let address: HostPort = text.parse()?;
-    if text.ends_with(&format!(":{}", address.port)) {
-        Ok(address)
-    } else {
-        Err(format!("expected HOST:PORT, such as {DEFAULT_HTTP}"))
-    }
+    #[command(flatten)]
+    credentials: Box<Credentials>,
 }
 
 pub(super) async fn run(Command::Bundle(options): Command) -> Result<()> {
@@ -74,16 +62,25 @@ pub(super) async fn run(Command::Bundle(options): Command) -> Result<()> {
             tail(path).with_context(|| format!("read {}", path.display()))?,
         ));
     }
-    for node in &options.http {
-        if let Err(error) = get(node, "/livez", options.timeout).await {
-            missing.push(format!("{node}: {}", message(&error)));
-            continue;
-        }
+    let mut credentials = *options.credentials;
+    if options.http.iter().any(|url| url.is_https == Some(true)) {
+        credentials = credentials.with_tls();
+    }
+    let security = credentials.security()?;
+    for url in &options.http {
+        let node = &url.address;
+        let site = match Site::find(url, &security, options.timeout).await {
+            Ok(site) => site,
+            Err(error) => {
+                missing.push(format!("{node}: {}", message(&error)));
+                continue;
+            }
+        };
         let pages = PAGES
             .map(|(name, path)| (name, path.to_owned()))
             .into_iter();
         for (name, path) in pages.chain(DUMPS.map(|(name, _)| (name, format!("/debug/{name}")))) {
-            match get(node, &path, options.timeout).await {
+            match site.get(&path).await {
                 Ok(page) => files.push((format!("{}-{}/{name}", node.host, node.port), page)),
                 Err(error) => missing.push(format!("{node}{path}: {}", message(&error))),
             }
@@ -128,38 +125,6 @@ fn tail(path: &Path) -> Result<Vec<u8>> {
         bail!("it is too long for a pipe: save it as a file first");
     }
     Ok(bytes)
-}
-
-async fn get(node: &HostPort, path: &str, within: Duration) -> Result<Vec<u8>> {
-    let exchange = async {
-        let socket = dial::connect((&node.host, node.port)).await?;
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
-        tokio::spawn(connection);
-        let request = Request::get(path)
-            .header(HOST, node.to_string())
-            .body(String::new())?;
-        let (head, body) = sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, PAGE_BYTES_MAX)
-            .collect()
-            .await
-            .map_err(anyhow::Error::from_boxed)?
-            .to_bytes();
-        // A node that is not ready says why.
-        if head.status != StatusCode::OK && path != "/readyz" {
-            let reason = String::from_utf8_lossy(&body);
-            bail!(
-                "{}: {:.200}",
-                head.status,
-                printable(reason.lines().next().unwrap_or_default())
-            );
-        }
-        Ok(body.into())
-    };
-    tokio::time::timeout(within, exchange)
-        .await
-        .ok()
-        .context("no answer in time")?
 }
 
 /// Never over a file that exists; readable by its owner only.

@@ -129,7 +129,7 @@ impl From<Codec> for Compression {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let parsing = options.parsing()?;
-    let client = options.reporting.connect.client();
+    let client = options.reporting.connect.client()?;
     let mut sender = Sender::start(client, options.sending()).await?;
     let mut lines = Lines {
         progress: Progress::of(&options.files),

@@ -60,7 +60,7 @@ struct Member {
 
 pub(super) async fn run(command: Command) -> Result<()> {
     let Command::Status(Options { reporting }) = command;
-    let quorum = ask(&mut reporting.connect.client()).await?;
+    let quorum = ask(&mut reporting.connect.client()?).await?;
     print(&quorum, reporting.format())
 }
 

@@ -18,6 +18,7 @@ use crate::wire::error_code::ErrorCode;
 
 pub(super) use self::describe::topic_id;
 pub(super) use self::settings::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
+use super::client::if_denied;
 use super::output::{OutputFormat, Report, Table, print};
 
 #[derive(Debug, clap::Subcommand)]
@@ -95,9 +96,11 @@ impl Outcomes {
             .filter(|topic| topic.error.is_some())
             .count();
         if failed > 0 {
+            let errors: String = self.topics.iter().filter_map(|topic| topic.error).collect();
             bail!(
-                "{failed} of {} topics could not be {action}",
-                self.topics.len()
+                "{failed} of {} topics could not be {action}{}",
+                self.topics.len(),
+                if_denied(&errors)
             );
         }
         Ok(())

@@ -15,7 +15,7 @@ use crate::config::ConfigError;
 const FILE_SIZE_MAX: u64 = 4 << 20;
 
 /// The keys and values of the file, in its order.
-pub(super) fn read(path: &Path) -> Result<Vec<(String, String)>, ConfigError> {
+pub(crate) fn read(path: &Path) -> Result<Vec<(String, String)>, ConfigError> {
     let failed = |source| ConfigError::Read {
         path: path.to_owned(),
         source,

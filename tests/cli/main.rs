@@ -6,6 +6,7 @@
     reason = "a test ends at the first surprise"
 )]
 
+mod acl;
 mod alone;
 mod away;
 mod bad_broker;
@@ -14,10 +15,15 @@ mod cluster;
 mod dev;
 mod fake;
 mod group;
+mod login;
 mod member;
 mod old_broker;
+mod quota;
 mod raw;
 mod run;
 mod scripted;
+mod secured;
 mod trouble;
+mod upgrade;
+mod user;
 mod whole;

@@ -22,6 +22,13 @@ impl Done {
         String::from_utf8_lossy(&self.0.stderr).into_owned()
     }
 
+    /// The standard output, after exit code 0.
+    #[track_caller]
+    pub(crate) fn succeeded(&self) -> String {
+        assert_eq!(self.code(), 0, "{}{}", self.stdout(), self.stderr());
+        self.stdout()
+    }
+
     /// Exit code 1, nothing on the standard output, and a message with all of `words`.
     #[track_caller]
     pub(crate) fn assert_failed(&self, words: &[&str]) {
@@ -36,7 +43,11 @@ impl Done {
 
 /// Runs with `input` on the standard input, without the environment's bootstrap.
 pub(crate) fn ottla_with(arguments: &[&str], input: &[u8]) -> Done {
-    let mut child = spawn(arguments);
+    finish(spawn(arguments), input)
+}
+
+/// Gives it `input`, and waits for its end.
+pub(crate) fn finish(mut child: Child, input: &[u8]) -> Done {
     let mut stdin = child.stdin.take().unwrap();
     let input = input.to_vec();
     let writer = std::thread::spawn(move || {
@@ -50,14 +61,23 @@ pub(crate) fn ottla_with(arguments: &[&str], input: &[u8]) -> Done {
 
 /// Starts it, with pipes, without the environment's bootstrap.
 pub(crate) fn spawn(arguments: &[&str]) -> Child {
-    Command::new(OTTLA)
+    command(arguments).spawn().unwrap()
+}
+
+/// With pipes, and without the addresses and logins of the environment.
+pub(crate) fn command(arguments: &[&str]) -> Command {
+    let mut command = Command::new(OTTLA);
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with("OTTLA_") {
+            command.env_remove(name);
+        }
+    }
+    command
         .args(arguments)
-        .env_remove("OTTLA_BOOTSTRAP")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap()
+        .stderr(Stdio::piped());
+    command
 }
 
 pub(crate) fn ottla(arguments: &[&str]) -> Done {

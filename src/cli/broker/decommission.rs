@@ -39,7 +39,7 @@ pub(in crate::cli) struct Options {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let id = options.broker;
-    let mut client = options.connect.client();
+    let mut client = options.connect.client()?;
     if !is_registered(&mut client, id).await?
         && assignments::is_decommissioned(&mut client, id).await?
     {

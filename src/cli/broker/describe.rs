@@ -61,7 +61,7 @@ struct Topic {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let id = options.broker;
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let cluster = client.cluster().await?;
     let Some(broker) = cluster.brokers.iter().find(|broker| broker.id == id) else {
         bail!("there is no broker {id}: `ottla broker list` shows them");
@@ -135,7 +135,7 @@ impl Report for Described {
         let Some(directories) = &self.directories else {
             return writeln!(
                 out,
-                "\nit does not answer: what lies on its disks is not known"
+                "\nit does not answer, or not to this user: what lies on its disks is not known"
             );
         };
         writeln!(out)?;

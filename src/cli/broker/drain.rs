@@ -46,7 +46,7 @@ struct Left {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     assignments::set(&mut client, &options.brokers, Some("replicas")).await?;
     let until = Instant::now() + options.reporting.connect.timeout;
     let is_drained = |id: &i32| options.brokers.contains(id);
@@ -76,7 +76,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
 }
 
 pub(super) async fn back(options: Back) -> Result<()> {
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     assignments::set(&mut client, &options.brokers, None).await?;
     let metadata = client.metadata(Topics::All).await?;
     for id in options

@@ -38,7 +38,7 @@ struct Listed {
 }
 
 pub(super) async fn run(Options { reporting }: Options) -> Result<()> {
-    let mut client = reporting.connect.client();
+    let mut client = reporting.connect.client()?;
     let cluster = client.cluster().await?;
     let metadata = client.metadata(Topics::All).await?;
     let assignments = assignments::of_all(&mut client, &cluster).await?;

@@ -9,11 +9,17 @@ use bytes::Bytes;
 use crate::wire::api::ApiKey;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::header::decode_response_header;
+use crate::wire::messages::alter_client_quotas::{
+    AlterClientQuotasRequest, AlterClientQuotasResponse,
+};
 use crate::wire::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
 };
 use crate::wire::messages::alter_replica_log_dirs::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
+};
+use crate::wire::messages::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
 };
 use crate::wire::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::wire::messages::consumer_group_describe::{
@@ -22,10 +28,16 @@ use crate::wire::messages::consumer_group_describe::{
 use crate::wire::messages::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
+use crate::wire::messages::create_acls::{CreateAclsRequest, CreateAclsResponse};
 use crate::wire::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsResponse};
 use crate::wire::messages::create_topics::{CreateTopicsRequest, CreateTopicsResponse};
+use crate::wire::messages::delete_acls::{DeleteAclsRequest, DeleteAclsResponse};
 use crate::wire::messages::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use crate::wire::messages::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
+use crate::wire::messages::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
+use crate::wire::messages::describe_client_quotas::{
+    DescribeClientQuotasRequest, DescribeClientQuotasResponse,
+};
 use crate::wire::messages::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 use crate::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
 use crate::wire::messages::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
@@ -33,6 +45,9 @@ use crate::wire::messages::describe_log_dirs::{DescribeLogDirsRequest, DescribeL
 use crate::wire::messages::describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
 use crate::wire::messages::describe_topic_partitions::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
+};
+use crate::wire::messages::describe_user_scram_credentials::{
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
 use crate::wire::messages::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
 use crate::wire::messages::fetch::{FetchRequest, FetchResponse};
@@ -51,6 +66,7 @@ use crate::wire::messages::offset_commit::{OffsetCommitRequest, OffsetCommitResp
 use crate::wire::messages::offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
 use crate::wire::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 use crate::wire::messages::produce::{ProduceRequest, ProduceResponse};
+use crate::wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use crate::wire::messages::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use crate::wire::reader::{DecodeError, Reader};
 use crate::wire::writer::Writer;
@@ -127,6 +143,14 @@ calls! {
     ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest<'_> => ConsumerGroupHeartbeatResponse<'a>;
     UpdateFeatures UpdateFeaturesRequest<'_> => UpdateFeaturesResponse<'a>;
     ConsumerGroupDescribe ConsumerGroupDescribeRequest<'_> => ConsumerGroupDescribeResponse<'a>;
+    SaslHandshake SaslHandshakeRequest<'_> => SaslHandshakeResponse<'a>;
+    DescribeAcls DescribeAclsRequest<'_> => DescribeAclsResponse<'a>;
+    CreateAcls CreateAclsRequest<'_> => CreateAclsResponse<'a>;
+    DeleteAcls DeleteAclsRequest<'_> => DeleteAclsResponse<'a>;
+    DescribeClientQuotas DescribeClientQuotasRequest<'_> => DescribeClientQuotasResponse<'a>;
+    AlterClientQuotas AlterClientQuotasRequest<'_> => AlterClientQuotasResponse<'a>;
+    DescribeUserScramCredentials DescribeUserScramCredentialsRequest<'_> => DescribeUserScramCredentialsResponse<'a>;
+    AlterUserScramCredentials AlterUserScramCredentialsRequest<'_> => AlterUserScramCredentialsResponse<'a>;
 }
 
 /// From version 10 on a commit names topics by id only, which not everybody knows.

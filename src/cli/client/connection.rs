@@ -1,5 +1,7 @@
 //! One connection to one broker, in the versions that both sides know.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::net::peer::{PeerConnection, PeerError, PeerLimits};
@@ -11,6 +13,7 @@ use crate::wire::writer::{EncodeError, Segments};
 use super::address::HostPort;
 use super::call::{Answer, Call};
 use super::error::ClientError;
+use super::security::Security;
 use super::versions::Versions;
 
 /// What Kafka's producers allow: with it an idempotent producer keeps its order.
@@ -28,31 +31,41 @@ pub(crate) struct Connection {
     address: HostPort,
     versions: Versions,
     peer: PeerConnection,
+    security: Arc<Security>,
+    /// Something was answered that needs a login where there are logins.
+    has_served: AtomicBool,
 }
 
 impl Connection {
-    /// Connects and learns which versions the broker serves.
-    pub(crate) async fn open(address: &HostPort, within: Duration) -> Result<Self, ClientError> {
+    /// Connects, logs in, and learns which versions the broker serves.
+    pub(crate) async fn open(
+        address: &HostPort,
+        within: Duration,
+        security: &Arc<Security>,
+    ) -> Result<Self, ClientError> {
         let limits = PeerLimits {
             in_flight_count: IN_FLIGHT_MAX,
             response_bytes: RESPONSE_SIZE_MAX,
             connect: within,
             unacknowledged: None,
         };
-        let peer = PeerConnection::open(
-            (&address.host, address.port),
-            limits,
-            &crate::security::ClientSecurity::default(),
-        )
-        .await;
-        let peer = peer.map_err(|error| failed(address, ApiKey::ApiVersions, error))?;
+        let peer = security.open(address, limits).await.map_err(|error| {
+            security.explain(failed(address, security, ApiKey::ApiVersions, error))
+        })?;
         let mut connection = Self {
             address: address.clone(),
             versions: Versions::default(),
             peer,
+            security: Arc::clone(security),
+            has_served: AtomicBool::new(false),
         };
-        connection.versions = Versions::ask(&connection, within).await?;
+        let versions = Versions::ask(&connection, within).await;
+        connection.versions = versions.map_err(|error| security.explain(error))?;
         Ok(connection)
+    }
+
+    pub(super) fn has_served(&self) -> bool {
+        self.has_served.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_broken(&self) -> bool {
@@ -78,6 +91,9 @@ impl Connection {
     ) -> Result<Answer<R>, ClientError> {
         let answer = self.peer.call(|id| frame(request, version, id), within);
         let body = answer.await.map_err(|error| self.failed(R::API, error))?;
+        if R::API != ApiKey::ApiVersions {
+            self.has_served.store(true, Ordering::Relaxed);
+        }
         Ok(Answer::new(self.address.clone(), version, body))
     }
 
@@ -93,18 +109,16 @@ impl Connection {
     }
 
     fn failed(&self, api: ApiKey, error: PeerError) -> ClientError {
-        failed(&self.address, api, error)
+        failed(&self.address, &self.security, api, error)
     }
 }
 
-fn failed(address: &HostPort, api: ApiKey, error: PeerError) -> ClientError {
+fn failed(address: &HostPort, security: &Security, api: ApiKey, error: PeerError) -> ClientError {
     let address = address.clone();
     match error {
         PeerError::Connect(cause) => ClientError::Connect { address, cause },
-        PeerError::Tls(reason) | PeerError::Login(reason) => ClientError::Closed {
-            address,
-            cause: std::io::Error::other(reason),
-        },
+        PeerError::Tls(reason) => ClientError::Tls { address, reason },
+        PeerError::Login(reason) => security.refused_login(address, reason),
         PeerError::Closed(cause) => ClientError::Closed { address, cause },
         PeerError::Timeout { after } => ClientError::Timeout {
             address,

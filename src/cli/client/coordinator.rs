@@ -172,7 +172,7 @@ impl Client {
         {
             return Arc::clone(link);
         }
-        let link = Arc::new(Link::new(address, self.timeout));
+        let link = Arc::new(Link::new(address, self.timeout, Arc::clone(&self.security)));
         self.brokers.insert(id, Arc::clone(&link));
         link
     }
@@ -191,7 +191,7 @@ fn may_try_again<R: GroupCall>(error: &ClientError) -> bool {
     match error {
         ClientError::Refused { code, .. } => is_elsewhere(*code),
         // It was not sent.
-        ClientError::Connect { .. } => true,
+        ClientError::Connect { .. } | ClientError::Handshake { .. } => true,
         error => R::IS_READ && error.is_transient(),
     }
 }

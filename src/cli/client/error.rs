@@ -10,6 +10,10 @@ use crate::wire::reader::DecodeError;
 use crate::wire::writer::EncodeError;
 
 use super::address::HostPort;
+use super::security::tls_way_out;
+use crate::cli::output::printable;
+
+const ACL_CHECK: &str = "`ottla acl check USER OPERATION RESOURCE` says which rule denies it";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ClientError {
@@ -27,10 +31,35 @@ pub(crate) enum ClientError {
         api: ApiKey,
         after: Duration,
     },
-    #[error(
-        "{address} closed the connection ({cause}); its log says why (this command speaks no TLS)"
-    )]
+    #[error("{address} closed the connection ({cause}); its log says why")]
     Closed { address: HostPort, cause: io::Error },
+    #[error("{address} speaks TLS: add --tls, or --tls-ca FILE for an authority of your own")]
+    NeedsTls { address: HostPort },
+    #[error("no TLS connection to {address}: {reason}; {}", tls_way_out(reason))]
+    Tls { address: HostPort, reason: String },
+    /// No request was sent. A broker that stops looks the same.
+    #[error(
+        "{address} closed the connection during the TLS handshake ({cause}); if its listener has no \
+         TLS, leave out --tls and --tls-ca; otherwise its log says why"
+    )]
+    Handshake { address: HostPort, cause: io::Error },
+    #[error(
+        "{address} asks for a login ({}): add --user NAME, --token-file FILE or --command-config FILE",
+        printable(mechanisms)
+    )]
+    NeedsLogin {
+        address: HostPort,
+        mechanisms: String,
+    },
+    #[error("{address} refused the login: {}; {way_out}", printable(reason))]
+    Login {
+        address: HostPort,
+        reason: String,
+        way_out: &'static str,
+    },
+    /// A refusal in the broker's own words.
+    #[error("{} ({})", printable(message), code.name())]
+    Told { code: ErrorCode, message: String },
     #[error("{address} sent an answer of {length} bytes, not Kafka's protocol: is the port right?")]
     Frame { address: HostPort, length: i32 },
     #[error("{address} answered request {found} where {expected} was due: is it a Kafka broker?")]
@@ -75,8 +104,31 @@ impl ClientError {
             Self::Connect { .. }
                 | Self::Timeout { .. }
                 | Self::Closed { .. }
+                | Self::Handshake { .. }
                 | Self::UnknownBroker { .. }
         )
+    }
+}
+
+/// An error if the code is one: in the broker's words where it has some, else the code's sentence.
+pub(crate) fn told(code: ErrorCode, message: Option<&str>) -> Result<(), ClientError> {
+    if !code.is_error() {
+        return Ok(());
+    }
+    let message = message.filter(|text| !text.is_empty());
+    let message = message.unwrap_or_else(|| code.message()).to_owned();
+    Err(ClientError::Told { code, message })
+}
+
+/// What to add to a message if it tells of a denial, by the code's name or in a broker's words.
+pub(crate) fn if_denied(message: &str) -> String {
+    let words = message.to_ascii_lowercase().replace('_', " ");
+    let is_denial = words.contains("authorization failed") || words.contains("not authorized");
+    if is_denial && !message.contains(ACL_CHECK) {
+        let joint = if message.ends_with('.') { "" } else { ";" };
+        format!("{joint} {ACL_CHECK}")
+    } else {
+        String::new()
     }
 }
 
@@ -115,6 +167,7 @@ fn way_out(code: ErrorCode) -> &'static str {
         ErrorCode::InvalidTopicException => {
             "a name has up to 249 letters, digits, dots, dashes and underscores"
         }
+        ErrorCode::TopicAuthorizationFailed => ACL_CHECK,
         _ => "try again, or ask `ottla cluster status`",
     }
 }

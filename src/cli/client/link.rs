@@ -5,14 +5,20 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 
+use crate::metadata::credential::ScramHash;
+use crate::wire::messages::sasl_handshake::SaslHandshakeRequest;
+
 use super::address::HostPort;
 use super::call::{Answer, Call};
 use super::connection::Connection;
 use super::error::ClientError;
+use super::security::Security;
 
 /// Connecting takes at most this long, however patient the command is: a broker that is there
 /// accepts within milliseconds.
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+/// The same for finding out why a connection was closed.
+const PROBE_WITHIN: Duration = Duration::from_secs(2);
 
 /// Opens its one connection at the first call, and again after it broke. Calls can run side by
 /// side.
@@ -20,14 +26,16 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 pub(crate) struct Link {
     address: HostPort,
     timeout: Duration,
+    security: Arc<Security>,
     connection: Mutex<Option<Arc<Connection>>>,
 }
 
 impl Link {
-    pub(super) fn new(address: HostPort, timeout: Duration) -> Self {
+    pub(super) fn new(address: HostPort, timeout: Duration, security: Arc<Security>) -> Self {
         Self {
             address,
             timeout,
+            security,
             connection: Mutex::new(None),
         }
     }
@@ -49,7 +57,19 @@ impl Link {
     ) -> Result<Answer<R>, ClientError> {
         let connection = self.connected().await?;
         let version = connection.version_of(request)?;
-        connection.call(request, version, self.timeout + held).await
+        let answer = connection.call(request, version, self.timeout + held).await;
+        if matches!(answer, Err(ClientError::Closed { .. }))
+            && self.security.login().is_none()
+            && !connection.has_served()
+            && let Some(mechanisms) = self.required_login().await
+        {
+            let address = self.address.clone();
+            return Err(ClientError::NeedsLogin {
+                address,
+                mechanisms,
+            });
+        }
+        answer
     }
 
     /// Sends a request that gets no answer.
@@ -59,6 +79,20 @@ impl Link {
         connection.tell(request, version, self.timeout).await
     }
 
+    /// The listener's mechanisms, if it has logins. Such a listener closes a connection without a word, as a broker that stops does.
+    async fn required_login(&self) -> Option<String> {
+        let within = PROBE_WITHIN.min(self.timeout);
+        let connection = Connection::open(&self.address, within, &self.security).await;
+        let connection = connection.ok()?;
+        let request = SaslHandshakeRequest {
+            mechanism: ScramHash::Sha512.mechanism().into(),
+        };
+        let version = connection.version_of(&request).ok()?;
+        let answer = connection.call(&request, version, within).await.ok()?;
+        let mechanisms = answer.decode().ok()?.mechanisms;
+        (!mechanisms.is_empty()).then(|| mechanisms.join(", "))
+    }
+
     async fn connected(&self) -> Result<Arc<Connection>, ClientError> {
         let mut slot = self.connection.lock().await;
         if let Some(connection) = slot.as_ref().filter(|connection| !connection.is_broken()) {
@@ -66,7 +100,7 @@ impl Link {
         }
         *slot = None;
         let within = CONNECT_WITHIN.min(self.timeout);
-        let connection = Arc::new(Connection::open(&self.address, within).await?);
+        let connection = Arc::new(Connection::open(&self.address, within, &self.security).await?);
         *slot = Some(Arc::clone(&connection));
         Ok(connection)
     }

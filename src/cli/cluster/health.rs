@@ -2,9 +2,11 @@
 //!
 //! - Healthy: the brokers that are to be live are, the metadata quorum has a leader, every partition has a leader and
 //!   its whole ISR.
-//! - A cluster that can't be asked is not healthy; with `--wait` it is asked again.
+//! - A cluster that can't be asked is not healthy; with `--wait` it is asked again. So is one that refuses the login: the first
+//!   administrator appears a moment after the last node has started.
 
 use std::io::{self, Write};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -12,7 +14,8 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::view::View;
-use crate::cli::client::{Client, HostPort};
+use crate::cli::client::{Client, HostPort, Security, if_denied};
+use crate::cli::credentials::Credentials;
 use crate::cli::output::{OutputFormat, Report, print};
 use crate::cli::{message, say, value};
 
@@ -54,6 +57,8 @@ pub(in crate::cli) struct Options {
     /// The same as --output json
     #[arg(long, conflicts_with = "output")]
     json: bool,
+    #[command(flatten)]
+    credentials: Box<Credentials>,
 }
 
 #[derive(Debug, Serialize)]
@@ -63,10 +68,11 @@ struct Health {
 }
 
 pub(super) async fn run(mut options: Options) -> Result<()> {
+    let security = options.credentials.security()?;
     let deadline = Instant::now() + options.timeout;
     let mut last = Vec::new();
     let missing = loop {
-        let missing = look(&mut options).await;
+        let missing = look(&mut options, &security).await;
         if missing.is_empty() || !options.wait || Instant::now() + PAUSE >= deadline {
             break missing;
         }
@@ -94,18 +100,21 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
 }
 
 /// What is missing now. A node that waits for its cluster accepts and does not answer: the next one is asked then.
-async fn look(options: &mut Options) -> Vec<String> {
+async fn look(options: &mut Options, security: &Arc<Security>) -> Vec<String> {
     let mut unreachable = None;
     for _ in 0..options.bootstrap.len() {
         let within = ANSWER_WITHIN.min(options.timeout);
-        let mut client = Client::new(options.bootstrap.clone(), within);
+        let mut client = Client::new(options.bootstrap.clone(), within, Arc::clone(security));
         match View::ask(&mut client).await {
             Ok(view) => return view.missing(options.brokers),
             Err(error) => unreachable.get_or_insert(error),
         };
         options.bootstrap.rotate_left(1);
     }
-    vec![unreachable.map_or_else(String::new, |error| message(&error))]
+    vec![unreachable.map_or_else(String::new, |error| {
+        let message = message(&error);
+        format!("{message}{}", if_denied(&message))
+    })]
 }
 
 impl Report for Health {

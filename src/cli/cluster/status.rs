@@ -30,14 +30,14 @@ pub(super) async fn run(options: Options) -> Result<()> {
             interrupted = tokio::signal::ctrl_c() => Ok(interrupted?),
         };
     }
-    let view = View::ask(&mut options.reporting.connect.client()).await?;
+    let view = View::ask(&mut options.reporting.connect.client()?).await?;
     print(&view, options.reporting.format())
 }
 
 /// A cluster that does not answer is looked at again: that it is away is news, too.
 async fn watch(reporting: &Reporting) -> Result<()> {
     let is_drawn = io::stdout().is_terminal() && reporting.format() == OutputFormat::Table;
-    let mut client = reporting.connect.client();
+    let mut client = reporting.connect.client()?;
     let mut last = String::new();
     loop {
         let view = View::ask(&mut client).await;

@@ -2,27 +2,35 @@
 //!
 //! - The level is the highest that the broker asked knows; the controller refuses it while any broker lacks it.
 //! - Afterwards an older release can't open this cluster's metadata any more.
+//! - An authorizer that older releases ignored counts from then on, so the command says whom it would deny.
 
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
 use serde::Serialize;
 
+use super::enforcement::Enforcement;
 use crate::cli::Reporting;
 use crate::cli::client::Client;
 use crate::cli::output::{Report, print};
-use crate::metadata::record::FEATURE;
+use crate::metadata::record::{FEATURE, SECURITY_SINCE};
 use crate::wire::messages::api_versions::ApiVersionsRequest;
 use crate::wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 
 /// An upgrade, never a downgrade.
 const UPGRADE: i8 = 1;
 
+const REPLICATION_DENIED: &str = "replication would be denied (ClusterAction): restart the nodes with --secret-file, or with \
+     their principal in super.users; --force upgrades all the same";
+
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Options {
     /// Say whether every node is ready, and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Upgrade even if the authorizer would then deny replication
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -34,10 +42,12 @@ struct Upgrade {
     /// The level that was asked for.
     to: i16,
     dry_run: bool,
+    /// Set if an authorizer begins to count with this upgrade.
+    enforcement: Option<Enforcement>,
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
@@ -52,27 +62,42 @@ pub(super) async fn run(options: Options) -> Result<()> {
     };
     let mut finalized = versions.finalized_features.iter();
     let finalized = finalized.find(|feature| feature.name == FEATURE);
-    let upgrade = Upgrade {
+    let mut upgrade = Upgrade {
         from: finalized.map_or(0, |feature| feature.max_version_level),
         to: supported.max_version,
         dry_run: options.dry_run,
+        enforcement: None,
     };
+    let since = SECURITY_SINCE.cast_signed();
+    // A cluster without a level is new, and enforces already.
+    if (1..since).contains(&upgrade.from) && upgrade.to >= since {
+        // Checked first, so that the list also tells whether the one who asks may still change the cluster.
+        raise(&mut client, upgrade.to, true).await?;
+        upgrade.enforcement = Enforcement::ask(&mut client).await?;
+    }
+    if let Some(enforcement) = &upgrade.enforcement
+        && enforcement.stops_replication
+        && !(options.dry_run || options.force)
+    {
+        enforcement.write(&mut io::stderr().lock())?;
+        bail!(REPLICATION_DENIED);
+    }
     if upgrade.from < upgrade.to {
-        raise(&mut client, &upgrade).await?;
+        raise(&mut client, upgrade.to, upgrade.dry_run).await?;
     }
     print(&upgrade, options.reporting.format())
 }
 
-async fn raise(client: &mut Client, upgrade: &Upgrade) -> Result<()> {
+async fn raise(client: &mut Client, level: i16, validate_only: bool) -> Result<()> {
     let request = UpdateFeaturesRequest {
         timeout_ms: client.timeout_ms(),
         feature_updates: vec![FeatureUpdateKey {
             feature: FEATURE.into(),
-            max_version_level: upgrade.to,
+            max_version_level: level,
             upgrade_type: UPGRADE,
             ..FeatureUpdateKey::default()
         }],
-        validate_only: upgrade.dry_run,
+        validate_only,
     };
     let answer = client.call_any(&request).await?;
     let updated = answer.decode()?;
@@ -90,7 +115,18 @@ async fn raise(client: &mut Client, upgrade: &Upgrade) -> Result<()> {
 
 impl Report for Upgrade {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        let Self { from, to, dry_run } = self;
+        let Self {
+            from,
+            to,
+            dry_run,
+            enforcement,
+        } = self;
+        if let Some(enforcement) = enforcement {
+            enforcement.write(out)?;
+            if enforcement.stops_replication && *dry_run {
+                return writeln!(out, "not ready: {REPLICATION_DENIED}");
+            }
+        }
         match (from >= to, dry_run) {
             (true, _) => writeln!(
                 out,

@@ -1,6 +1,7 @@
 //! What the brokers say of the whole cluster, put together.
 //!
-//! - A quorum that can't be asked is one without a leader: the rest is shown all the same.
+//! - A quorum that can't be asked is one without a leader: the rest is shown all the same. Being denied the
+//!   question is an error.
 //! - The rules of what is missing are here and nowhere else.
 
 use std::io::{self, Write};
@@ -9,10 +10,11 @@ use anyhow::Result;
 use serde::Serialize;
 
 use super::disks::{self, BadDirectory};
-use crate::cli::client::{Client, Cluster, Metadata, Partition, Topics};
+use crate::cli::client::{Client, ClientError, Cluster, Metadata, Partition, Topics};
 use crate::cli::output::{Report, Table, joined, optional};
 use crate::cli::quorum::{self, Quorum};
 use crate::cli::topic::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
+use crate::wire::error_code::ErrorCode;
 
 /// Partitions that are named in a line.
 const NAMED_COUNT_MAX: usize = 5;
@@ -57,7 +59,20 @@ impl View {
     pub(super) async fn ask(client: &mut Client) -> Result<Self> {
         let cluster = client.cluster().await?;
         let metadata = client.metadata(Topics::All).await?;
-        let quorum = quorum::ask(client).await.ok();
+        let quorum = match quorum::ask(client).await {
+            Err(error)
+                if matches!(
+                    error.downcast_ref(),
+                    Some(ClientError::Refused {
+                        code: ErrorCode::ClusterAuthorizationFailed,
+                        ..
+                    })
+                ) =>
+            {
+                return Err(error);
+            }
+            quorum => quorum.ok(),
+        };
         let mut counts = Counts::of(&metadata);
         counts.under_min_isr_partitions = under_min_isr(client, &metadata).await?;
         let live: Vec<i32> = cluster

@@ -41,7 +41,7 @@ pub(super) async fn run(
         is_bounded: options.exit,
     };
     let mut reader = Reader::of_member(client, options.isolation, metadata, terms.reset);
-    let mut session = Session::new(options.connect.client(), terms);
+    let mut session = Session::new(options.connect.client()?, terms);
     let mut signals = Signals::new()?;
     let outcome = read(&mut reader, &mut session, printer, &mut signals).await;
     let finished = tokio::select! {

@@ -694,7 +694,7 @@ mod tests {
     /// The next trouble took over the age of the last one, however long that was over.
     #[test]
     fn patience_begins_anew_after_trouble_that_vanished() {
-        let client = Client::new(Vec::new(), LIMIT);
+        let client = Client::new(Vec::new(), LIMIT, std::sync::Arc::default());
         let terms = Terms {
             group: "g".to_owned(),
             topics: vec!["t".to_owned()],

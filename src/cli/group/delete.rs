@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use anyhow::{Result, bail};
 use serde::Serialize;
 
-use crate::cli::client::Client;
+use crate::cli::client::{Client, if_denied};
 use crate::cli::output::{Report, Table, print};
 use crate::cli::{Reporting, confirm, message};
 use crate::wire::error_code::ErrorCode;
@@ -70,7 +70,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if !options.yes {
         confirm::deletion_of(&format!("{} and all offsets", options.groups.join(", ")))?;
     }
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let mut outcomes = Outcomes::default();
     for group in &options.groups {
         let outcome = match delete(&mut client, group).await {
@@ -84,9 +84,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
     print(&outcomes, options.reporting.format())?;
     let all = outcomes.groups.len();
     let failed = outcomes.groups.iter().filter(|one| one.status == FAILED);
+    let errors: String = failed.clone().filter_map(|one| one.error).collect();
     match failed.count() {
         0 => Ok(()),
-        failed => bail!("{failed} of {all} groups could not be deleted"),
+        failed => bail!(
+            "{failed} of {all} groups could not be deleted{}",
+            if_denied(&errors)
+        ),
     }
 }
 

@@ -61,7 +61,7 @@ impl Report for Deleted {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let group = &options.group;
     let found = inspect(&mut client, group).await;
     let found = found.with_context(|| format!("group {group}"))?;

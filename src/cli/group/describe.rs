@@ -84,7 +84,7 @@ pub(super) struct Progress {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let mut groups = Vec::new();
     let mut failures = Vec::new();
     let names: BTreeSet<_> = options.groups.iter().collect();

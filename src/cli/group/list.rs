@@ -89,7 +89,7 @@ impl Report for List {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let nothing = Topics::Named {
         names: &[],
         may_create: false,

@@ -106,7 +106,7 @@ impl Report for Reset {
 type Partitions = Vec<(String, i32)>;
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let goal = options.goal.goal()?;
     refuse_if_busy(&mut client, &options.group).await?;
     let committed = client.committed(&options.group).await?;

@@ -46,7 +46,7 @@ fn level(text: &str) -> Result<(String, Level), &'static str> {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let mut brokers = client
         .metadata(Topics::Named {
             names: &[],
@@ -66,13 +66,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let (mut loggers, mut outcome) = (Vec::new(), Ok(()));
     // A node that is down is no reason to leave out the others.
     for (node, broker) in brokers {
-        match on_node(
-            &mut Client::new(vec![broker.address], client.timeout()),
-            node,
-            &options,
-        )
-        .await
-        {
+        match on_node(&mut client.only(broker.address), node, &options).await {
             Ok(found) => loggers.extend(found),
             Err(error) => outcome = outcome.and(Err(error)),
         }

@@ -47,7 +47,7 @@ pub(super) type Refusals = BTreeMap<Name, (ErrorCode, String)>;
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let plan = PlanFile::read(&options.plan)?;
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let layout = Layout::ask(&mut client, &[]).await?;
     let targets = plan.targets_for(&layout.cluster_id)?;
     let (moving, format, all) = (&options.moving, options.reporting.format(), targets.len());

@@ -19,7 +19,7 @@ pub(in crate::cli) struct Options {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.connect.client();
+    let mut client = options.connect.client()?;
     if options.throttle.is_some() {
         throttle::set_default(&mut client, options.throttle).await?;
     }

@@ -29,7 +29,7 @@ pub(in crate::cli) struct Options {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let plan = options.plan.as_deref().map(PlanFile::read).transpose()?;
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let layout = Layout::ask(&mut client, &[]).await?;
     let targets = plan
         .map(|plan| plan.targets_for(&layout.cluster_id))

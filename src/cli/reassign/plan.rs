@@ -99,7 +99,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if options.to.is_empty() && options.replication_factor.is_none() && !options.balance {
         bail!("nothing to plan: give --to, --replication-factor or --balance");
     }
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let layout = Layout::ask(&mut client, &options.topics).await?;
     let extent = if options.balance {
         Extent::Even

@@ -59,7 +59,7 @@ struct Move {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let format = options.reporting.format();
     let is_drawn = io::stdout().is_terminal() && format == OutputFormat::Table;
     let mut last = String::new();

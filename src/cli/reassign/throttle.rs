@@ -35,7 +35,7 @@ pub(in crate::cli) struct Options {
 
 /// `ottla reassign throttle`: for the moves that are going on.
 pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.connect.client();
+    let mut client = options.connect.client()?;
     let Some(rate) = options.rate else {
         // Only here: a default of all brokers is meant to outlast a move.
         set_default(&mut client, None).await?;

@@ -26,7 +26,7 @@ pub(in crate::cli) struct Options {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let plan = PlanFile::read(&options.plan)?;
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let targets = plan.targets_for(&client.cluster().await?.id)?;
     let outcomes = outcomes(&mut client, &targets, Refusals::new()).await?;
     print(&outcomes, options.reporting.format())?;

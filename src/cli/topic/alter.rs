@@ -63,7 +63,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             "nothing to change: give --set, --delete, --append, --subtract, --partitions or --replication-factor"
         );
     }
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let mut outcomes = Outcomes::default();
     // Replicas come last, so that new partitions get theirs, too. What speaks against them is known before anything changes.
     if let Some(factor) = options.replication_factor

@@ -36,7 +36,7 @@ pub(in crate::cli) struct Options {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let configs = options.config.iter().map(|setting| CreatableTopicConfig {
         name: setting.key.as_str().into(),
         value: Some(setting.value.as_str().into()),

@@ -27,7 +27,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if !options.yes {
         confirm::deletion_of(&format!("{} and all records", options.topics.join(", ")))?;
     }
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let request = DeleteTopicsRequest {
         topics: options.topics.iter().map(|name| by_name(name)).collect(),
         // The same names for brokers that know no topic ids here.

@@ -96,7 +96,7 @@ struct PartitionDescription {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let topics = match options.topics.as_slice() {
         [] => Topics::All,
         names => Topics::Named {

@@ -62,7 +62,7 @@ impl Report for List {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let metadata = client.metadata(Topics::All).await?;
     let matching = options.matching.unwrap_or_default();
     let wanted = metadata.topics.into_iter().filter(|(name, topic)| {

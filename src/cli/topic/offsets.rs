@@ -88,7 +88,7 @@ impl Report for Offsets {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.reporting.connect.client();
+    let mut client = options.reporting.connect.client()?;
     let partitions = partitions(&mut client, &options).await?;
     let found = client
         .offsets(&partitions, options.time.0, options.isolation)

@@ -1,0 +1,42 @@
+//! Asks a node about its access control: its rules besides the ACLs, and whom it has denied or would deny.
+
+use anyhow::{Context as _, Result};
+
+use super::client::{Answer, told};
+use crate::security::access::{AccessStatus, DENIAL_ENTRY, Denial, STATUS_ENTRY, STATUS_RESOURCE};
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+
+/// The node that gets it answers for itself.
+pub(super) fn request() -> DescribeConfigsRequest<'static> {
+    DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: STATUS_RESOURCE,
+            resource_name: "".into(),
+            configuration_keys: None,
+        }],
+        ..DescribeConfigsRequest::default()
+    }
+}
+
+/// `None` if the broker does not know the question: an older release, or Apache Kafka.
+pub(super) fn read(
+    answer: &Answer<DescribeConfigsRequest<'_>>,
+) -> Result<Option<(AccessStatus, Vec<Denial>)>> {
+    const WHAT: &str = "read the node's access rules";
+    let result = answer.decode()?.results.pop().unwrap_or_default();
+    if result.error_code == ErrorCode::InvalidRequest {
+        return Ok(None);
+    }
+    told(result.error_code, result.error_message.as_deref()).context(WHAT)?;
+    let (mut status, mut denials) = (None, Vec::new());
+    for entry in &result.configs {
+        let value = entry.value.as_deref().unwrap_or_default();
+        match &*entry.name {
+            STATUS_ENTRY => status = Some(serde_json::from_str(value).context(WHAT)?),
+            DENIAL_ENTRY => denials.push(serde_json::from_str(value).context(WHAT)?),
+            _ => {}
+        }
+    }
+    Ok(status.map(|status| (status, denials)))
+}

@@ -1,0 +1,138 @@
+//! `ottla acl`: who may do what.
+
+mod add;
+mod check;
+mod list;
+mod remove;
+mod selection;
+mod words;
+
+use std::io::{self, Write};
+
+use anyhow::{Context as _, Result};
+use serde::Serialize;
+
+pub(super) use self::check::Denied;
+use super::client::{Client, told};
+use super::output::{Report, Table};
+use crate::metadata::acl::{ANY, Acl, Operation, PatternType, Permission, ResourceType};
+use crate::wire::messages::describe_acls::DescribeAclsRequest;
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum Command {
+    /// Allow or deny operations on resources
+    Add(add::Options),
+    /// List ACLs; with a resource, those that apply to it
+    #[command(visible_alias = "ls")]
+    List(list::Options),
+    /// Remove the ACLs that match
+    #[command(visible_alias = "rm")]
+    Remove(remove::Options),
+    /// Say whether a user may do something, and by which rule: exit code 0, or 1 if not
+    Check(check::Options),
+}
+
+pub(super) async fn run(command: Command) -> Result<()> {
+    match command {
+        Command::Add(options) => add::run(options).await,
+        Command::List(options) => list::run(options).await,
+        Command::Remove(options) => remove::run(options).await,
+        Command::Check(options) => check::run(options).await,
+    }
+}
+
+/// Every ACL of the cluster, in order. Those with codes of a newer protocol are left out.
+async fn all(client: &mut Client) -> Result<Vec<Acl>> {
+    let request = DescribeAclsRequest {
+        resource_type_filter: ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        principal_filter: None,
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+    };
+    let answer = client.call_any(&request).await?;
+    let response = answer.decode()?;
+    told(response.error_code, response.error_message.as_deref()).context("list the ACLs")?;
+    let acls = response.resources.iter().flat_map(|resource| {
+        resource.acls.iter().filter_map(|acl| {
+            Some(Acl {
+                resource_type: ResourceType::from_code(resource.resource_type)?,
+                pattern_type: PatternType::from_code(resource.pattern_type)?,
+                name: resource.resource_name.to_string(),
+                principal: acl.principal.to_string(),
+                host: acl.host.to_string(),
+                operation: Operation::from_code(acl.operation)?,
+                permission: Permission::from_code(acl.permission_type)?,
+            })
+        })
+    });
+    let mut acls: Vec<Acl> = acls.collect();
+    acls.sort();
+    Ok(acls)
+}
+
+/// The ACLs that a command has added, found or removed.
+#[derive(Debug, Serialize)]
+struct Acls<'a> {
+    acls: Vec<Row<'a>>,
+}
+
+#[derive(Debug, Serialize)]
+struct Row<'a> {
+    permission: &'static str,
+    principal: &'a str,
+    host: &'a str,
+    operation: &'static str,
+    resource_type: &'static str,
+    pattern_type: &'static str,
+    name: &'a str,
+}
+
+impl<'a> Acls<'a> {
+    fn of(acls: &'a [Acl]) -> Self {
+        let acls = acls.iter().map(Row::of).collect();
+        Self { acls }
+    }
+}
+
+impl<'a> Row<'a> {
+    fn of(acl: &'a Acl) -> Self {
+        Self {
+            permission: acl.permission.name(),
+            principal: &acl.principal,
+            host: &acl.host,
+            operation: acl.operation.name(),
+            resource_type: acl.resource_type.name(),
+            pattern_type: acl.pattern_type.name(),
+            name: &acl.name,
+        }
+    }
+}
+
+impl Report for Acls<'_> {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut table = Table::new(&[
+            "PERMISSION",
+            "PRINCIPAL",
+            "HOST",
+            "OPERATION",
+            "RESOURCE",
+            "PATTERN",
+            "NAME",
+        ]);
+        for acl in &self.acls {
+            table.row([
+                &acl.permission,
+                &acl.principal,
+                &acl.host,
+                &acl.operation,
+                &acl.resource_type,
+                &acl.pattern_type,
+                &acl.name,
+            ]);
+        }
+        table.write(out)
+    }
+}

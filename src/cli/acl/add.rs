@@ -1,0 +1,46 @@
+//! `ottla acl add`. An ACL that exists is fine.
+
+use anyhow::{Context as _, Result};
+
+use super::Acls;
+use super::selection::Selection;
+use crate::cli::Reporting;
+use crate::cli::client::told;
+use crate::cli::output::print;
+use crate::wire::messages::create_acls::{AclCreation, CreateAclsRequest};
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Options {
+    #[command(flatten)]
+    selection: Selection,
+    /// Show the ACLs, and add none
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let acls = options.selection.spelled_out()?;
+    if !options.dry_run {
+        let creations = acls.iter().map(|acl| AclCreation {
+            resource_type: acl.resource_type.code(),
+            resource_name: acl.name.as_str().into(),
+            resource_pattern_type: acl.pattern_type.code(),
+            principal: acl.principal.as_str().into(),
+            host: acl.host.as_str().into(),
+            operation: acl.operation.code(),
+            permission_type: acl.permission.code(),
+        });
+        let request = CreateAclsRequest {
+            creations: creations.collect(),
+        };
+        let mut client = options.reporting.connect.client()?;
+        let answer = client.call_any(&request).await?;
+        for (acl, result) in acls.iter().zip(&answer.decode()?.results) {
+            told(result.error_code, result.error_message.as_deref())
+                .with_context(|| format!("add \"{acl}\""))?;
+        }
+    }
+    print(&Acls::of(&acls), options.reporting.format())
+}

@@ -1,0 +1,178 @@
+//! `ottla acl check`: runs the nodes' own rules on the cluster's ACLs and the settings of the node asked.
+
+use std::io::{self, Write};
+use std::net::{IpAddr, Ipv4Addr};
+
+use anyhow::Result;
+use serde::Serialize;
+
+use super::{Row, all, words};
+use crate::cli::output::{Report, print, printable};
+use crate::cli::{Reporting, access, say};
+use crate::config::security::AuthorizerConfig;
+use crate::metadata::acl::{Operation, ResourceType, WILDCARD};
+use crate::metadata::image::AclsImage;
+use crate::security::access::AccessStatus;
+use crate::security::authorizer::{Authorizer, Caller, Resource, Verdict};
+use crate::security::principal::EVERYBODY;
+
+/// The answer is no; its line has been printed.
+#[derive(Debug, thiserror::Error)]
+#[error("denied")]
+pub(in crate::cli) struct Denied;
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Options {
+    /// Who asks: NAME or User:NAME
+    #[arg(value_name = "USER", value_parser = words::principal)]
+    principal: String,
+    /// read, write, create, delete, alter, describe, describe-configs, alter-configs, ...
+    #[arg(value_parser = operation)]
+    operation: Operation,
+    /// topic:NAME, group:NAME, transactional-id:NAME or cluster
+    #[arg(value_parser = target)]
+    resource: Target,
+    /// The client's address [default: one that no ACL names]
+    #[arg(long, value_name = "ADDRESS")]
+    host: Option<IpAddr>,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+/// A [`Resource`] that owns its name.
+#[derive(Clone, Debug)]
+enum Target {
+    Cluster,
+    Topic(String),
+    Group(String),
+    TransactionalId(String),
+}
+
+impl Target {
+    fn resource(&self) -> Resource<'_> {
+        match self {
+            Self::Cluster => Resource::Cluster,
+            Self::Topic(name) => Resource::Topic(name),
+            Self::Group(name) => Resource::Group(name),
+            Self::TransactionalId(name) => Resource::TransactionalId(name),
+        }
+    }
+}
+
+fn target(text: &str) -> Result<Target, &'static str> {
+    let (word, name) = text.split_once(':').unwrap_or((text, ""));
+    let mut kinds = ResourceType::ALL.iter();
+    let kind = kinds.find(|kind| words::is_named(word, kind.name()));
+    match (kind, (!name.is_empty()).then(|| name.to_owned())) {
+        (Some(ResourceType::Cluster), _) => Ok(Target::Cluster),
+        (Some(ResourceType::Topic), Some(name)) => Ok(Target::Topic(name)),
+        (Some(ResourceType::Group), Some(name)) => Ok(Target::Group(name)),
+        (Some(ResourceType::TransactionalId), Some(name)) => Ok(Target::TransactionalId(name)),
+        _ => Err("expected topic:NAME, group:NAME, transactional-id:NAME or cluster"),
+    }
+}
+
+fn operation(word: &str) -> Result<Operation, String> {
+    match words::operation(word)? {
+        Operation::All => Err("a request does one operation: name it".to_owned()),
+        operation => Ok(operation),
+    }
+}
+
+#[derive(Debug, Serialize)]
+struct Checked<'a> {
+    allowed: bool,
+    /// The rule that decided, in words.
+    reason: String,
+    /// The ACL that decided, if one did.
+    acl: Option<Row<'a>>,
+    /// Whether the cluster denies what its rules deny.
+    enforced: bool,
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let resource = options.resource.resource();
+    words::check_fit(options.operation, resource.parts().0)?;
+    let mut client = options.reporting.connect.client()?;
+    let status = access::read(&client.call_any(&access::request()).await?)?;
+    let status = status.map_or_else(assumed, |(status, _)| status);
+    if !status.has_authorizer {
+        let checked = Checked {
+            allowed: true,
+            reason: "the node has no authorizer.class.name, so everybody may do everything".into(),
+            acl: None,
+            enforced: false,
+        };
+        return print(&checked, options.reporting.format());
+    }
+    let mut acls = AclsImage::default();
+    for acl in all(&mut client).await? {
+        acls.insert(&acl);
+    }
+    let config = AuthorizerConfig {
+        super_users: status.super_users.into_iter().collect(),
+        allows_without_acl: status.allows_without_acl,
+    };
+    let authorizer = Authorizer {
+        config: &config,
+        // The status has it among the super users.
+        administrator: None,
+        acls: &acls,
+    };
+    let address = options.host.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+    let caller = Caller {
+        principal: &options.principal,
+        address: address.to_canonical(),
+    };
+    let verdict = authorizer.judge(caller, options.operation, resource);
+    let is_open_to_doubt = options.host.is_none() && verdict != Verdict::SuperUser;
+    if is_open_to_doubt && names_hosts(&acls, caller.principal, resource) {
+        say(
+            "some ACLs of this user and resource hold for certain addresses only: give the client's with --host",
+        );
+    }
+    let checked = Checked {
+        allowed: verdict.is_allowed(),
+        reason: verdict.to_string(),
+        acl: match verdict {
+            Verdict::Acl(acl) => Some(Row::of(acl)),
+            _ => None,
+        },
+        enforced: status.is_enforced,
+    };
+    print(&checked, options.reporting.format())?;
+    if checked.allowed {
+        Ok(())
+    } else {
+        Err(Denied.into())
+    }
+}
+
+/// Kafka's defaults, for a broker that does not tell its settings.
+fn assumed() -> AccessStatus {
+    say(
+        "this broker does not tell its super.users and allow.everyone.if.no.acl.found: only the ACLs are checked",
+    );
+    AccessStatus {
+        has_authorizer: true,
+        is_enforced: true,
+        ..AccessStatus::default()
+    }
+}
+
+fn names_hosts(acls: &AclsImage, principal: &str, resource: Resource<'_>) -> bool {
+    let (kind, name) = resource.parts();
+    let mut covering = acls.covering(kind, name).flatten();
+    covering.any(|acl| acl.host != WILDCARD && [principal, EVERYBODY].contains(&&*acl.principal))
+}
+
+impl Report for Checked<'_> {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let reason = printable(&self.reason);
+        match (self.allowed, self.enforced) {
+            (true, _) => writeln!(out, "allowed: {reason}"),
+            (false, true) => writeln!(out, "denied: {reason}"),
+            (false, false) => writeln!(out, "denied after `ottla cluster upgrade`: {reason}"),
+        }
+    }
+}

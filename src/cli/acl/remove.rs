@@ -1,0 +1,72 @@
+//! `ottla acl remove`. Exactly the ACLs that were shown go, not one that somebody adds meanwhile.
+
+use anyhow::{Context as _, Result, bail};
+
+use super::Acls;
+use super::list::Filter;
+use super::selection::Reach;
+use crate::cli::client::{Client, told};
+use crate::cli::output::{Report as _, print};
+use crate::cli::{Reporting, confirm};
+use crate::metadata::acl::Acl;
+use crate::wire::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Options {
+    #[command(flatten)]
+    filter: Filter,
+    /// It is fine if no ACL matches
+    #[arg(long)]
+    if_exists: bool,
+    /// Show the ACLs, and remove none
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    if options.filter.is_open() {
+        bail!("say which ACLs to remove, for example with --principal USER or --topic NAME");
+    }
+    let mut client = options.reporting.connect.client()?;
+    let acls = options.filter.find(&mut client, Reach::Named).await?;
+    if acls.is_empty() && !options.if_exists {
+        bail!("no ACL matches; `ottla acl list` shows them, and a prefix needs --prefixed");
+    }
+    if !acls.is_empty() && !options.dry_run {
+        if !options.yes {
+            Acls::of(&acls).write_table(&mut std::io::stderr().lock())?;
+            confirm::ask("Remove these ACLs?", "nothing was removed")?;
+        }
+        remove(&mut client, &acls).await?;
+    }
+    print(&Acls::of(&acls), options.reporting.format())
+}
+
+async fn remove(client: &mut Client, acls: &[Acl]) -> Result<()> {
+    let filters = acls.iter().map(|acl| DeleteAclsFilter {
+        resource_type_filter: acl.resource_type.code(),
+        resource_name_filter: Some(acl.name.as_str().into()),
+        pattern_type_filter: acl.pattern_type.code(),
+        principal_filter: Some(acl.principal.as_str().into()),
+        host_filter: Some(acl.host.as_str().into()),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+    });
+    let request = DeleteAclsRequest {
+        filters: filters.collect(),
+    };
+    let answer = client.call_any(&request).await?;
+    for (acl, result) in acls.iter().zip(&answer.decode()?.filter_results) {
+        let what = || format!("remove \"{acl}\"");
+        told(result.error_code, result.error_message.as_deref()).with_context(what)?;
+        for matched in &result.matching_acls {
+            told(matched.error_code, matched.error_message.as_deref()).with_context(what)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,204 @@
+//! The flags that `add`, `list` and `remove` share: the ACLs that they spell out, and those that they match.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use anyhow::{Result, bail};
+use ipnet::IpNet;
+
+use super::words;
+use crate::metadata::acl::{
+    Acl, AclFilter, CLUSTER_NAME, Operation, PatternFilter, PatternType, Permission, ResourceType,
+    WILDCARD,
+};
+
+#[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
+pub(super) struct Selection {
+    /// Who is allowed: NAME, User:NAME, or * for everybody (repeatable)
+    #[arg(long, alias = "allow-principal", value_name = "USER", value_parser = words::principal)]
+    allow: Vec<String>,
+    /// Who is denied, whatever allows them (repeatable)
+    #[arg(long, alias = "deny-principal", value_name = "USER", value_parser = words::principal)]
+    deny: Vec<String>,
+    /// From this client address or CIDR range only (repeatable)
+    #[arg(long, value_name = "ADDRESS")]
+    host: Vec<String>,
+    /// read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action, idempotent-write, all
+    #[arg(long, value_name = "OPERATION,...", value_delimiter = ',', value_parser = words::operation)]
+    operation: Vec<Operation>,
+    /// What a producer needs: write, describe and create on --topic; write and describe on --transactional-id
+    #[arg(long, requires = "topic", conflicts_with_all = ["operation", "deny", "cluster"])]
+    producer: bool,
+    /// What a consumer needs: read and describe on --topic, read on --group
+    #[arg(long, requires_all = ["topic", "group"], conflicts_with_all = ["operation", "deny", "cluster"])]
+    consumer: bool,
+    /// A topic, or * for all (repeatable)
+    #[arg(long, value_name = "NAME")]
+    topic: Vec<String>,
+    /// A consumer group, or * for all (repeatable)
+    #[arg(long, value_name = "NAME")]
+    group: Vec<String>,
+    /// A transactional id, or * for all (repeatable)
+    #[arg(long, value_name = "NAME")]
+    transactional_id: Vec<String>,
+    /// The cluster itself
+    #[arg(long)]
+    cluster: bool,
+    /// The names are prefixes
+    #[arg(long)]
+    prefixed: bool,
+}
+
+/// What a name without `--prefixed` matches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reach {
+    /// The ACLs with this literal name.
+    Named,
+    /// Also the wildcard and the prefixes that cover it.
+    Covering,
+}
+
+impl Selection {
+    /// Whether it matches every ACL, or every prefixed one.
+    pub(super) fn is_open(&self) -> bool {
+        self.principals().next().is_none()
+            && self.resources().next().is_none()
+            && self.host.is_empty()
+            && self.operation.is_empty()
+    }
+
+    /// Each principal with each host, operation and resource.
+    pub(super) fn spelled_out(&self) -> Result<Vec<Acl>> {
+        if self.principals().next().is_none() {
+            bail!("say who, with --allow USER or --deny USER");
+        }
+        if self.resources().next().is_none() {
+            bail!("say on what, with --topic, --group, --transactional-id or --cluster");
+        }
+        if self.operation.is_empty() && !self.has_role() {
+            bail!("say what, with --operation, --producer or --consumer");
+        }
+        let hosts = self.hosts()?;
+        let mut acls = BTreeSet::new();
+        for (resource_type, pattern_type, name) in self.resources() {
+            check_name(pattern_type, name)?;
+            let operations = self.operations(resource_type);
+            if operations.is_empty() {
+                bail!("--group goes with --consumer, and --transactional-id with --producer");
+            }
+            for operation in operations {
+                words::check_fit(operation, resource_type)?;
+                for (permission, principal) in self.principals() {
+                    acls.extend(hosts.iter().map(|host| Acl {
+                        resource_type,
+                        pattern_type,
+                        name: name.to_owned(),
+                        principal: principal.to_owned(),
+                        host: (*host).to_owned(),
+                        operation,
+                        permission,
+                    }));
+                }
+            }
+        }
+        Ok(acls.into_iter().collect())
+    }
+
+    /// What the flags leave out matches everything.
+    pub(super) fn matches(&self, acl: &Acl, reach: Reach) -> bool {
+        let is_resource = |(kind, pattern, name): (ResourceType, PatternType, &str)| {
+            let filter = AclFilter {
+                resource_type: Some(kind),
+                pattern: match (reach, pattern) {
+                    (Reach::Covering, PatternType::Literal) => PatternFilter::Match,
+                    _ => PatternFilter::Exactly(pattern),
+                },
+                name: Some(name.to_owned()),
+                principal: None,
+                host: None,
+                operation: None,
+                permission: None,
+            };
+            filter.matches(acl)
+        };
+        let is_pattern = match self.resources().next() {
+            Some(_) => self.resources().any(is_resource),
+            None => !self.prefixed || acl.pattern_type == PatternType::Prefixed,
+        };
+        let who = (acl.permission, acl.principal.as_str());
+        let is_any_operation = self.operation.is_empty() && !self.has_role();
+        is_pattern
+            && (self.principals().next().is_none() || self.principals().any(|one| one == who))
+            && (self.host.is_empty() || self.host.contains(&acl.host))
+            && (is_any_operation || self.operations(acl.resource_type).contains(&acl.operation))
+            && (!self.has_role() || acl.permission == Permission::Allow)
+    }
+
+    const fn has_role(&self) -> bool {
+        self.producer || self.consumer
+    }
+
+    fn principals(&self) -> impl Iterator<Item = (Permission, &str)> {
+        let allowed = self.allow.iter().map(|who| (Permission::Allow, &**who));
+        allowed.chain(self.deny.iter().map(|who| (Permission::Deny, &**who)))
+    }
+
+    /// A host's name would never match, and a rule that denies it would protect nothing.
+    fn hosts(&self) -> Result<Vec<&str>> {
+        for host in &self.host {
+            if host != WILDCARD && host.parse::<IpAddr>().is_err() && host.parse::<IpNet>().is_err()
+            {
+                bail!(
+                    "--host {host}: ACLs know clients by address; give one such as 10.0.0.7, or a range such as 10.0.0.0/24"
+                );
+            }
+        }
+        let hosts = self.host.iter().map(String::as_str);
+        Ok(hosts
+            .chain(self.host.is_empty().then_some(WILDCARD))
+            .collect())
+    }
+
+    fn resources(&self) -> impl Iterator<Item = (ResourceType, PatternType, &str)> {
+        let pattern = if self.prefixed {
+            PatternType::Prefixed
+        } else {
+            PatternType::Literal
+        };
+        let named = [
+            (ResourceType::Topic, &self.topic),
+            (ResourceType::Group, &self.group),
+            (ResourceType::TransactionalId, &self.transactional_id),
+        ];
+        let named = named.into_iter().flat_map(move |(kind, names)| {
+            names.iter().map(move |name| (kind, pattern, name.as_str()))
+        });
+        let cluster = (ResourceType::Cluster, PatternType::Literal, CLUSTER_NAME);
+        named.chain(self.cluster.then_some(cluster))
+    }
+
+    fn operations(&self, kind: ResourceType) -> Vec<Operation> {
+        use Operation::{Create, Describe, Read, Write};
+        let (producer, consumer): (&[Operation], &[Operation]) = match kind {
+            ResourceType::Topic => (&[Write, Describe, Create], &[Read, Describe]),
+            ResourceType::Group => (&[], &[Read]),
+            ResourceType::TransactionalId => (&[Write, Describe], &[]),
+            _ => (&[], &[]),
+        };
+        let producer = producer.iter().filter(|_| self.producer);
+        let consumer = consumer.iter().filter(|_| self.consumer);
+        let given = self.operation.iter();
+        given.chain(producer).chain(consumer).copied().collect()
+    }
+}
+
+/// A star is a wildcard only as a whole literal name.
+fn check_name(pattern: PatternType, name: &str) -> Result<()> {
+    if name.ends_with(WILDCARD) && (name != WILDCARD || pattern == PatternType::Prefixed) {
+        bail!(
+            "{name} would match only names with that star in them: give the beginning of the names with --prefixed, or * alone without it"
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,104 @@
+//! Principals, operations and resources as people write them.
+
+use anyhow::{Result, bail};
+
+use crate::cli::output::joined;
+use crate::metadata::acl::{Operation, ResourceType};
+use crate::security::principal;
+
+/// `alice` is `User:alice`. Another type, such as `Group:staff`, is kept.
+pub(super) fn principal(text: &str) -> Result<String, &'static str> {
+    let is_type = |kind: &str| {
+        kind.starts_with(|c: char| c.is_ascii_uppercase())
+            && kind.chars().all(|c| c.is_ascii_alphabetic())
+    };
+    let name = match text.split_once(':') {
+        Some((kind, name)) if kind.eq_ignore_ascii_case("user") => name,
+        Some((kind, _)) if is_type(kind) => return Ok(text.to_owned()),
+        _ => text,
+    };
+    if name.is_empty() {
+        return Err("expected a user's name, or * for everybody");
+    }
+    Ok(principal::of_user(name).to_string())
+}
+
+/// Whether a word is Kafka's name in any case, with or without dashes and underscores.
+pub(super) fn is_named(word: &str, name: &str) -> bool {
+    word.replace(['-', '_'], "").eq_ignore_ascii_case(name)
+}
+
+pub(super) fn operation(word: &str) -> Result<Operation, String> {
+    let mut all = Operation::ALL.iter().copied();
+    all.find(|operation| is_named(word, operation.name()))
+        .ok_or_else(|| format!("expected one of {}", joined(Operation::ALL)))
+}
+
+/// Refuses an operation that no request does to such a resource, as `kafka-acls` does.
+pub(super) fn check_fit(operation: Operation, kind: ResourceType) -> Result<()> {
+    use Operation::{
+        All, Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe,
+        DescribeConfigs, DescribeTokens, IdempotentWrite, Read, TwoPhaseCommit, Write,
+    };
+    let possible: &[Operation] = match kind {
+        ResourceType::Topic => &[
+            Read,
+            Write,
+            Create,
+            Delete,
+            Alter,
+            Describe,
+            DescribeConfigs,
+            AlterConfigs,
+        ],
+        ResourceType::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
+        ResourceType::Cluster => &[
+            Create,
+            Alter,
+            Describe,
+            ClusterAction,
+            DescribeConfigs,
+            AlterConfigs,
+            IdempotentWrite,
+        ],
+        ResourceType::TransactionalId => &[Write, Describe, TwoPhaseCommit],
+        ResourceType::DelegationToken => &[Describe],
+        ResourceType::User => &[CreateTokens, DescribeTokens],
+    };
+    if operation != All && !possible.contains(&operation) {
+        bail!(
+            "{operation} is no operation on a {kind}; these are: {}",
+            joined(possible)
+        );
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_principal_is_a_user_unless_it_names_another_type() {
+        for (text, meant) in [
+            ("alice", "User:alice"),
+            ("User:alice", "User:alice"),
+            ("user:alice", "User:alice"),
+            ("*", "User:*"),
+            ("CN=a,O=b:c", "User:CN=a,O=b:c"),
+            ("system:serviceaccount:a", "User:system:serviceaccount:a"),
+            ("Group:staff", "Group:staff"),
+        ] {
+            assert_eq!(principal(text).unwrap(), meant);
+        }
+        assert!(principal("").is_err() && principal("User:").is_err());
+    }
+
+    #[test]
+    fn operations_are_read_in_every_spelling() {
+        for word in ["DescribeConfigs", "describe-configs", "DESCRIBE_CONFIGS"] {
+            assert_eq!(operation(word), Ok(Operation::DescribeConfigs));
+        }
+        assert!(operation("produce").is_err());
+    }
+}

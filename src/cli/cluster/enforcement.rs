@@ -1,0 +1,99 @@
+//! Who would be denied what once an upgrade makes the authorizer count, as the nodes have noted it.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+
+use anyhow::Result;
+use serde::Serialize;
+
+use crate::cli::client::{Client, Topics};
+use crate::cli::output::{Table, joined, printable};
+use crate::cli::{access, message};
+use crate::metadata::acl::Operation;
+use crate::security::access::{AccessStatus, Denial};
+
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Enforcement {
+    /// Of all nodes together.
+    denials: BTreeSet<Denial>,
+    /// Whether followers could not fetch any more.
+    pub(super) stops_replication: bool,
+    /// Nodes that have seen more denials than they remember.
+    incomplete_nodes: Vec<i32>,
+    unasked_nodes: Vec<Unasked>,
+}
+
+#[derive(Debug, Serialize)]
+struct Unasked {
+    node: i32,
+    reason: String,
+}
+
+impl Enforcement {
+    /// Asks every live node; `None` if all say that they have no authorizer.
+    pub(super) async fn ask(client: &mut Client) -> Result<Option<Self>> {
+        let no_topics = Topics::Named {
+            names: &[],
+            may_create: false,
+        };
+        let (mut found, mut has_authorizer) = (Self::default(), false);
+        for node in client.metadata(no_topics).await?.brokers.into_keys() {
+            match ask_node(client, node).await {
+                Ok((status, denials)) => {
+                    has_authorizer |= status.has_authorizer;
+                    found.denials.extend(denials);
+                    if status.has_more_denials {
+                        found.incomplete_nodes.push(node);
+                    }
+                }
+                Err(error) => {
+                    let reason = message(&error);
+                    found.unasked_nodes.push(Unasked { node, reason });
+                }
+            }
+        }
+        let replication = Operation::ClusterAction.name();
+        found.stops_replication = found.denials.iter().any(|one| one.operation == replication);
+        Ok((has_authorizer || !found.unasked_nodes.is_empty()).then_some(found))
+    }
+
+    pub(super) fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+        writeln!(
+            out,
+            "With this upgrade, nodes that have authorizer.class.name enforce it."
+        )?;
+        if self.denials.is_empty() {
+            writeln!(out, "No request that the nodes have seen would be denied.")?;
+        } else {
+            writeln!(out, "These requests would be denied:\n")?;
+            let mut table = Table::new(&["PRINCIPAL", "ADDRESS", "OPERATION", "RESOURCE"]);
+            for one in &self.denials {
+                table.row([&one.principal, &one.address, &one.operation, &one.resource]);
+            }
+            table.write(out)?;
+            writeln!(out)?;
+        }
+        writeln!(
+            out,
+            "Each node knows only what it has seen since it started: clients that were idle are missing."
+        )?;
+        if !self.incomplete_nodes.is_empty() {
+            let nodes = joined(&self.incomplete_nodes);
+            writeln!(out, "There were more than node {nodes} remembers.")?;
+        }
+        for Unasked { node, reason } in &self.unasked_nodes {
+            writeln!(out, "Node {node} could not be asked: {}", printable(reason))?;
+        }
+        writeln!(
+            out,
+            "ACLs can be added only after the upgrade. Until they exist, super.users or \
+             allow.everyone.if.no.acl.found=true on every node keeps clients working."
+        )
+    }
+}
+
+async fn ask_node(client: &Client, node: i32) -> Result<(AccessStatus, Vec<Denial>)> {
+    let answer = client.broker(node)?.call(&access::request()).await?;
+    // An older release enforces nothing, and the controller refuses the upgrade while it runs.
+    Ok(access::read(&answer)?.unwrap_or_default())
+}

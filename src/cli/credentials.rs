@@ -1,0 +1,255 @@
+//! The flags that say how to encrypt and whom to log in as, and Kafka's client properties behind them.
+//!
+//! - A flag goes before its environment variable, and both before the file.
+//! - No flag takes a password: every user of the machine could read it.
+//! - Files are read, and a password is asked for, once for each command.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use clap::builder::FalseyValueParser;
+
+use super::client::Security;
+use crate::config::sasl::{Mechanism, PasswordLogin};
+use crate::config::security::Lookup;
+use crate::config::tls::{Store, TlsConfig};
+use crate::config::{Secret, SecurityProtocol, file};
+use crate::metadata::credential::ScramHash;
+use crate::security::client::Login;
+use crate::security::files::read_secret;
+use crate::security::node_secret::NodeSecret;
+use crate::security::tls::ClientTls;
+
+const HEADING: &str = "Encryption and login";
+const USER: &str = "OTTLA_USER";
+const PASSWORD: &str = "OTTLA_PASSWORD";
+const TOKEN_FILE: &str = "OTTLA_TOKEN_FILE";
+
+#[derive(clap::Args, Clone, Debug)]
+pub(super) struct Credentials {
+    /// Kafka's client properties: security.protocol, sasl.mechanism, sasl.jaas.config, ssl.*
+    #[arg(long, value_name = "FILE", env = "OTTLA_COMMAND_CONFIG", hide_env_values = true, help_heading = HEADING)]
+    command_config: Option<PathBuf>,
+    /// Encrypt, and trust the system's certificate authorities
+    #[arg(long, env = "OTTLA_TLS", value_parser = FalseyValueParser::new(), hide_env_values = true, help_heading = HEADING)]
+    tls: bool,
+    /// Encrypt, and trust the certificates in this file
+    #[arg(long, value_name = "FILE", env = "OTTLA_TLS_CA", hide_env_values = true, help_heading = HEADING)]
+    tls_ca: Option<PathBuf>,
+    /// Encrypt, and show this certificate
+    #[arg(long, value_name = "FILE", env = "OTTLA_TLS_CERT", hide_env_values = true, help_heading = HEADING)]
+    tls_cert: Option<PathBuf>,
+    /// The key of --tls-cert, if it is not in the same file
+    #[arg(long, value_name = "FILE", env = "OTTLA_TLS_KEY", requires = "tls_cert", hide_env_values = true, help_heading = HEADING)]
+    tls_key: Option<PathBuf>,
+    /// Log in as this user
+    #[arg(long, value_name = "NAME", env = USER, hide_env_values = true, help_heading = HEADING)]
+    user: Option<String>,
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "OTTLA_PASSWORD_FILE",
+        hide_env_values = true,
+        help_heading = HEADING,
+        help = "A file with the password of --user; without it OTTLA_PASSWORD, or a prompt"
+    )]
+    password_file: Option<PathBuf>,
+    /// SCRAM-SHA-512, SCRAM-SHA-256, PLAIN or OAUTHBEARER [default: the first of these that is offered; PLAIN only over TLS]
+    #[arg(long, value_name = "NAME", env = "OTTLA_MECHANISM", value_parser = mechanism, hide_env_values = true, help_heading = HEADING)]
+    mechanism: Option<Mechanism>,
+    /// Log in with the token in this file (OAUTHBEARER)
+    #[arg(long, value_name = "FILE", env = TOKEN_FILE, hide_env_values = true, help_heading = HEADING)]
+    token_file: Option<PathBuf>,
+    /// Log in as a node, with the cluster's secret: for when the administrator's password is lost
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    secret_file: Option<PathBuf>,
+    #[arg(skip)]
+    resolved: OnceLock<Arc<Security>>,
+}
+
+fn mechanism(name: &str) -> Result<Mechanism, &'static str> {
+    Mechanism::parse(name).ok_or("expected SCRAM-SHA-512, SCRAM-SHA-256, PLAIN or OAUTHBEARER")
+}
+
+impl Credentials {
+    pub(super) fn security(&self) -> Result<Arc<Security>> {
+        if let Some(security) = self.resolved.get() {
+            return Ok(Arc::clone(security));
+        }
+        let security = Arc::new(self.resolve()?);
+        Ok(Arc::clone(self.resolved.get_or_init(|| security)))
+    }
+
+    /// The same with TLS, whether or not the flags ask for it.
+    pub(super) fn with_tls(self) -> Self {
+        Self { tls: true, ..self }
+    }
+
+    fn resolve(&self) -> Result<Security> {
+        let properties = self.command_config.as_deref().map(file::read).transpose()?;
+        let properties: BTreeMap<_, _> = properties.into_iter().flatten().collect();
+        let given = |key: &str| properties.get(key).cloned();
+        let settings = Lookup::new(&given);
+        let protocol = match settings.text("security.protocol") {
+            None => SecurityProtocol::Plaintext,
+            Some(name) => SecurityProtocol::parse(&name).ok_or_else(|| {
+                self.in_file(&format!(
+                    "security.protocol is {name}, not one of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL"
+                ))
+            })?,
+        };
+        let has_tls =
+            protocol.has_tls() || self.tls || self.tls_ca.is_some() || self.tls_cert.is_some();
+        let tls = has_tls.then(|| self.encryption(&settings)).transpose()?;
+        let logins = self.logins(protocol.has_sasl().then_some(&settings), has_tls)?;
+        Ok(Security::new(tls, logins))
+    }
+
+    fn encryption(&self, settings: &Lookup<'_>) -> Result<Arc<ClientTls>> {
+        let mut config = TlsConfig::resolve(settings).map_err(|error| self.in_file(&error))?;
+        if let Some(authorities) = &self.tls_ca {
+            config.trust = Some(Store::File(authorities.clone()));
+        }
+        if self.tls_cert.is_some() {
+            let files = self.tls_cert.iter().chain(&self.tls_key);
+            config.identity = files.cloned().map(Store::File).collect();
+        }
+        ClientTls::client(&config).map_err(|error| match self.tls_cert {
+            Some(_) => anyhow!(error.to_string().replace("ssl.key.location", "--tls-key")),
+            None => error.into(),
+        })
+    }
+
+    /// The logins to choose from. `sasl` are the file's settings if its protocol has a login.
+    fn logins(&self, sasl: Option<&Lookup<'_>>, has_tls: bool) -> Result<Vec<Login>> {
+        if let Some(path) = &self.secret_file {
+            return Ok(vec![Login::Node(Arc::new(NodeSecret::read(path)?))]);
+        }
+        let chosen = self.chosen_mechanism(sasl)?;
+        if chosen == Some(Mechanism::OAuthBearer) {
+            return Ok(vec![Login::Token(self.token(sasl)?)]);
+        }
+        let Some((user, password)) = self.user_and_password(sasl, chosen)? else {
+            return Ok(Vec::new());
+        };
+        let mut mechanisms = vec![
+            Mechanism::Scram(ScramHash::Sha512),
+            Mechanism::Scram(ScramHash::Sha256),
+        ];
+        // PLAIN sends the password itself.
+        mechanisms.extend(has_tls.then_some(Mechanism::Plain));
+        let mechanisms = chosen.map_or(mechanisms, |chosen| vec![chosen]);
+        let login = |mechanism| {
+            Login::Password(PasswordLogin {
+                mechanism,
+                user: user.clone(),
+                password: password.clone(),
+            })
+        };
+        Ok(mechanisms.into_iter().map(login).collect())
+    }
+
+    fn user(&self) -> Option<&str> {
+        self.user.as_deref().filter(|user| !user.is_empty())
+    }
+
+    /// `None` leaves the choice among the mechanisms with a password to the listener.
+    fn chosen_mechanism(&self, sasl: Option<&Lookup<'_>>) -> Result<Option<Mechanism>> {
+        if self.mechanism.is_some() {
+            return Ok(self.mechanism);
+        }
+        if let Some(token_file) = &self.token_file {
+            let is_token = match self.user() {
+                None => true,
+                Some(user) => match (is_in(USER, user), is_in(TOKEN_FILE, token_file)) {
+                    (true, false) => true,
+                    (false, true) => false,
+                    _ => bail!(
+                        "both a user and a token are given: leave one out, or choose with --mechanism"
+                    ),
+                },
+            };
+            if is_token {
+                return Ok(Some(Mechanism::OAuthBearer));
+            }
+        }
+        let Some(name) = sasl.and_then(|settings| settings.text("sasl.mechanism")) else {
+            return Ok(None);
+        };
+        match mechanism(&name) {
+            Ok(Mechanism::OAuthBearer) | Err(_) if self.user().is_some() => Ok(None),
+            Ok(named) => Ok(Some(named)),
+            Err(expected) => Err(self.in_file(&format!("sasl.mechanism is {name}: {expected}"))),
+        }
+    }
+
+    fn token(&self, sasl: Option<&Lookup<'_>>) -> Result<Secret> {
+        let url = sasl.and_then(|settings| settings.text("sasl.oauthbearer.token.endpoint.url"));
+        let named = url.and_then(|url| Some(PathBuf::from(url.strip_prefix("file:")?)));
+        let Some(path) = self.token_file.clone().or(named) else {
+            bail!(
+                "OAUTHBEARER needs a token: get one from your identity provider, and name its file with --token-file"
+            );
+        };
+        Ok(read_secret(&path)?)
+    }
+
+    fn user_and_password(
+        &self,
+        sasl: Option<&Lookup<'_>>,
+        chosen: Option<Mechanism>,
+    ) -> Result<Option<(String, Secret)>> {
+        let mechanism = chosen.unwrap_or(Mechanism::Scram(ScramHash::Sha512));
+        let saved = sasl.map(|settings| PasswordLogin::resolve(settings, mechanism));
+        let saved = saved.transpose().map_err(|error| self.in_file(&error))?;
+        let saved = saved.flatten();
+        let user = self.user().map(str::to_owned);
+        let Some(user) = user.or_else(|| Some(saved.as_ref()?.user.clone())) else {
+            if sasl.is_some() {
+                return Err(self.in_file(
+                    &"sasl.jaas.config lacks a username or a password: add them, or give --user",
+                ));
+            }
+            if self.password_file.is_some() || chosen.is_some() {
+                bail!("--password-file and --mechanism need --user");
+            }
+            return Ok(None);
+        };
+        let password = if let Some(path) = &self.password_file {
+            read_secret(path)?
+        } else if let Some(text) = std::env::var(PASSWORD).ok().filter(|text| !text.is_empty()) {
+            text.into()
+        } else if let Some(saved) = saved.filter(|saved| saved.user == user) {
+            saved.password
+        } else if std::io::stderr().is_terminal() {
+            prompt(&format!("Password of {user}: "))?
+        } else {
+            bail!(
+                "{user} needs a password and there is no terminal to ask on: give --password-file, or set {PASSWORD}"
+            );
+        };
+        Ok(Some((user, password)))
+    }
+
+    fn in_file(&self, problem: &dyn std::fmt::Display) -> anyhow::Error {
+        match &self.command_config {
+            Some(path) => anyhow!("{}: {problem}", path.display()),
+            None => anyhow!("{problem}"),
+        }
+    }
+}
+
+/// Whether a flag's value is that of its environment variable.
+fn is_in(variable: &str, value: impl AsRef<OsStr>) -> bool {
+    std::env::var_os(variable).is_some_and(|found| found == value.as_ref())
+}
+
+/// Asks on the terminal, without an echo. The standard input stays free for records.
+pub(super) fn prompt(question: &str) -> Result<Secret> {
+    let answer = rpassword::prompt_password(question).context("ask for the password")?;
+    Ok(answer.into())
+}

@@ -1,0 +1,23 @@
+//! `ottla quota`: how much users, client ids and addresses may use of each broker.
+
+mod entity;
+mod list;
+mod set;
+
+use anyhow::Result;
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum Command {
+    /// Set or remove quotas of a user, a client id, both together, or an address
+    Set(set::Options),
+    /// List quotas
+    #[command(visible_alias = "ls")]
+    List(list::Options),
+}
+
+pub(super) async fn run(command: Command) -> Result<()> {
+    match command {
+        Command::Set(options) => set::run(options).await,
+        Command::List(options) => list::run(options).await,
+    }
+}

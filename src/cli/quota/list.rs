@@ -1,0 +1,104 @@
+//! `ottla quota list`.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use anyhow::{Context as _, Result};
+use serde::Serialize;
+
+use super::entity::{Part, Words};
+use crate::cli::client::told;
+use crate::cli::output::{Report, Table, print};
+use crate::cli::{Reporting, value};
+use crate::metadata::quota::{EntityName, QuotaEntity, QuotaKey};
+use crate::wire::messages::describe_client_quotas::DescribeClientQuotasRequest;
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Options {
+    /// Only the quotas that name this: user:NAME, client-id:NAME, ip:ADDRESS, default-user, default-client-id, default-ip
+    #[arg(value_name = "WHO")]
+    parts: Vec<Part>,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Quotas {
+    pub(super) quotas: Vec<Quota>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Quota {
+    /// The name of each entity type; none is the default.
+    entity: BTreeMap<&'static str, Option<String>>,
+    #[serde(skip)]
+    words: String,
+    key: String,
+    /// None once it is removed.
+    value: Option<f64>,
+}
+
+impl Quota {
+    pub(super) fn new(entity: &QuotaEntity, key: &str, value: Option<f64>) -> Self {
+        let parts = entity.parts();
+        let parts = parts.map(|(kind, name)| (kind, name.to_wire().map(str::to_owned)));
+        Self {
+            entity: parts.collect(),
+            words: Words(entity).to_string(),
+            key: key.to_owned(),
+            value,
+        }
+    }
+
+    fn limit(&self) -> String {
+        let Some(limit) = self.value else {
+            return "off".to_owned();
+        };
+        match (
+            QuotaKey::from_name(&self.key),
+            format!("{limit:.0}").parse(),
+        ) {
+            (Some(QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate), Ok(bytes)) => {
+                format!("{}/s", value::cell_bytes(bytes))
+            }
+            (Some(QuotaKey::RequestPercentage), _) => format!("{limit}%"),
+            _ => format!("{limit}/s"),
+        }
+    }
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let request = DescribeClientQuotasRequest {
+        components: Vec::new(),
+        strict: false,
+    };
+    let mut client = options.reporting.connect.client()?;
+    let answer = client.call_any(&request).await?;
+    let response = answer.decode()?;
+    told(response.error_code, response.error_message.as_deref()).context("list the quotas")?;
+    let mut quotas = Vec::new();
+    for entry in response.entries.iter().flatten() {
+        let mut entity = QuotaEntity::default();
+        for part in &entry.entity {
+            if let Some(place) = entity.part_mut(&part.entity_type) {
+                *place = Some(EntityName::from_wire(part.entity_name.as_deref()));
+            }
+        }
+        if options.parts.iter().all(|part| part.is_of(&entity)) {
+            let values = entry.values.iter();
+            quotas.extend(values.map(|one| Quota::new(&entity, &one.key, Some(one.value))));
+        }
+    }
+    quotas.sort_by(|a, b| (&a.words, &a.key).cmp(&(&b.words, &b.key)));
+    print(&Quotas { quotas }, options.reporting.format())
+}
+
+impl Report for Quotas {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut table = Table::new(&["WHO", "QUOTA", "LIMIT"]);
+        for quota in &self.quotas {
+            table.row([&quota.words, &quota.key, &quota.limit()]);
+        }
+        table.write(out)
+    }
+}

@@ -1,0 +1,127 @@
+//! `ottla quota set`. Quotas that are not named stay as they are.
+
+use anyhow::{Context as _, Result, bail};
+
+use super::entity::{self, Part, Words};
+use super::list::{Quota, Quotas};
+use crate::cli::client::told;
+use crate::cli::output::print;
+use crate::cli::{Reporting, value};
+use crate::metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
+use crate::wire::messages::alter_client_quotas::{
+    AlterClientQuotasRequest, OpData, RequestedEntityData, RequestedEntryData,
+};
+
+const OFF: &str = "off";
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Options {
+    /// user:NAME, client-id:NAME, one of each, or ip:ADDRESS; default-user, default-client-id and default-ip are each one without a quota of its own
+    #[arg(required = true, value_name = "WHO")]
+    parts: Vec<Part>,
+    #[command(flatten)]
+    limits: Limits,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Debug, clap::Args)]
+#[group(required = true, multiple = true)]
+struct Limits {
+    /// Bytes a second that may be written to each broker, or off
+    #[arg(long, visible_alias = "producer-byte-rate", value_name = "SIZE", value_parser = bytes)]
+    produce: Option<Limit>,
+    /// Bytes a second that may be read from each broker, or off
+    #[arg(long, visible_alias = "consumer-byte-rate", value_name = "SIZE", value_parser = bytes)]
+    consume: Option<Limit>,
+    /// Percent of one core that requests may take on each broker, or off
+    #[arg(long, value_name = "N", value_parser = number)]
+    request_percentage: Option<Limit>,
+    /// Partitions that may be created or deleted a second, or off
+    #[arg(long, visible_alias = "controller-mutation-rate", value_name = "N", value_parser = number)]
+    mutations: Option<Limit>,
+    /// New connections a second from an address to each broker, or off
+    #[arg(long, visible_alias = "connection-creation-rate", value_name = "N", value_parser = number)]
+    connections: Option<Limit>,
+    /// Remove all quotas that no other flag sets
+    #[arg(long)]
+    off: bool,
+}
+
+/// `None` removes the quota.
+#[derive(Clone, Copy, Debug)]
+struct Limit(Option<f64>);
+
+fn bytes(text: &str) -> Result<Limit, String> {
+    if text == OFF {
+        return Ok(Limit(None));
+    }
+    let size = value::size(text.strip_suffix("/s").unwrap_or(text))?;
+    number(&size.to_string())
+}
+
+fn number(text: &str) -> Result<Limit, String> {
+    if text == OFF {
+        return Ok(Limit(None));
+    }
+    let limit = text.parse().ok().and_then(QuotaValue::new);
+    let limit = limit.ok_or_else(|| format!("expected a number above 0, or {OFF} for no limit"))?;
+    Ok(Limit(Some(limit.get())))
+}
+
+impl Limits {
+    fn changes(&self, entity: &QuotaEntity) -> Result<Vec<(QuotaKey, Limit)>> {
+        let mut changes = Vec::new();
+        for (key, limit) in [
+            (QuotaKey::ProducerByteRate, self.produce),
+            (QuotaKey::ConsumerByteRate, self.consume),
+            (QuotaKey::RequestPercentage, self.request_percentage),
+            (QuotaKey::ControllerMutationRate, self.mutations),
+            (QuotaKey::ConnectionCreationRate, self.connections),
+        ] {
+            let fits = (key == QuotaKey::ConnectionCreationRate) == entity.ip.is_some();
+            match limit {
+                Some(_) if !fits => bail!(
+                    "{} can't have a {}: --connections is for addresses, all others for users and client ids",
+                    Words(entity),
+                    key.name()
+                ),
+                Some(limit) => changes.push((key, limit)),
+                None if self.off && fits => changes.push((key, Limit(None))),
+                None => {}
+            }
+        }
+        Ok(changes)
+    }
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let entity = entity::of_parts(&options.parts)?;
+    let changes = options.limits.changes(&entity)?;
+    let parts = entity.parts().map(|(kind, name)| RequestedEntityData {
+        entity_type: kind.into(),
+        entity_name: name.to_wire().map(Into::into),
+    });
+    let ops = changes.iter().map(|(key, Limit(limit))| OpData {
+        key: key.name().into(),
+        value: limit.unwrap_or_default(),
+        remove: limit.is_none(),
+    });
+    let request = AlterClientQuotasRequest {
+        entries: vec![RequestedEntryData {
+            entity: parts.collect(),
+            ops: ops.collect(),
+        }],
+        validate_only: false,
+    };
+    let mut client = options.reporting.connect.client()?;
+    let answer = client.call_any(&request).await?;
+    for entry in &answer.decode()?.entries {
+        told(entry.error_code, entry.error_message.as_deref())
+            .with_context(|| format!("set the quotas of {}", Words(&entity)))?;
+    }
+    let quotas = changes.iter();
+    let quotas = quotas.map(|(key, Limit(limit))| Quota::new(&entity, key.name(), *limit));
+    let quotas = quotas.collect();
+    print(&Quotas { quotas }, options.reporting.format())
+}

@@ -1,0 +1,115 @@
+//! `ottla user`: those who log in with a password (SCRAM).
+//!
+//! A request may change a user once, so each mechanism takes a request of its own.
+
+mod delete;
+mod list;
+mod password;
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use anyhow::{Context as _, Result};
+use serde::Serialize;
+
+use super::client::{Client, told};
+use super::output::{Report, Table};
+use crate::metadata::credential::ScramHash;
+use crate::wire::messages::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, ScramCredentialDeletion,
+};
+use crate::wire::messages::describe_user_scram_credentials::DescribeUserScramCredentialsRequest;
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum Command {
+    /// Create a user with a password
+    Create(password::CreateOptions),
+    /// List users and their mechanisms
+    #[command(visible_alias = "ls")]
+    List(list::Options),
+    /// Delete users; their ACLs and quotas stay
+    #[command(visible_alias = "rm")]
+    Delete(delete::Options),
+    /// Give a user another password
+    Passwd(password::NewPassword),
+}
+
+pub(super) async fn run(command: Command) -> Result<()> {
+    match command {
+        Command::Create(options) => password::create(options).await,
+        Command::List(options) => list::run(options).await,
+        Command::Delete(options) => delete::run(options).await,
+        Command::Passwd(options) => password::change(options).await,
+    }
+}
+
+/// Every user, with the mechanisms that it has a password for.
+async fn users(client: &mut Client) -> Result<BTreeMap<String, Vec<ScramHash>>> {
+    let request = DescribeUserScramCredentialsRequest { users: None };
+    let answer = client.call_any(&request).await?;
+    let response = answer.decode()?;
+    told(response.error_code, response.error_message.as_deref()).context("list the users")?;
+    let users = response.results.iter().map(|user| {
+        let infos = user.credential_infos.iter();
+        let hashes = infos.filter_map(|info| ScramHash::from_code(info.mechanism));
+        (user.user.to_string(), hashes.collect())
+    });
+    Ok(users.collect())
+}
+
+async fn alter(client: &mut Client, request: &AlterUserScramCredentialsRequest<'_>) -> Result<()> {
+    let answer = client.call_any(request).await?;
+    for result in &answer.decode()?.results {
+        told(result.error_code, result.error_message.as_deref())?;
+    }
+    Ok(())
+}
+
+/// Takes away the user's password under one mechanism.
+async fn forget(client: &mut Client, name: &str, hash: ScramHash) -> Result<()> {
+    let request = AlterUserScramCredentialsRequest {
+        deletions: vec![ScramCredentialDeletion {
+            name: name.into(),
+            mechanism: hash.code(),
+        }],
+        upsertions: Vec::new(),
+    };
+    alter(client, &request).await
+}
+
+fn no_such_user(name: &str) -> anyhow::Error {
+    anyhow::anyhow!(
+        "there is no user {name}; `ottla user list` shows the users, `ottla user create` makes one"
+    )
+}
+
+/// What became of each user that a command was to change.
+#[derive(Debug, Default, Serialize)]
+struct Outcomes {
+    users: Vec<Outcome>,
+}
+
+#[derive(Debug, Serialize)]
+struct Outcome {
+    user: String,
+    /// `created`, `exists`, `changed`, `deleted` or `absent`
+    status: &'static str,
+}
+
+impl Outcomes {
+    fn with(mut self, user: &str, status: &'static str) -> Self {
+        let user = user.to_owned();
+        self.users.push(Outcome { user, status });
+        self
+    }
+}
+
+impl Report for Outcomes {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut table = Table::new(&["USER", "STATUS"]);
+        for outcome in &self.users {
+            table.row([&outcome.user, &outcome.status]);
+        }
+        table.write(out)
+    }
+}

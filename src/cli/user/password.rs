@@ -1,0 +1,162 @@
+//! `ottla user create` and `ottla user passwd`. The password is salted here and never sent.
+
+use std::io::{IsTerminal as _, Read as _};
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, bail};
+
+use super::{Outcomes, alter, forget, no_such_user, users};
+use crate::cli::Reporting;
+use crate::cli::client::Client;
+use crate::cli::credentials::prompt;
+use crate::cli::output::print;
+use crate::config::Secret;
+use crate::config::sasl::Mechanism;
+use crate::metadata::credential::ScramHash;
+use crate::security::files::read_secret;
+use crate::security::nonce;
+use crate::security::scram::{ITERATIONS, SaltedPassword};
+use crate::wire::messages::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
+};
+
+/// More than this on the standard input is a mistake, not a password.
+const INPUT_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct CreateOptions {
+    /// A user that exists is fine, and keeps its password
+    #[arg(long)]
+    if_not_exists: bool,
+    #[command(flatten)]
+    new: NewPassword,
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct NewPassword {
+    /// Whose password it is
+    name: String,
+    /// A file with the new password [default: the standard input, or a prompt]
+    #[arg(long, value_name = "FILE")]
+    new_password_file: Option<PathBuf>,
+    /// The user logs in with this one only: SCRAM-SHA-256 or SCRAM-SHA-512 [default: both]
+    #[arg(long, value_name = "NAME", value_parser = scram)]
+    new_mechanism: Option<ScramHash>,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+fn scram(name: &str) -> Result<ScramHash, &'static str> {
+    match Mechanism::parse(name) {
+        Some(Mechanism::Scram(hash)) => Ok(hash),
+        _ => Err("expected SCRAM-SHA-256 or SCRAM-SHA-512"),
+    }
+}
+
+pub(super) async fn create(CreateOptions { if_not_exists, new }: CreateOptions) -> Result<()> {
+    let name = &new.name;
+    let mut client = new.reporting.connect.client()?;
+    if users(&mut client).await?.contains_key(name) {
+        if if_not_exists {
+            return new.report("exists");
+        }
+        bail!("the user {name} exists; `ottla user passwd` gives it another password");
+    }
+    new.apply(&mut client, &[]).await?;
+    new.report("created")
+}
+
+pub(super) async fn change(new: NewPassword) -> Result<()> {
+    let mut client = new.reporting.connect.client()?;
+    let old = users(&mut client).await?.remove(&new.name);
+    let old = old.ok_or_else(|| no_such_user(&new.name))?;
+    new.apply(&mut client, &old).await?;
+    new.report("changed")
+}
+
+impl NewPassword {
+    /// Afterwards no earlier password works; `old` are the mechanisms that have one.
+    async fn apply(&self, client: &mut Client, old: &[ScramHash]) -> Result<()> {
+        let (name, password) = (&self.name, self.read()?);
+        let is_wanted = |hash: &ScramHash| self.new_mechanism.is_none_or(|only| only == *hash);
+        let unfinished = |hash: ScramHash| {
+            let mechanism = hash.mechanism();
+            let state = if old.contains(&hash) {
+                "may still have the old password"
+            } else {
+                "may have no password"
+            };
+            format!("{name} {state} for {mechanism}, so run `ottla user passwd` again")
+        };
+        // Setting comes first: a user without any password is gone, and the first administrator's role with it.
+        for (step, hash) in ScramHash::ALL.into_iter().filter(is_wanted).enumerate() {
+            let set = alter(client, &upsertion(name, hash, &password)).await;
+            set.with_context(|| match step {
+                0 => format!("set the password of {name}"),
+                _ => unfinished(hash),
+            })?;
+        }
+        for hash in old.iter().copied().filter(|hash| !is_wanted(hash)) {
+            let forgotten = forget(client, name, hash).await;
+            forgotten.with_context(|| unfinished(hash))?;
+        }
+        Ok(())
+    }
+
+    fn read(&self) -> Result<Secret> {
+        let password = match &self.new_password_file {
+            Some(path) => read_secret(path)?,
+            None if std::io::stdin().is_terminal() => {
+                let password = prompt(&format!("New password of {}: ", self.name))?;
+                if password != prompt("The same again: ")? {
+                    bail!("the two passwords differ; nothing was changed");
+                }
+                password
+            }
+            None => piped()?,
+        };
+        if password.expose().is_empty() {
+            bail!(
+                "the new password is empty: give it on the standard input, or with --new-password-file"
+            );
+        }
+        Ok(password)
+    }
+
+    fn report(&self, status: &'static str) -> Result<()> {
+        let outcomes = Outcomes::default().with(&self.name, status);
+        print(&outcomes, self.reporting.format())
+    }
+}
+
+/// The standard input, read as a password's file is.
+fn piped() -> Result<Secret> {
+    let mut bytes = Vec::new();
+    let mut input = std::io::stdin().take(INPUT_BYTES_MAX as u64);
+    let read = input.read_to_end(&mut bytes);
+    let count = read.context("read the new password from the standard input")?;
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+    if is_malformed || count == INPUT_BYTES_MAX {
+        bail!("the standard input is no password: it is too long, or no text");
+    }
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned().into())
+}
+
+fn upsertion<'a>(
+    name: &'a str,
+    hash: ScramHash,
+    password: &Secret,
+) -> AlterUserScramCredentialsRequest<'a> {
+    let (salt, iterations) = (nonce().into_bytes(), *ITERATIONS.start());
+    let salted = SaltedPassword::derive(hash, password.expose().as_bytes(), &salt, iterations);
+    AlterUserScramCredentialsRequest {
+        deletions: Vec::new(),
+        upsertions: vec![ScramCredentialUpsertion {
+            name: name.into(),
+            mechanism: hash.code(),
+            iterations: iterations.cast_signed(),
+            salt: salt.into(),
+            salted_password: salted.bytes().to_vec().into(),
+        }],
+    }
+}
