@@ -10,6 +10,7 @@ import java.io.InputStreamReader;
 import java.lang.reflect.Method;
 import java.lang.reflect.ParameterizedType;
 import java.lang.reflect.Type;
+import java.net.InetAddress;
 import java.net.Socket;
 import java.net.SocketException;
 import java.nio.ByteBuffer;
@@ -17,6 +18,7 @@ import java.util.AbstractCollection;
 import java.util.ArrayList;
 import java.util.Base64;
 import java.util.Collection;
+import java.util.HashMap;
 import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
@@ -35,12 +37,15 @@ import org.apache.kafka.common.requests.ResponseHeader;
  *
  * A line is {"api", "version", "request"}: the request's fields by name, those left out have Kafka's defaults; records
  * are base64. The answer is {"response"}, or {"closed": true} if the broker ended the connection. {"raw"} sends the
- * bytes as they are and answers {"raw"}.
+ * bytes as they are and answers {"raw"}. Lines with the same "connection" share one; it is opened from the address "from".
  */
 public final class Wire {
     private final String host;
     private final int port;
-    private Socket socket;
+    private final Map<String, Socket> sockets = new HashMap<>();
+    /** The connection of the line in hand, and the local address that it is to have. */
+    private String connection = "";
+    private String from;
     private int correlation = 0;
 
     private Wire(String bootstrap) {
@@ -70,6 +75,8 @@ public final class Wire {
     }
 
     private void answer(JsonNode line, ObjectNode answer) throws Exception {
+        connection = line.path("connection").asText("");
+        from = line.path("from").asText(null);
         if (line.has("raw")) {
             send(ByteBuffer.wrap(Base64.getDecoder().decode(line.get("raw").asText())));
             answer.put("raw", Base64.getEncoder().encodeToString(receive().array()));
@@ -101,8 +108,10 @@ public final class Wire {
     }
 
     private void send(ByteBuffer frame) throws IOException {
+        Socket socket = sockets.get(connection);
         if (socket == null) {
-            socket = new Socket(host, port);
+            socket = new Socket(host, port, from == null ? null : InetAddress.getByName(from), 0);
+            sockets.put(connection, socket);
             socket.setSoTimeout(5_000);
         }
         socket.getOutputStream().write(frame.array(), frame.position(), frame.remaining());
@@ -110,16 +119,16 @@ public final class Wire {
     }
 
     private ByteBuffer receive() throws IOException {
-        DataInputStream in = new DataInputStream(socket.getInputStream());
+        DataInputStream in = new DataInputStream(sockets.get(connection).getInputStream());
         byte[] frame = new byte[in.readInt()];
         in.readFully(frame);
         return ByteBuffer.wrap(frame);
     }
 
     private void disconnect() throws IOException {
+        Socket socket = sockets.remove(connection);
         if (socket != null) {
             socket.close();
-            socket = null;
         }
     }
 
@@ -163,6 +172,8 @@ public final class Wire {
             return (byte) json.asInt();
         } else if (of == long.class || of == Long.class) {
             return json.asLong();
+        } else if (of == double.class) {
+            return Double.parseDouble(json.asText());
         } else if (of == boolean.class) {
             return json.asBoolean();
         } else if (of == Uuid.class) {
