@@ -68,3 +68,13 @@ def differing(one, other, name=""):
             yield from differing(left, right, name)
     elif one != other:
         yield name
+
+
+# Of secured/kafka.json, for all principals.
+SECURED = {
+}
+
+
+def secured_reason(case, expected, found):
+    key, _, label, _ = case.split("/")
+    return SECURED.get((int(key), label))
