@@ -1,9 +1,15 @@
 //! How handlers ask whether the connection's principal may. The rules are in [`crate::security::authorizer`].
 
+use std::sync::Arc;
+
 use super::context::Context;
+use super::partitions::{self, Missing, Named};
+use crate::coordinator::group::request::Sight;
 pub use crate::metadata::acl::Operation;
+use crate::metadata::{MetadataImage, TopicImage};
 use crate::security::authorizer::Caller;
 pub use crate::security::authorizer::Resource;
+use crate::wire::error_code::ErrorCode;
 
 /// What can be done to a group.
 pub const GROUP_OPERATIONS: &[Operation] = &[
@@ -15,7 +21,7 @@ pub const GROUP_OPERATIONS: &[Operation] = &[
 ];
 
 /// What can be done to the cluster.
-pub const CLUSTER_OPERATIONS: &[Operation] = &[
+const CLUSTER_OPERATIONS: &[Operation] = &[
     Operation::Create,
     Operation::Alter,
     Operation::Describe,
@@ -58,6 +64,59 @@ pub fn permits(cx: &Context, operation: Operation, resource: Resource<'_>) -> bo
         .security
         .access
         .permits(caller(cx), operation, resource)
+}
+
+/// The topic that a request names, if the principal may do `operation` to it.
+///
+/// A name is refused whether or not a topic has it, so that the answer does not tell. An id is not to be guessed.
+pub(crate) fn find_allowed_topic<'i>(
+    cx: &Context,
+    image: &'i MetadataImage,
+    operation: Operation,
+    named: Named<'_>,
+) -> Result<&'i Arc<TopicImage>, Missing> {
+    let found = partitions::find_topic(image, named);
+    let name = match (&found, named) {
+        (_, Named::Name(name)) => name,
+        (Ok(topic), Named::Id(_)) => topic.name(),
+        (Err(_), Named::Id(_)) => return found,
+    };
+    if authorize(cx, operation, Resource::Topic(name)) {
+        found
+    } else {
+        Err(Missing::Unknown(ErrorCode::TopicAuthorizationFailed))
+    }
+}
+
+/// Whether answers can depend on who asks.
+pub fn has_authorizer(cx: &Context) -> bool {
+    cx.broker.security.access.has_authorizer()
+}
+
+/// Which topics the principal may describe, for the group coordinator; `None` if all of them.
+pub fn sight(cx: &Context) -> Option<Sight> {
+    has_authorizer(cx).then(|| {
+        let security = cx.broker.security.clone();
+        let (principal, address) = (cx.connection.principal.clone(), cx.connection.peer.ip());
+        Sight::new(move |topic| {
+            let caller = Caller {
+                principal: &principal,
+                address,
+            };
+            security
+                .access
+                .permits(caller, Operation::Describe, Resource::Topic(topic))
+        })
+    })
+}
+
+/// What the principal may do to the cluster, one bit each; none if it may not describe it.
+pub fn cluster_operations(cx: &Context) -> i32 {
+    if permits(cx, Operation::Describe, Resource::Cluster) {
+        allowed_operations(cx, Resource::Cluster, CLUSTER_OPERATIONS)
+    } else {
+        0
+    }
 }
 
 /// Whether there is any topic that the principal may write to.

@@ -3,6 +3,7 @@
 //! - An incremental request is served only under the session's next epoch; the epoch moves by one and
 //!   wraps from the highest to 1, never to 0.
 //! - Naming a session in a full request closes it.
+//! - A session is its principal's: to others it does not exist. Its answers would name its topics.
 //! - One fetch of a session waits at a time, and none of a session that is gone: each holds all of its partitions.
 //! - A session's partitions rotate: those that returned data go to the tail, so a small byte limit
 //!   starves none.
@@ -77,6 +78,8 @@ pub(crate) struct SessionAsk {
     pub(crate) session_epoch: i32,
     pub(crate) uses_topic_ids: bool,
     pub(crate) is_follower: bool,
+    /// The principal, where there is an authorizer.
+    pub(crate) owner: Option<Arc<str>>,
     pub(crate) partitions: Vec<(PartitionKey, PartitionAsk)>,
     pub(crate) forgotten: Vec<PartitionKey>,
 }
@@ -269,6 +272,7 @@ struct Slot {
     session: Arc<Mutex<Session>>,
     created: MonoMillis,
     last_used: MonoMillis,
+    owner: Option<Arc<str>>,
     is_follower: bool,
     partition_count: usize,
     size: usize,
@@ -317,8 +321,12 @@ impl SessionCache {
         now: MonoMillis,
         ask: &SessionAsk,
     ) -> Result<Admission, SessionError> {
+        let slot = self.slots.get(&ask.session_id);
+        let slot = slot.filter(|slot| slot.owner == ask.owner);
         if ask.session_epoch == INITIAL_EPOCH || ask.session_epoch == FINAL_EPOCH {
-            self.close(ask.session_id);
+            if slot.is_some() {
+                self.close(ask.session_id);
+            }
             let wants_session = ask.session_epoch == INITIAL_EPOCH;
             return Ok(if wants_session {
                 Admission::Full
@@ -326,7 +334,6 @@ impl SessionCache {
                 Admission::Sessionless
             });
         }
-        let slot = self.slots.get(&ask.session_id);
         let shared = slot.ok_or(SessionError::IdNotFound)?.session.clone();
         let mut session = lock(&shared);
         if session.next_epoch != ask.session_epoch {
@@ -401,6 +408,7 @@ impl SessionCache {
             session: Arc::new(Mutex::new(session)),
             created: now,
             last_used: now,
+            owner: ask.owner.clone(),
             is_follower: ask.is_follower,
         };
         self.slots.insert(id, slot);

@@ -47,6 +47,7 @@ pub(crate) mod offset_delete;
 pub(crate) mod offset_fetch;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
+mod repeated;
 pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
 pub(super) mod security;

@@ -32,6 +32,7 @@ fn ask(session_id: i32, session_epoch: i32, partitions: &[i32]) -> SessionAsk {
         session_epoch,
         uses_topic_ids: true,
         is_follower: false,
+        owner: None,
         partitions: partitions.iter().map(|p| (key(*p), partition(0))).collect(),
         forgotten: Vec::new(),
     }
@@ -124,6 +125,22 @@ fn a_full_request_closes_the_session_that_it_names() {
             SessionError::IdNotFound
         );
     }
+}
+
+/// Its answers would name its topics, and whoever moved its epoch or closed it would disturb its client.
+#[test]
+fn a_session_does_not_exist_for_another_principal() {
+    let (mut cache, id) = with_session(&[0]);
+    let foreign = |epoch| SessionAsk {
+        owner: Some("User:other".into()),
+        ..ask(id, epoch, &[])
+    };
+    assert_eq!(
+        cache.admit(at(1), &foreign(1)).unwrap_err(),
+        SessionError::IdNotFound
+    );
+    cache.admit(at(1), &foreign(FINAL_EPOCH)).unwrap();
+    admitted(cache.admit(at(1), &ask(id, 1, &[])));
 }
 
 /// KIP-516: by name it would go on with a topic that was made anew.

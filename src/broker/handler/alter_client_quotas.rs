@@ -1,6 +1,6 @@
 //! `AlterClientQuotas`: each entity's changes are checked together, and those of the valid entities are made together.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::security::{Failure, ask, check_cluster, fields};
@@ -31,25 +31,32 @@ pub(crate) async fn handle<'r>(
         validate_only: request.validate_only,
     };
     let altered = alter(cx, command).await;
-    let entries = request
-        .entries
-        .into_iter()
-        .zip(checked)
-        .map(|(entry, checked)| {
+    // As in Kafka the answer is a map of maps: of a type or an entity that is named twice, the last counts.
+    let (mut answered, mut entries) = (BTreeSet::new(), Vec::new());
+    for (entry, checked) in request.entries.into_iter().zip(checked).rev() {
+        let parts = entry.entity.into_iter();
+        let parts: BTreeMap<_, _> = parts
+            .map(|part| (part.entity_type, part.entity_name))
+            .collect();
+        if answered.insert(parts.clone()) {
             let (error_code, error_message) = fields(&checked.and_then(|_| altered.clone()));
-            let entity = entry.entity.into_iter().map(|part| EntityData {
-                entity_type: part.entity_type,
-                entity_name: part.entity_name,
-            });
-            EntryData {
+            let entity = parts
+                .into_iter()
+                .map(|(entity_type, entity_name)| EntityData {
+                    entity_type,
+                    entity_name,
+                });
+            entries.push(EntryData {
                 error_code,
                 error_message,
                 entity: entity.collect(),
-            }
-        });
+            });
+        }
+    }
+    entries.reverse();
     AlterClientQuotasResponse {
         throttle_time_ms: 0,
-        entries: entries.collect(),
+        entries,
     }
 }
 

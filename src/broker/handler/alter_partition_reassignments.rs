@@ -14,8 +14,7 @@ pub(crate) async fn handle<'r>(
     request: AlterPartitionReassignmentsRequest<'r>,
 ) -> AlterPartitionReassignmentsResponse<'r> {
     if !authorize(cx, Operation::Alter, Resource::Cluster) {
-        let code = ErrorCode::ClusterAuthorizationFailed;
-        return refused(code, code.message().to_owned());
+        return denied(request.topics);
     }
     let command = AlterReassignments {
         partitions: request.topics.iter().flat_map(reassignments).collect(),
@@ -62,6 +61,29 @@ fn response<'r>(
         partition_index,
         error_code: error.as_ref().map_or(ErrorCode::None, ErrorCode::from),
         error_message: error.map(|error| error.to_string().into()),
+    }
+}
+
+/// The refusal stands at each partition too, as in Kafka.
+fn denied(topics: Vec<ReassignableTopic<'_>>) -> AlterPartitionReassignmentsResponse<'_> {
+    let error_code = ErrorCode::ClusterAuthorizationFailed;
+    let responses = topics.into_iter().map(|topic| {
+        let partitions = topic
+            .partitions
+            .iter()
+            .map(|partition| ReassignablePartitionResponse {
+                partition_index: partition.partition_index,
+                error_code,
+                error_message: Some(error_code.message().into()),
+            });
+        ReassignableTopicResponse {
+            partitions: partitions.collect(),
+            name: topic.name,
+        }
+    });
+    AlterPartitionReassignmentsResponse {
+        responses: responses.collect(),
+        ..refused(error_code, error_code.message().to_owned())
     }
 }
 

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use super::group;
-use crate::broker::authorize::{GROUP_OPERATIONS, Operation, Resource, allowed_operations};
+use crate::broker::authorize::{
+    GROUP_OPERATIONS, Operation, Resource, allowed_operations, authorize,
+};
 use crate::broker::context::Context;
 use crate::coordinator::group::request::{
     ConsumerDescribed, ConsumerDescribedMember, DescribeConsumer, Partitions,
@@ -58,9 +60,31 @@ async fn describe<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
         return refused(id, ErrorCode::InvalidGroupId, None);
     }
     match group::ask(cx, &id, DescribeConsumer((&*id).into())).await {
-        Ok(described) => shown(id, described, &cx.broker.metadata.load()),
+        Ok(described) => {
+            let group = shown(id, described, &cx.broker.metadata.load());
+            if may_see_topics(cx, &group) {
+                return group;
+            }
+            let message = "The group has topics that the client may not describe.".to_owned();
+            refused(
+                group.group_id,
+                ErrorCode::TopicAuthorizationFailed,
+                Some(message),
+            )
+        }
         Err(error) => refused(id, (&error).into(), Some(error.to_string())),
     }
+}
+
+/// Whether the client may describe every topic that a member has or is to have.
+fn may_see_topics(cx: &Context, group: &DescribedGroup<'_>) -> bool {
+    let members = group.members.iter();
+    let assignments = members.flat_map(|member| [&member.assignment, &member.target_assignment]);
+    let topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
+    let names: BTreeSet<&str> = topics.map(|topic| &*topic.topic_name).collect();
+    names
+        .into_iter()
+        .all(|name| authorize(cx, Operation::Describe, Resource::Topic(name)))
 }
 
 fn shown<'r>(

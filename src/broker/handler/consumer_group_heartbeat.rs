@@ -5,7 +5,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::group;
-use crate::broker::authorize::Operation;
+use crate::broker::authorize::{Operation, Resource, authorize, sight};
 use crate::broker::context::Context;
 use crate::coordinator::group::names::{GroupId, InstanceId, MemberId};
 use crate::coordinator::group::request::{ConsumerHeard, ConsumerHeartbeat, Partitions};
@@ -31,6 +31,10 @@ pub(crate) async fn handle<'r>(
     if let Err(code) = group::check(cx, Operation::Read, &request.group_id) {
         return refused(code, None);
     }
+    let mut names = request.subscribed_topic_names.iter().flatten();
+    if !names.all(|name| authorize(cx, Operation::Describe, Resource::Topic(name))) {
+        return refused(ErrorCode::TopicAuthorizationFailed, None);
+    }
     let needs_id = cx.version < OWN_ID_SINCE && request.member_epoch == JOIN;
     let member = if request.member_id.is_empty() && needs_id {
         MemberId::from(Uuid::new_v4().to_string())
@@ -52,6 +56,7 @@ pub(crate) async fn handle<'r>(
         assignor: request.server_assignor.as_deref().map(group::kept),
         owned: request.topic_partitions.as_deref().map(partitions),
         client: group::client(cx),
+        sight: sight(cx),
     };
     match group::ask(cx, &request.group_id, heartbeat).await {
         Ok(heard) => accepted(&heard),

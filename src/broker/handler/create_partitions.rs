@@ -1,10 +1,9 @@
 //! `CreatePartitions`: more partitions for topics that exist.
 
-use std::collections::BTreeSet;
-
+use super::repeated;
 use crate::broker::authorize::{Operation, Resource, authorize};
 use crate::broker::context::Context;
-use crate::controller::command::{CreatePartitions, MorePartitions};
+use crate::controller::command::{CreatePartitions, CreatePartitionsError, MorePartitions};
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic,
@@ -21,7 +20,8 @@ pub(crate) async fn handle<'r>(
     let may_alter = |topic: &CreatePartitionsTopic<'r>| {
         authorize(cx, Operation::Alter, Resource::Topic(&topic.name))
     };
-    let (allowed, refused): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(may_alter);
+    let (single, twice) = repeated::split(request.topics, |topic| topic.name.clone());
+    let (allowed, refused): (Vec<_>, Vec<_>) = single.into_iter().partition(may_alter);
     let image = cx.broker.metadata.image();
     let more = |topic: &CreatePartitionsTopic<'r>| {
         let present = image
@@ -60,18 +60,18 @@ pub(crate) async fn handle<'r>(
         .zip(&codes)
         .filter(|(_, (code, _))| !code.is_error() && !request.validate_only);
     mutations.settle(grown.map(|(topic, _)| more(topic)).sum());
-    let mut answered = BTreeSet::new();
-    let mut results: Vec<CreatePartitionsTopicResult<'r>> = Vec::with_capacity(codes.len());
-    for (topic, (error_code, message)) in allowed.into_iter().zip(codes) {
-        if answered.insert(topic.name.clone()) {
-            let error_message = message.map(Into::into);
-            results.push(CreatePartitionsTopicResult {
-                name: topic.name,
-                error_code,
-                error_message,
-            });
-        }
-    }
+    let duplicate = CreatePartitionsError::Duplicate;
+    let duplicate = ((&duplicate).into(), Some(duplicate.to_string()));
+    let twice = twice.into_iter().map(|topic| (topic, duplicate.clone()));
+    let results = allowed.into_iter().zip(codes).chain(twice);
+    let results = results.map(
+        |(topic, (error_code, message))| CreatePartitionsTopicResult {
+            name: topic.name,
+            error_code,
+            error_message: message.map(Into::into),
+        },
+    );
+    let mut results: Vec<_> = results.collect();
     for (topics, error_code) in [
         (refused, ErrorCode::TopicAuthorizationFailed),
         (throttled, ErrorCode::ThrottlingQuotaExceeded),

@@ -1,9 +1,10 @@
 //! `CreateTopics`: the controller decides, the answer shows what it made.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use crate::broker::authorize::{Operation, Resource, authorize};
+use super::repeated;
+use crate::broker::authorize::{Operation, Resource, authorize, permits};
 use crate::broker::context::{ConnectionContext, Context};
 use crate::broker::dispatch::Dispatcher;
 use crate::config::describe;
@@ -30,11 +31,10 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: CreateTopicsRequest<'r>,
 ) -> CreateTopicsResponse<'r> {
-    let may_create_all = authorize(cx, Operation::Create, Resource::Cluster);
-    let may_create = |topic: &&CreatableTopic<'r>| {
-        may_create_all || authorize(cx, Operation::Create, Resource::Topic(&topic.name))
-    };
-    let (allowed, refused): (Vec<_>, Vec<_>) = request.topics.iter().partition(may_create);
+    let (single, twice) = repeated::split(request.topics.iter().collect(), |topic| &topic.name);
+    let (allowed, refused): (Vec<_>, Vec<_>) = single
+        .into_iter()
+        .partition(|topic| may_create(cx, &topic.name));
     let mut mutations = cx.mutations(QUOTA_ERROR_SINCE);
     let is_within_quota = |topic: &&CreatableTopic<'r>| mutations.admit(partition_count(cx, topic));
     let (allowed, throttled): (Vec<_>, Vec<_>) = allowed.into_iter().partition(is_within_quota);
@@ -55,11 +55,8 @@ pub(crate) async fn handle<'r>(
                     .map(|topic| u64::from(topic.partitions.unsigned_abs()))
                     .sum();
             }
-            // A name that stands in the request twice is answered once: the answer is a set.
-            let mut answered = BTreeSet::new();
             let results = allowed.into_iter().zip(outcome);
-            let once = results.filter(|(topic, _)| answered.insert(&topic.name));
-            topics.extend(once.map(|(topic, result)| answer(cx, topic.name.clone(), result)));
+            topics.extend(results.map(|(topic, result)| answer(cx, topic.name.clone(), result)));
         }
         Err(error) => topics.extend(allowed.into_iter().map(|topic| CreatableTopicResult {
             name: topic.name.clone(),
@@ -69,6 +66,11 @@ pub(crate) async fn handle<'r>(
         })),
     }
     mutations.settle(made);
+    topics.extend(
+        twice
+            .into_iter()
+            .map(|topic| answer(cx, topic.name.clone(), Err(CreateTopicError::Duplicate))),
+    );
     topics.extend(throttled.into_iter().map(|topic| CreatableTopicResult {
         name: topic.name.clone(),
         error_code: ErrorCode::ThrottlingQuotaExceeded,
@@ -85,6 +87,12 @@ pub(crate) async fn handle<'r>(
         throttle_time_ms: 0,
         topics,
     }
+}
+
+/// An ACL of the cluster allows it, or one of the topic.
+pub(super) fn may_create(cx: &Context, name: &str) -> bool {
+    permits(cx, Operation::Create, Resource::Cluster)
+        || authorize(cx, Operation::Create, Resource::Topic(name))
 }
 
 fn partition_count(cx: &Context, topic: &CreatableTopic<'_>) -> u64 {
@@ -198,7 +206,7 @@ fn answer<'r>(
         }
     };
     let (topic_config_error_code, num_partitions, replication_factor, configs) =
-        if authorize(cx, Operation::DescribeConfigs, Resource::Topic(&name)) {
+        if permits(cx, Operation::DescribeConfigs, Resource::Topic(&name)) {
             let configs = effective_configs(cx, &created);
             (
                 ErrorCode::None,

@@ -2,8 +2,9 @@
 
 use std::borrow::Cow;
 
+use super::repeated;
 use crate::broker::admin_error::DeleteTopicErrorCode as _;
-use crate::broker::authorize::{Operation, Resource, authorize};
+use crate::broker::authorize::{Operation, Resource, authorize, permits};
 use crate::broker::context::Context;
 use crate::controller::command::{DeleteTopics, TopicRef};
 use crate::metadata::{MetadataImage, TopicId};
@@ -34,11 +35,19 @@ pub(crate) async fn handle<'r>(
             .collect()
     };
     let image = cx.broker.metadata.image();
-    let mut responses = Vec::with_capacity(states.len());
+    let (states, twice) = repeated::split(states, |state| (state.name.clone(), state.topic_id));
+    let duplicate = (
+        ErrorCode::InvalidRequest,
+        "Duplicate topic name or topic id.",
+    );
+    let mut responses: Vec<_> = twice
+        .into_iter()
+        .map(|state| refused(state, duplicate))
+        .collect();
     let mut asked = Vec::with_capacity(states.len());
     let mut mutations = cx.mutations(QUOTA_ERROR_SINCE);
-    for state in states {
-        let checked = check(cx, &image, &state).and_then(|topic| {
+    for mut state in states {
+        let checked = check(cx, &image, &mut state).and_then(|topic| {
             let code = ErrorCode::ThrottlingQuotaExceeded;
             let is_admitted = mutations.admit(partition_count(&image, &topic));
             is_admitted
@@ -47,16 +56,7 @@ pub(crate) async fn handle<'r>(
         });
         match checked {
             Ok(topic) => asked.push((state, topic)),
-            Err((error_code, message)) => {
-                let (name, topic_id) = (state.name, state.topic_id);
-                let error_message = Some(message.into());
-                responses.push(DeletableTopicResult {
-                    name,
-                    topic_id,
-                    error_code,
-                    error_message,
-                });
-            }
+            Err(refusal) => responses.push(refused(state, refusal)),
         }
     }
     let topics = asked.iter().map(|(_, topic)| topic.clone()).collect();
@@ -92,17 +92,24 @@ pub(crate) async fn handle<'r>(
                 error_code: ErrorCode::None,
                 error_message: None,
             },
-            Err((error_code, message)) => DeletableTopicResult {
-                name: state.name,
-                topic_id: state.topic_id,
-                error_code,
-                error_message: Some(message.into()),
-            },
+            Err(refusal) => refused(state, refusal),
         });
     }
     DeleteTopicsResponse {
         throttle_time_ms: 0,
         responses,
+    }
+}
+
+fn refused<'r>(
+    state: DeleteTopicState<'r>,
+    (error_code, message): (ErrorCode, impl Into<Cow<'r, str>>),
+) -> DeletableTopicResult<'r> {
+    DeletableTopicResult {
+        name: state.name,
+        topic_id: state.topic_id,
+        error_code,
+        error_message: Some(message.into()),
     }
 }
 
@@ -114,10 +121,11 @@ fn partition_count(image: &MetadataImage, topic: &TopicRef) -> u64 {
     found.map_or(0, |topic| topic.partitions().count() as u64)
 }
 
+/// What to ask the controller for. A refused id gets its name if the principal may see the topic.
 fn check(
     cx: &Context,
     image: &MetadataImage,
-    state: &DeleteTopicState<'_>,
+    state: &mut DeleteTopicState<'_>,
 ) -> Result<TopicRef, (ErrorCode, &'static str)> {
     let id = TopicId::from_wire(state.topic_id.into_bytes());
     let invalid = |message| Err((ErrorCode::InvalidRequest, message));
@@ -129,24 +137,34 @@ fn check(
         (Some(name), None) => TopicRef::Name(name.to_string()),
         (None, Some(id)) => TopicRef::Id(id),
     };
-    let name = match &topic {
-        TopicRef::Name(name) => Some(name.clone()),
-        TopicRef::Id(id) => image
-            .topics()
-            .by_id(*id)
-            .map(|topic| topic.name().to_string()),
-    };
-    // Who may not look at a topic doesn't learn which name an id has, or that it exists.
-    let Some(name) = name else { return Ok(topic) };
-    let resource = Resource::Topic(&name);
-    if !authorize(cx, Operation::Describe, resource) && matches!(topic, TopicRef::Id(_)) {
-        return Err((
-            ErrorCode::UnknownTopicId,
-            ErrorCode::UnknownTopicId.message(),
-        ));
+    if permits(cx, Operation::Delete, Resource::Cluster) {
+        return Ok(topic);
     }
-    if !authorize(cx, Operation::Delete, resource) {
-        return Err((ErrorCode::TopicAuthorizationFailed, "Authorization failed."));
+    let unknown = |code: ErrorCode| Err((code, code.message()));
+    let denied = Err((ErrorCode::TopicAuthorizationFailed, "Authorization failed."));
+    let may = |operation, name: &str| authorize(cx, operation, Resource::Topic(name));
+    match &topic {
+        TopicRef::Name(name) if !may(Operation::Describe, name) => return denied,
+        TopicRef::Name(name) if !may(Operation::Delete, name) => {
+            let is_there = image.topics().by_name(name).is_some();
+            return if is_there {
+                denied
+            } else {
+                unknown(ErrorCode::UnknownTopicOrPartition)
+            };
+        }
+        TopicRef::Name(_) => {}
+        TopicRef::Id(id) => {
+            // Not left to the controller: it may know a topic that nobody has authorised here.
+            let Some(name) = image.topics().by_id(*id).map(|topic| topic.name()) else {
+                return unknown(ErrorCode::UnknownTopicId);
+            };
+            if !may(Operation::Delete, name) {
+                let is_visible = permits(cx, Operation::Describe, Resource::Topic(name));
+                state.name = is_visible.then(|| name.to_string().into());
+                return denied;
+            }
+        }
     }
     Ok(topic)
 }

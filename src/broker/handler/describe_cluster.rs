@@ -1,8 +1,6 @@
 //! `DescribeCluster`: who is in it.
 
-use crate::broker::authorize::{
-    CLUSTER_OPERATIONS, Operation, Resource, allowed_operations, authorize,
-};
+use crate::broker::authorize::cluster_operations;
 use crate::broker::context::Context;
 use crate::broker::partitions::is_shown;
 use crate::wire::error_code::ErrorCode;
@@ -57,12 +55,8 @@ pub(crate) async fn handle(
             is_fenced: broker.is_fenced,
         })
     });
-    let cluster_authorized_operations = if request.include_cluster_authorized_operations
-        && authorize(cx, Operation::Describe, Resource::Cluster)
-    {
-        allowed_operations(cx, Resource::Cluster, CLUSTER_OPERATIONS)
-    } else if request.include_cluster_authorized_operations {
-        0
+    let cluster_authorized_operations = if request.include_cluster_authorized_operations {
+        cluster_operations(cx)
     } else {
         i32::MIN
     };

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use crate::broker::authorize::{
-    Operation, Resource, TOPIC_OPERATIONS, allowed_operations, authorize,
+    Operation, Resource, TOPIC_OPERATIONS, allowed_operations, authorize, permits,
 };
 use crate::broker::context::Context;
 use crate::broker::handler::topic_view::{is_alive, offline_replicas, raw};
@@ -35,7 +35,7 @@ pub(crate) async fn handle<'r>(
     let names: BTreeSet<Cow<'r, str>> = if request.topics.is_empty() {
         let from = image.topics().iter_from_name(first);
         let visible =
-            from.filter(|topic| authorize(cx, Operation::Describe, Resource::Topic(topic.name())));
+            from.filter(|topic| permits(cx, Operation::Describe, Resource::Topic(topic.name())));
         visible
             .map(|topic| Cow::Owned(topic.name().to_string()))
             .collect()
@@ -95,7 +95,7 @@ fn page<'r>(
         let topic = image.topics().by_name(&name);
         let is_visible = authorize(cx, Operation::Describe, Resource::Topic(&name));
         let Some(topic) = topic.filter(|_| is_visible) else {
-            response.topics.push(missing(name, is_visible));
+            response.topics.push(missing(cx, name, is_visible));
             continue;
         };
         let start = match cursor {
@@ -132,8 +132,17 @@ fn page<'r>(
     response
 }
 
-fn missing(name: Cow<'_, str>, is_visible: bool) -> DescribeTopicPartitionsResponseTopic<'_> {
+fn missing<'r>(
+    cx: &Context,
+    name: Cow<'r, str>,
+    is_visible: bool,
+) -> DescribeTopicPartitionsResponseTopic<'r> {
     DescribeTopicPartitionsResponseTopic {
+        topic_authorized_operations: if is_visible {
+            allowed_operations(cx, Resource::Topic(&name), TOPIC_OPERATIONS)
+        } else {
+            i32::MIN
+        },
         error_code: if !is_visible {
             ErrorCode::TopicAuthorizationFailed
         } else if check_name(&name).is_err() {

@@ -4,6 +4,8 @@
 //!   stable offset. One view answers for a partition, so the two and the log belong together.
 //! - A follower gets all there is, and its fetch offset is its acknowledgement of what lies below (R4). A fetch of an
 //!   earlier registration, or of a broker that holds no replica, counts for nothing (KIP-903).
+//! - Rights are those of each request, not of its session. Who asks as a follower and may not is refused every partition,
+//!   and has none of a follower's privileges in quotas and sessions.
 //! - Records are named as ranges of files and never pass through this process's memory here.
 //! - A fetch that waits reads everything anew when it is woken: what it was told to expect is a hint.
 //! - As in Kafka, a partition that nobody knows, or that the client may not read, does not keep it from waiting for the
@@ -26,7 +28,9 @@ use std::time::Duration;
 
 use ottla_storage::FileRange;
 
-use crate::broker::authorize::{Operation, Resource, authorize};
+use crate::broker::authorize::{
+    Operation, Resource, authorize, find_allowed_topic, has_authorizer,
+};
 use crate::broker::context::{Body, Context};
 use crate::broker::fetch_session::{
     self, Admission, PartitionAnswer, PartitionAsk, PartitionKey, Session, SessionAsk, TopicKey,
@@ -63,6 +67,8 @@ struct Fetch {
     max_bytes: u64,
     is_read_committed: bool,
     follower: Option<Follower>,
+    /// Whether it asks as a follower and may not; `follower` is none then.
+    is_refused: bool,
     /// Whether it is a consumer that may read from a replica that does not lead.
     reads_anywhere: bool,
     /// Where the consumer stands; empty if it does not say.
@@ -191,6 +197,9 @@ fn decode(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
         id,
         epoch: BrokerEpoch::from_wire(request.replica_state.replica_epoch),
     });
+    let is_refused =
+        follower.is_some() && !authorize(cx, Operation::ClusterAction, Resource::Cluster);
+    let follower = follower.filter(|_| !is_refused);
     let max_bytes = u64::try_from(request.max_bytes).unwrap_or(0);
     let max_bytes = max_bytes.min(u64::from(cx.broker.config.broker.fetch_size_max));
     let quota = cx.fetch_quota().filter(|_| follower.is_none());
@@ -200,6 +209,7 @@ fn decode(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
         session_epoch: request.session_epoch,
         uses_topic_ids: cx.version >= TOPIC_IDS_SINCE,
         is_follower: follower.is_some(),
+        owner: has_authorizer(cx).then(|| cx.connection.principal.clone()),
         partitions: Vec::new(),
         forgotten: Vec::new(),
     };
@@ -240,6 +250,7 @@ fn decode(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
         max_bytes,
         is_read_committed: request.isolation_level == 1,
         follower,
+        is_refused,
         reads_anywhere: cx.version >= NEARBY_SINCE && follower.is_none(),
         rack: request.rack_id.into_owned(),
         session,
@@ -269,7 +280,7 @@ impl Admitted {
     fn find_targets(&mut self, cx: &Context, image: &MetadataImage) -> bool {
         self.judged_by = image.version();
         let mut is_behind = false;
-        let follower = self.fetch.follower;
+        let (follower, is_refused) = (self.fetch.follower, self.fetch.is_refused);
         let (reads_anywhere, rack) = (self.fetch.reads_anywhere, self.fetch.rack.as_str());
         // Older releases send consumers back from a follower.
         let sends_nearby = cx.broker.config.broker.reads_nearby
@@ -280,23 +291,15 @@ impl Admitted {
                 TopicKey::Name(name) => Named::Name(name),
                 TopicKey::Id(id) => Named::Id(Uuid::from_bytes(id.to_bytes())),
             };
-            let topic = partitions::find_topic(image, named);
-            let leader = topic.as_ref().map_err(Clone::clone).and_then(|topic| {
-                let (is_allowed, refusal) = match follower {
-                    None => (
-                        authorize(cx, Operation::Read, Resource::Topic(topic.name())),
-                        ErrorCode::TopicAuthorizationFailed,
-                    ),
-                    Some(_) => (
-                        authorize(cx, Operation::ClusterAction, Resource::Cluster),
-                        ErrorCode::ClusterAuthorizationFailed,
-                    ),
-                };
-                if !is_allowed {
-                    return Err(Missing::Unknown(refusal));
-                }
-                partitions::find_leader(&cx.broker, topic, key.partition)
-            });
+            let topic = match follower {
+                Some(_) => partitions::find_topic(image, named),
+                None if is_refused => Err(Missing::Unknown(ErrorCode::TopicAuthorizationFailed)),
+                None => find_allowed_topic(cx, image, Operation::Read, named),
+            };
+            let leader = topic
+                .as_ref()
+                .map_err(Clone::clone)
+                .and_then(|topic| partitions::find_leader(&cx.broker, topic, key.partition));
             let here = topic.as_ref().ok().filter(|_| reads_anywhere);
             let followed = here
                 .filter(|_| matches!(leader, Err(Missing::Elsewhere)))
@@ -307,7 +310,8 @@ impl Admitted {
                 .filter(|_| !is_followed && sends_nearby)
                 .and_then(|topic| partitions::find_nearby(cx, image, topic, key.partition, rack));
             is_behind |= matches!(leader, Err(Missing::NotApplied));
-            let is_unknown = follower.is_none() && matches!(leader, Err(Missing::Unknown(_)));
+            let is_unknown =
+                follower.is_none() && !is_refused && matches!(leader, Err(Missing::Unknown(_)));
             let standing = match (follower, &topic) {
                 (Some(follower), Ok(topic)) => standing(image, topic, key.partition, follower, ask),
                 _ => Ok(false),

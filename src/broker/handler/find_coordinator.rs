@@ -1,13 +1,13 @@
 //! `FindCoordinator`: which broker coordinates a group.
 //!
-//! The first question makes the topic that holds the groups. There are no transactions yet: a client that asks for
-//! their coordinator is told that it is not authorized, because every client gives up at that. After other errors they try again until
-//! their timeout.
+//! The first question that is allowed makes the topic that holds the groups. There are no transactions yet: a client that asks
+//! for their coordinator is told that it is not authorized, because every client gives up at that. After other errors they try
+//! again until their timeout.
 
 use std::borrow::Cow;
 
 use super::group;
-use crate::broker::authorize::Operation;
+use crate::broker::authorize::{Operation, Resource, permits};
 use crate::broker::context::Context;
 use crate::broker::partitions::endpoint;
 use crate::coordinator::{GROUP_TOPIC, partition_of};
@@ -27,7 +27,13 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: FindCoordinatorRequest<'r>,
 ) -> FindCoordinatorResponse<'r> {
-    if request.key_type == GROUP {
+    let keys = if cx.version >= KEYS_SINCE {
+        request.coordinator_keys.as_slice()
+    } else {
+        std::slice::from_ref(&request.key)
+    };
+    let may_ask = |key: &Cow<'r, str>| permits(cx, Operation::Describe, Resource::Group(key));
+    if request.key_type == GROUP && keys.iter().any(may_ask) {
         group::make_topic(cx).await;
     }
     let image = cx.broker.metadata.image();

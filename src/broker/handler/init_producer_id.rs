@@ -40,12 +40,12 @@ pub(crate) async fn handle(
 /// Transactions have no coordinator yet: said in a way that ends the producer instead of making it
 /// wait for one.
 fn transactional(cx: &Context, id: &str) -> ErrorCode {
-    if id.is_empty() {
-        ErrorCode::InvalidRequest
-    } else if authorize(cx, Operation::Write, Resource::TransactionalId(id)) {
-        ErrorCode::UnsupportedVersion
-    } else {
+    if !authorize(cx, Operation::Write, Resource::TransactionalId(id)) {
         ErrorCode::TransactionalIdAuthorizationFailed
+    } else if id.is_empty() {
+        ErrorCode::InvalidRequest
+    } else {
+        ErrorCode::UnsupportedVersion
     }
 }
 

@@ -32,6 +32,7 @@ pub(crate) async fn handle<'r>(
 ) -> JoinGroupResponse<'r> {
     let group = match group::member_of(cx, &request.group_id) {
         Ok(group) => group,
+        Err(code @ ErrorCode::GroupAuthorizationFailed) => return refused(cx, String::new(), code),
         Err(code) => return refused(cx, request.member_id.into_owned(), code),
     };
     let instance = request.group_instance_id.as_deref();

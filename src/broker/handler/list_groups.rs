@@ -1,7 +1,6 @@
 //! `ListGroups`: the groups that this broker coordinates.
 
-use super::group;
-use crate::broker::authorize::{Operation, Resource, authorize};
+use crate::broker::authorize::{Operation, Resource, permits};
 use crate::broker::context::Context;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::{ListFilter, Listed};
@@ -19,7 +18,7 @@ pub(crate) async fn handle(
         states: lower(&request.states_filter),
         types: lower(&request.types_filter),
     };
-    let may_all = authorize(cx, Operation::Describe, Resource::Cluster);
+    let may_all = permits(cx, Operation::Describe, Resource::Cluster);
     let mut groups = Vec::new();
     for partition in cx.broker.coordinators.led(&cx.broker.metadata.image()) {
         let listed = cx.broker.coordinators.ask(partition, filter.clone());
@@ -29,7 +28,7 @@ pub(crate) async fn handle(
                     .into_iter()
                     .filter(|one| {
                         let id = one.group.as_str();
-                        may_all || group::check(cx, Operation::Describe, id).is_ok()
+                        may_all || permits(cx, Operation::Describe, Resource::Group(id))
                     })
                     .map(|one| shown(&one)),
             ),

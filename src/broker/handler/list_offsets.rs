@@ -83,9 +83,12 @@ pub(crate) async fn handle<'r>(
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
+        let is_allowed = authorize(cx, Operation::Describe, Resource::Topic(&topic.name));
         for partition in &topic.partitions {
             let index = partition.partition_index;
-            let found = if asked_twice.contains(&(topic.name.clone(), index)) {
+            let found = if !is_allowed {
+                Err(ErrorCode::TopicAuthorizationFailed)
+            } else if asked_twice.contains(&(topic.name.clone(), index)) {
                 Err(ErrorCode::InvalidRequest)
             } else {
                 find(cx, &topic.name, partition, reach).await
@@ -129,9 +132,6 @@ async fn find(
     asked: &ListOffsetsPartition,
     reach: Reach,
 ) -> Result<Option<TimestampHit>, ErrorCode> {
-    if !authorize(cx, Operation::Describe, Resource::Topic(topic)) {
-        return Err(ErrorCode::TopicAuthorizationFailed);
-    }
     let wanted = Wanted::of(asked.timestamp, cx.version).ok_or(ErrorCode::UnsupportedVersion)?;
     let named = Named::Name(topic);
     let led =

@@ -16,7 +16,22 @@ pub(crate) async fn handle<'r>(
     request: ListPartitionReassignmentsRequest<'r>,
 ) -> ListPartitionReassignmentsResponse<'r> {
     if !authorize(cx, Operation::Describe, Resource::Cluster) {
-        return refused(ErrorCode::ClusterAuthorizationFailed);
+        // Kafka repeats what was asked for.
+        let topics = request.topics.into_iter().flatten().map(|topic| {
+            let indexes = topic.partition_indexes.into_iter();
+            let partitions = indexes.map(|partition_index| OngoingPartitionReassignment {
+                partition_index,
+                ..Default::default()
+            });
+            OngoingTopicReassignment {
+                name: topic.name,
+                partitions: partitions.collect(),
+            }
+        });
+        return ListPartitionReassignmentsResponse {
+            topics: topics.collect(),
+            ..refused(ErrorCode::ClusterAuthorizationFailed)
+        };
     }
     if cx.unanswered.is_some() {
         return refused(ErrorCode::NotController);

@@ -6,18 +6,20 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use tokio::sync::OnceCell;
 
 use crate::broker::authorize::{
-    CLUSTER_OPERATIONS, Operation, Resource, TOPIC_OPERATIONS, allowed_operations, authorize,
+    Operation, Resource, TOPIC_OPERATIONS, allowed_operations, cluster_operations,
+    find_allowed_topic, has_authorizer, permits,
 };
 use crate::broker::context::{Body, Context};
-use crate::broker::handler::create_topics::{create_needed, with_defaults};
+use crate::broker::handler::create_topics::{create_needed, may_create, with_defaults};
 use crate::broker::handler::topic_view::{is_alive, offline_replicas, raw};
-use crate::broker::partitions::is_shown;
+use crate::broker::partitions::{Named, is_shown};
 use crate::broker::reply::{CloseReason, Reply};
 use crate::clock;
 use crate::controller::decide::check_name;
@@ -56,7 +58,8 @@ struct AllTopicsKey {
     controller: BrokerId,
     version: i16,
     listener: Arc<str>,
-    principal: Arc<str>,
+    /// Who asks and from where, if there are ACLs: they name both.
+    caller: Option<(Arc<str>, IpAddr)>,
     /// Whether it names what may be done to topics, and to the cluster.
     with_operations: (bool, bool),
 }
@@ -94,7 +97,8 @@ pub(crate) fn all_topics(cx: &Context, body: &Body) -> Option<Made> {
         controller: cx.broker.controller_id(&image),
         version: cx.version,
         listener: cx.connection.listener.clone(),
-        principal: cx.connection.principal.clone(),
+        caller:
+            has_authorizer(cx).then(|| (cx.connection.principal.clone(), cx.connection.peer.ip())),
         with_operations,
     }))
 }
@@ -141,7 +145,7 @@ pub(crate) async fn handle<'r>(cx: &Context, request: MetadataRequest<'r>) -> Me
             let visible = image
                 .topics()
                 .iter_by_name()
-                .filter(|topic| may_describe(cx, topic));
+                .filter(|topic| permits(cx, Operation::Describe, Resource::Topic(topic.name())));
             visible.map(|topic| found(cx, &image, topic)).collect()
         }
         Asked::Some(wanted) => {
@@ -158,15 +162,18 @@ pub(crate) async fn handle<'r>(cx: &Context, request: MetadataRequest<'r>) -> Me
     let mut response = MetadataResponse { topics, ..cluster };
     if with_topic_operations {
         for topic in &mut response.topics {
-            if let (ErrorCode::None, Some(name)) = (topic.error_code, &topic.name) {
+            let is_refused = matches!(
+                topic.error_code,
+                ErrorCode::TopicAuthorizationFailed | ErrorCode::InvalidRequest
+            );
+            if let (false, Some(name)) = (is_refused, &topic.name) {
                 topic.topic_authorized_operations =
                     allowed_operations(cx, Resource::Topic(name), TOPIC_OPERATIONS);
             }
         }
     }
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations =
-            allowed_operations(cx, Resource::Cluster, CLUSTER_OPERATIONS);
+        response.cluster_authorized_operations = cluster_operations(cx);
     }
     response
 }
@@ -223,10 +230,6 @@ fn asked_topics(version: i16, topics: Option<Vec<MetadataRequestTopic<'_>>>) -> 
     Asked::Some(wanted.filter(|topic| seen.insert(topic.clone())).collect())
 }
 
-fn may_describe(cx: &Context, topic: &TopicImage) -> bool {
-    authorize(cx, Operation::Describe, Resource::Topic(topic.name()))
-}
-
 /// Creates what is missing, where client and cluster allow it; returns why some were not created.
 async fn create_missing(
     cx: &Context,
@@ -241,20 +244,23 @@ async fn create_missing(
         Wanted::Name(name) => Some(name),
         Wanted::Id(_) => None,
     });
-    let missing: Vec<&str> = names
+    let missing = names
         .map(|name| &**name)
         .filter(|name| image.topics().by_name(name).is_none())
-        .filter(|name| check_name(name).is_ok() && !is_internal(name))
-        .filter(|name| {
-            authorize(cx, Operation::Create, Resource::Cluster)
-                || authorize(cx, Operation::Create, Resource::Topic(name))
-        })
-        .collect();
-    if missing.is_empty() {
-        return BTreeMap::new();
-    }
-    let topics = missing.into_iter().map(with_defaults);
-    create_needed(cx, topics.collect()).await
+        .filter(|name| permits(cx, Operation::Describe, Resource::Topic(name)));
+    let (allowed, refused): (Vec<_>, Vec<_>) = missing.partition(|name| may_create(cx, name));
+    let possible = allowed
+        .into_iter()
+        .filter(|name| check_name(name).is_ok() && !is_internal(name));
+    let topics: Vec<_> = possible.map(with_defaults).collect();
+    let mut refusals = if topics.is_empty() {
+        BTreeMap::new()
+    } else {
+        create_needed(cx, topics).await
+    };
+    let refused = refused.into_iter().map(str::to_owned);
+    refusals.extend(refused.map(|name| (name, ErrorCode::TopicAuthorizationFailed)));
+    refusals
 }
 
 fn one<'r>(
@@ -263,26 +269,27 @@ fn one<'r>(
     wanted: Wanted<'r>,
     refusals: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponseTopic<'r> {
-    let topic = match &wanted {
-        Wanted::Name(name) => image.topics().by_name(name),
-        Wanted::Id(id) => image.topics().by_id(*id),
+    let named = match &wanted {
+        Wanted::Name(name) => Named::Name(name),
+        Wanted::Id(id) => Named::Id(id.uuid()),
     };
-    match (topic.filter(|topic| may_describe(cx, topic)), wanted) {
-        (Some(topic), _) => found(cx, image, topic),
-        (None, Wanted::Id(id)) => MetadataResponseTopic {
-            error_code: ErrorCode::UnknownTopicId,
+    let error_code = match find_allowed_topic(cx, image, Operation::Describe, named) {
+        Ok(topic) => return found(cx, image, topic),
+        Err(missing) => missing.error_code(),
+    };
+    match wanted {
+        Wanted::Id(id) => MetadataResponseTopic {
+            error_code,
             name: None,
             topic_id: id.uuid(),
             ..MetadataResponseTopic::default()
         },
-        (None, Wanted::Name(name)) => MetadataResponseTopic {
-            error_code: if !authorize(cx, Operation::Describe, Resource::Topic(&name)) {
-                ErrorCode::TopicAuthorizationFailed
-            } else if check_name(&name).is_err() {
-                ErrorCode::InvalidTopicException
-            } else {
-                let refusal = refusals.get(&*name).copied();
-                refusal.unwrap_or(ErrorCode::UnknownTopicOrPartition)
+        Wanted::Name(name) => MetadataResponseTopic {
+            error_code: match refusals.get(&*name) {
+                _ if error_code == ErrorCode::TopicAuthorizationFailed => error_code,
+                Some(refusal) => *refusal,
+                None if check_name(&name).is_err() => ErrorCode::InvalidTopicException,
+                None => error_code,
             },
             is_internal: is_internal(&name),
             name: Some(name),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::group;
-use crate::broker::authorize::{Operation, Resource, authorize};
+use crate::broker::authorize::{Operation, find_allowed_topic};
 use crate::broker::context::Context;
 use crate::broker::partitions::{self, Named};
 use crate::coordinator::group::request::{CommitOffsets, NewOffset, TopicPartition};
@@ -30,9 +30,10 @@ pub(crate) async fn handle<'r>(
 ) -> OffsetCommitResponse<'r> {
     let topics = std::mem::take(&mut request.topics);
     let mut offsets = Vec::new();
+    let access = group::check(cx, Operation::Read, &request.group_id);
     let checked = {
         let image = cx.broker.metadata.load();
-        let check = |topic| check_topic(cx, &image, topic, &mut offsets);
+        let check = |topic| check_topic(cx, &image, access, topic, &mut offsets);
         topics.into_iter().map(check).collect::<Vec<_>>()
     };
     let codes = if offsets.is_empty() {
@@ -60,16 +61,17 @@ pub(crate) async fn handle<'r>(
 fn check_topic<'r>(
     cx: &Context,
     image: &MetadataImage,
+    group_access: Result<(), ErrorCode>,
     topic: OffsetCommitRequestTopic<'r>,
     offsets: &mut Vec<NewOffset>,
 ) -> OffsetCommitResponseTopic<'r> {
     let named = named(cx, &topic.name, topic.topic_id);
-    let found = partitions::find_topic(image, named);
+    let found = group_access.and_then(|()| {
+        find_allowed_topic(cx, image, Operation::Read, named)
+            .map_err(|missing| missing.error_code())
+    });
     let check = |partition: &OffsetCommitRequestPartition<'_>| {
-        let known = found.as_ref().map_err(partitions::Missing::error_code)?;
-        if !authorize(cx, Operation::Read, Resource::Topic(known.name())) {
-            return Err(ErrorCode::TopicAuthorizationFailed);
-        }
+        let known = found?;
         partitions::find_partition(known, partition.partition_index)
             .map_err(|missing| missing.error_code())?;
         offsets.push(NewOffset {
@@ -114,9 +116,6 @@ async fn commit(
     offsets: Vec<NewOffset>,
 ) -> Vec<ErrorCode> {
     let count = offsets.len();
-    if let Err(code) = group::check(cx, Operation::Read, &request.group_id) {
-        return vec![code; count];
-    }
     let retention = u64::try_from(request.retention_time_ms).ok();
     let commit = CommitOffsets {
         group: (&*request.group_id).into(),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::group;
-use crate::broker::authorize::{Operation, Resource, authorize};
+use crate::broker::authorize::{Operation, Resource, authorize, permits};
 use crate::broker::context::Context;
 use crate::clock;
 use crate::coordinator::group::error::GroupError;
@@ -184,7 +184,7 @@ fn topics(cx: &Context, offsets: Vec<FetchedOffset>) -> Vec<OffsetFetchResponseT
     let by_topic = by_topic.into_iter().filter_map(|(name, partitions)| {
         let id = image.topics().by_name(&name).map(|topic| topic.id().uuid());
         if cx.version >= TOPIC_IDS_SINCE && id.is_none()
-            || !authorize(cx, Operation::Describe, Resource::Topic(&name))
+            || !permits(cx, Operation::Describe, Resource::Topic(&name))
         {
             return None;
         }

@@ -3,7 +3,7 @@
 
 use ottla_storage::LeaderEpoch;
 
-use crate::broker::authorize::{Operation, Resource, authorize};
+use crate::broker::authorize::{Operation, Resource, authorize, permits};
 use crate::broker::context::Context;
 use crate::broker::partitions::{self, Named};
 use crate::wire::error_code::ErrorCode;
@@ -47,7 +47,8 @@ async fn find(
     topic: &str,
     asked: &OffsetForLeaderPartition,
 ) -> Result<EpochEndOffset, ErrorCode> {
-    if !authorize(cx, Operation::Describe, Resource::Topic(topic)) {
+    let is_follower = permits(cx, Operation::ClusterAction, Resource::Cluster);
+    if !is_follower && !authorize(cx, Operation::Describe, Resource::Topic(topic)) {
         return Err(ErrorCode::TopicAuthorizationFailed);
     }
     let named = Named::Name(topic);

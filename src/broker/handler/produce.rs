@@ -26,7 +26,7 @@ use ottla_storage::log::PrepareError;
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::validate::{Arrival, RejectedRecord, ValidateError};
 
-use crate::broker::authorize::{Operation, Resource, authorize};
+use crate::broker::authorize::{Operation, Resource, authorize, find_allowed_topic};
 use crate::broker::context::{Body, Context};
 use crate::broker::partitions::{self, Missing, Named};
 use crate::broker::reply::{CloseReason, Reply};
@@ -175,13 +175,14 @@ fn plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
         is_behind: false,
     };
     let is_acks_valid = (-1..=1).contains(&request.acks);
+    let mut has_transaction = false;
     for asked in &request.topic_data {
         let named = if cx.version >= TOPIC_IDS_SINCE {
             Named::Id(asked.topic_id)
         } else {
             Named::Name(&asked.name)
         };
-        let found = partitions::find_topic(&image, named);
+        let found = find_allowed_topic(cx, &image, Operation::Write, named);
         let (name, id) = match &found {
             Ok(topic) => (
                 topic.name().clone(),
@@ -197,10 +198,12 @@ fn plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
         for data in &asked.partition_data {
             let batch = data.records.as_ref().and_then(Records::as_slice);
             let batch = batch.unwrap_or_default();
+            let is_transactional = is_transactional(batch);
+            has_transaction |= is_transactional;
             let target = match (refusal, &found) {
+                (_, Err(missing)) => Err(missing.error_code()),
                 (Some(code), _) => Err(code),
-                (None, Err(missing)) => Err(missing.error_code()),
-                (None, Ok(_)) if is_transactional(batch) => Err(ErrorCode::InvalidTxnState),
+                (None, Ok(_)) if is_transactional => Err(ErrorCode::InvalidTxnState),
                 (None, Ok(topic)) => {
                     let leader = partitions::find_leader(&cx.broker, topic, data.index);
                     plan.is_behind |= matches!(leader, Err(Missing::NotApplied));
@@ -223,6 +226,12 @@ fn plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
         }
         plan.topics.push(Topic { name, id });
     }
+    let may_write = |id| authorize(cx, Operation::Write, Resource::TransactionalId(id));
+    if has_transaction && !request.transactional_id.as_deref().is_some_and(may_write) {
+        for part in &mut plan.parts {
+            part.target = Err(ErrorCode::TransactionalIdAuthorizationFailed);
+        }
+    }
     plan.is_behind &= !partitions::is_caught_up(&cx.broker, &image);
     Ok(plan)
 }
@@ -237,11 +246,8 @@ fn has_no_open_log(replica: &Replica) -> bool {
 }
 
 fn topic_refusal(cx: &Context, name: &str) -> Option<ErrorCode> {
-    if is_internal(name) && cx.client_id.as_deref() != Some(ADMIN_CLIENT_ID) {
-        return Some(ErrorCode::InvalidTopicException);
-    }
-    let is_allowed = authorize(cx, Operation::Write, Resource::Topic(name));
-    (!is_allowed).then_some(ErrorCode::TopicAuthorizationFailed)
+    let is_closed = is_internal(name) && cx.client_id.as_deref() != Some(ADMIN_CLIENT_ID);
+    is_closed.then_some(ErrorCode::InvalidTopicException)
 }
 
 /// There are no transactions yet, so none that a batch could belong to.

@@ -294,6 +294,28 @@ pub struct ConsumerHeartbeat {
     pub owned: Option<Partitions>,
     /// The client's name and address, for descriptions of the group.
     pub client: Client,
+    /// Which topics the client may see; `None`: all.
+    pub sight: Option<Sight>,
+}
+
+/// Says of a topic's name whether a client may see it.
+#[derive(Clone)]
+pub struct Sight(Arc<dyn Fn(&str) -> bool + Send + core::marker::Sync>);
+
+impl Sight {
+    pub fn new(sees: impl Fn(&str) -> bool + Send + core::marker::Sync + 'static) -> Self {
+        Self(Arc::new(sees))
+    }
+
+    pub fn sees(&self, topic: &str) -> bool {
+        (self.0)(topic)
+    }
+}
+
+impl core::fmt::Debug for Sight {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.write_str("Sight")
+    }
 }
 
 /// What a member of the new protocol is told.

@@ -376,6 +376,7 @@ mod tests {
                 assignor: None,
                 owned: None,
                 client: client(),
+                sight: None,
             };
             let heard = ConsumerHeard {
                 member: member.into(),

@@ -318,6 +318,7 @@ impl Client {
                 .then(|| Arc::from(if rng.chance(50) { "uniform" } else { "range" })),
             owned: tells_owned.then(|| partitions(&self.owned)),
             client: self.asker(),
+            sight: None,
         })
     }
 

@@ -2,6 +2,7 @@
 //!
 //! It registers with every partition first and reads again after that: what changed in between is
 //! in that reading, and what changes later finds the registration. Woken, it reads everything anew.
+//! The client chooses how long it waits, so an ACL of a topic that was taken back meanwhile counts for its answer.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use super::read::{self, Reading};
 use super::{Admitted, answer};
+use crate::broker::authorize::has_authorizer;
 use crate::broker::context::Context;
 use crate::broker::purgatory::{Place, WakeCell};
 use crate::broker::reply::Reply;
@@ -49,7 +51,7 @@ impl Watch for Hunger {
     }
 }
 
-pub(super) async fn wait(cx: Context, admitted: Admitted, mut place: Place) -> Reply {
+pub(super) async fn wait(cx: Context, mut admitted: Admitted, mut place: Place) -> Reply {
     let start = clock::mono();
     let deadline = start.saturating_add(admitted.fetch.max_wait);
     let deadline_to_open = start.saturating_add(admitted.fetch.max_wait.max(OPENING_WAIT_MIN));
@@ -65,7 +67,7 @@ pub(super) async fn wait(cx: Context, admitted: Admitted, mut place: Place) -> R
         .filter_map(|t| t.replica.as_ref().ok());
     let watching: Vec<Watching> = registered.map(watch).collect();
     let mut timer = None;
-    let reading = std::future::poll_fn(|task| {
+    let mut reading = std::future::poll_fn(|task| {
         hunger.waker.set(task.waker());
         // Whatever comes from here on wakes us, until the reading below says how much is missing.
         hunger.missing.store(1, Ordering::Release);
@@ -103,6 +105,13 @@ pub(super) async fn wait(cx: Context, admitted: Admitted, mut place: Place) -> R
     })
     .await;
     drop((watching, timer, place));
+    if has_authorizer(&cx) {
+        let image = cx.broker.metadata.load();
+        if image.version() != admitted.judged_by {
+            admitted.find_targets(&cx, &image);
+            reading = read::read(&admitted);
+        }
+    }
     answer(&cx, &admitted, reading)
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::pattern::Pattern;
 use super::place::Place;
 use super::reconcile::{Goal, is_reconciled, step};
+use super::subscription::Brought;
 use super::{ConsumerGroup, JOIN, LEAVE, LEAVE_FOR_A_WHILE, Timer};
 use crate::config::group::GroupConfig;
 use crate::coordinator::group::effects::{Cx, Effects};
@@ -98,7 +99,8 @@ impl ConsumerGroup {
         let is_news = !matches!(place, Place::Known)
             || known.is_none_or(|known| says_anything_new(known, heartbeat));
         let must_begin_epoch = is_news && self.note(cx, heartbeat, &place, fx)?;
-        self.refresh(cx, must_begin_epoch, fx);
+        let have_patterns_changed = self.resolve_again(cx, heartbeat.sight.as_ref(), fx);
+        self.refresh(cx, must_begin_epoch || have_patterns_changed, fx);
         self.retarget(cx, fx);
         let epoch = self.facts.current(id).epoch;
         let is_new = self.reconcile(cx, id, heartbeat.owned.as_ref(), fx);
@@ -149,7 +151,9 @@ impl ConsumerGroup {
         for timer in [Timer::Join, Timer::Sync] {
             self.timers.cancel(&(id.clone(), timer));
         }
-        Ok(self.update(cx, id, before.as_ref(), wanted, pattern.as_ref(), fx))
+        let sight = heartbeat.sight.as_ref();
+        let pattern = pattern.as_ref().map(|pattern| Brought { pattern, sight });
+        Ok(self.update(cx, id, before.as_ref(), wanted, pattern, fx))
     }
 
     /// A group that is full takes no new members. Unlike Kafka we let an instance that comes back have its own place.
@@ -168,7 +172,7 @@ impl ConsumerGroup {
         id: &MemberId,
         before: Option<&ConsumerMemberValue>,
         wanted: ConsumerMemberValue,
-        pattern: Option<&Pattern>,
+        pattern: Option<Brought<'_>>,
         fx: &mut Effects,
     ) -> bool {
         let old_pattern = before.and_then(|before| before.topics_regex.as_ref());

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use regex::bytes::{Regex, RegexBuilder};
 
 use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::request::Sight;
 use crate::metadata::MetadataImage;
 
 /// The longest text of a pattern. It is read before it is known what it compiles to.
@@ -41,11 +42,16 @@ impl Pattern {
         compile(&format!(r"\A(?:{text})\z")).map(Self)
     }
 
-    /// The names of all topics that it matches. Internal topics are among them, as in Kafka.
-    pub(super) fn topics(&self, image: &MetadataImage) -> BTreeSet<Arc<str>> {
+    /// The names of all topics in sight that it matches. Internal topics are among them, as in Kafka.
+    pub(super) fn topics(
+        &self,
+        image: &MetadataImage,
+        sight: Option<&Sight>,
+    ) -> BTreeSet<Arc<str>> {
         let names = image.topics().iter_by_name().map(|topic| topic.name());
         names
             .filter(|name| self.0.is_match(name.as_bytes()))
+            .filter(|name| sight.is_none_or(|sight| sight.sees(name)))
             .cloned()
             .collect()
     }

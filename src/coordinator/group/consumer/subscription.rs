@@ -2,6 +2,8 @@
 //!
 //! - A pattern that is new is resolved at once, so that its member has partitions with its first answer. All patterns are
 //!   resolved again at most every ten seconds, and only if topics changed or they are old.
+//! - A pattern means only topics that the client may see whose heartbeat has it resolved, as in Kafka. The join of a classic
+//!   member resolves nothing.
 //! - Resolving holds up all groups of the broker, and a member may bring another pattern with each heartbeat: after a few
 //!   that were new, the next ones wait until all are resolved.
 //! - The group's epoch rises if the topics that its members read came, went, grew or were made anew: their hash,
@@ -19,6 +21,7 @@ use crate::coordinator::group::effects::{Cx, Effects};
 use crate::coordinator::group::record::{
     ConsumerEpochValue, ConsumerMemberValue, ConsumerRegexValue, Fact,
 };
+use crate::coordinator::group::request::Sight;
 use crate::metadata::{MetadataImage, TopicId};
 
 /// How long after all patterns were resolved they are not resolved again, whatever happens.
@@ -45,6 +48,13 @@ impl Default for Resolving {
             new_count: 0,
         }
     }
+}
+
+/// A pattern that is new to the group, and what its member may see.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Brought<'a> {
+    pub(super) pattern: &'a Pattern,
+    pub(super) sight: Option<&'a Sight>,
 }
 
 impl ConsumerGroup {
@@ -74,15 +84,17 @@ impl ConsumerGroup {
         &mut self,
         cx: &Cx<'_>,
         old: Option<&Arc<str>>,
-        new: Option<(&Arc<str>, &Pattern)>,
+        new: Option<(&Arc<str>, Brought<'_>)>,
         fx: &mut Effects,
     ) {
         if let Some(old) = old {
             self.drop_unused_pattern(old, fx);
         }
-        let Some((text, pattern)) = new else { return };
+        let Some((text, Brought { pattern, sight })) = new else {
+            return;
+        };
         if self.resolving.new_count < NEW_PATTERNS_MAX {
-            self.resolve(cx, text, pattern, fx);
+            self.resolve(cx, text, pattern.topics(cx.image, sight), fx);
             self.resolving.new_count += 1;
             self.resolving.last.get_or_insert(cx.now);
         } else {
@@ -99,13 +111,12 @@ impl ConsumerGroup {
 
     /// A new epoch if it must be, or if the topics that members read are not what they were.
     pub(super) fn refresh(&mut self, cx: &Cx<'_>, must: bool, fx: &mut Effects) {
-        let have_patterns_changed = self.resolve_again(cx, fx);
-        if !must && !have_patterns_changed && !self.are_topics_stale {
+        if !must && !self.are_topics_stale {
             return;
         }
         self.are_topics_stale = false;
         let hash = self.topics_hash(cx.image);
-        if must || have_patterns_changed || hash != self.facts.metadata_hash() {
+        if must || hash != self.facts.metadata_hash() {
             self.begin_epoch(hash, fx);
         }
     }
@@ -122,7 +133,12 @@ impl ConsumerGroup {
     }
 
     /// Whether a pattern means other topics than before.
-    fn resolve_again(&mut self, cx: &Cx<'_>, fx: &mut Effects) -> bool {
+    pub(super) fn resolve_again(
+        &mut self,
+        cx: &Cx<'_>,
+        sight: Option<&Sight>,
+        fx: &mut Effects,
+    ) -> bool {
         if !self.must_resolve_again(cx) {
             return false;
         }
@@ -137,7 +153,7 @@ impl ConsumerGroup {
         for text in texts {
             // What does not compile came with the log, from a version that knew more: it means what it meant.
             if let Ok(pattern) = Pattern::new(&text) {
-                has_changed |= self.resolve(cx, &text, &pattern, fx);
+                has_changed |= self.resolve(cx, &text, pattern.topics(cx.image, sight), fx);
             }
         }
         has_changed
@@ -157,10 +173,9 @@ impl ConsumerGroup {
         &mut self,
         cx: &Cx<'_>,
         text: &Arc<str>,
-        pattern: &Pattern,
+        topics: BTreeSet<Arc<str>>,
         fx: &mut Effects,
     ) -> bool {
-        let topics = pattern.topics(cx.image);
         let before = self.facts.patterns().get(text);
         if before.is_some_and(|before| before.topics == topics) {
             return false;

@@ -385,6 +385,7 @@ fn beat(member: &str, epoch: i32) -> ConsumerHeartbeat {
             id: "client".into(),
             host: "/127.0.0.1".into(),
         },
+        sight: None,
     }
 }
 

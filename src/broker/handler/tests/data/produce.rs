@@ -117,7 +117,7 @@ fn each_kind_of_bad_batch_has_its_error() {
                     1,
                     1,
                 ),
-                ErrorCode::InvalidTxnState,
+                ErrorCode::TransactionalIdAuthorizationFailed,
             ),
         ];
         for (records, code) in cases {
@@ -289,6 +289,7 @@ fn unknown_names_ids_and_partitions_are_refused() {
         assert_eq!(ask(9, beyond).await, ErrorCode::UnknownTopicOrPartition);
         let acks = request("t", id, 2, &records);
         assert_eq!(ask(9, acks).await, ErrorCode::InvalidRequiredAcks);
+        world.create("__consumer_offsets", 1).await;
         let internal = request("__consumer_offsets", id, 1, &records);
         assert_eq!(ask(9, internal).await, ErrorCode::InvalidTopicException);
     });

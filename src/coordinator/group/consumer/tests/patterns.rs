@@ -1,6 +1,7 @@
 //! Subscriptions by regular expression.
 
 use super::*;
+use crate::coordinator::group::request::Sight;
 
 fn by_pattern(member: &str, pattern: &str) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
@@ -22,6 +23,22 @@ fn a_pattern_means_the_topics_that_it_matches() {
     let heard = world.heard(&by_pattern("m", ".*"));
     assert_eq!((heard.epoch, heard.assignment.unwrap().len()), (2, 4));
     assert_eq!(world.group.subscribed_topics().len(), 4);
+}
+
+#[test]
+fn a_pattern_means_no_topic_that_its_member_may_not_see() {
+    let limited = |heartbeat| ConsumerHeartbeat {
+        sight: Some(Sight::new(|topic| !topic.ends_with("secret"))),
+        ..heartbeat
+    };
+    let mut world = World::new(&[("ta", 1), ("t-secret", 1)]);
+    let heard = world.heard(&limited(by_pattern("m", "t.*")));
+    assert_eq!(heard.assignment.unwrap().len(), 1);
+    world.create("tb", 1);
+    world.create("tb-secret", 1);
+    world.pass(11);
+    let heard = world.heard(&limited(beat("m", 1)));
+    assert_eq!(heard.assignment.unwrap().len(), 2);
 }
 
 #[test]

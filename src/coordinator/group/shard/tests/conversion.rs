@@ -63,6 +63,7 @@ fn joining(member: &str) -> ConsumerHeartbeat {
         assignor: None,
         owned: Some(BTreeMap::new()),
         client: client(),
+        sight: None,
     }
 }
 
