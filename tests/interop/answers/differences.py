@@ -1,11 +1,13 @@
 """Where ottla's answer may differ from Apache Kafka's: (API, label) or a field, and why. What is not here is a fault."""
 
+import json
+import re
+
 EPOCH = "the first member of a group finds it in epoch 1, in Kafka 4.4 in epoch 2; only that it rises is promised"
 CASES = {
     (18, "plain"): "ottla has feature levels of its own, and none of Kafka's",
     (0, "unknown codec"): "Kafka's UNKNOWN_SERVER_ERROR is a broker's fault; ottla says what is wrong with the batch",
     (0, "gzip that is none"): "Kafka's UNKNOWN_SERVER_ERROR is a broker's fault; ottla says what is wrong with the batch",
-    (0, "transactional without producer"): "there are no transactions yet; Kafka asks for the authorisation first",
     (0, "sequence 0 again"): "the time of a duplicate is -1 as that of the first",
     (0, "topic twice"): "each entry of the request is answered; Kafka's answer has one for both",
     (2, "twice"): "each entry of the request is answered; Kafka's answer has one for both",
@@ -18,8 +20,6 @@ CASES = {
     (60, "controllers"): "an error answer repeats the endpoint type that was asked for",
     (60, "unknown endpoint type"): "an error answer repeats the endpoint type that was asked for",
     (55, "plain"): "the quorum is ottla's own: it has directory ids, and no listener that Kafka could name",
-    (75, "unknown"): "operations on a topic that is not there are not told",
-    (75, "invalid"): "operations on a topic that is not there are not told",
     (47, "nothing is left"): "a group that has neither members nor offsets is gone at once, in Kafka after some minutes",
     (68, "nothing new"): EPOCH,
     (68, "a full one"): EPOCH,
@@ -70,11 +70,35 @@ def differing(one, other, name=""):
         yield name
 
 
-# Of secured/kafka.json, for all principals.
+# Of secured/kafka.json: the reason, and the error codes that ottla's answer has then, so that no excuse covers a request that
+# was let through. These must differ: some are holes that ottla closes.
+FIRST = "both refuse it; ottla asks the ACLs first, Kafka looks at the request first"
+NO_SUCH_CODE = "a code that can't stand there is INVALID_REQUEST; Kafka hangs up, says UNKNOWN_SERVER_ERROR, or finds nothing"
+OWN_SESSION = "a fetch session is its principal's; in Kafka whoever guesses its id learns its topics, and can end it"
+NO_LOGIN = "ottla hangs up on any other request in the middle of a login; Kafka says ILLEGAL_SASL_STATE and then hangs up"
+FILTER = ("resourceTypeFilter", "patternTypeFilter", "operation", "permissionType")
+BINDING = ("resourceType", "resourcePatternType", "operation", "permissionType")
 SECURED = {
+    (1, "in another's session"): (OWN_SESSION, {70}),
+    (1, "after another has closed it"): (OWN_SESSION, {0}),
+    (1, "revoked while it waits"): ("a fetch that waits is judged again; Kafka hands out records that came after the ACL went", {0, 29}),
+    (10, "transaction"): ("there are no transactions yet, and this is the code at which every client gives up", {53}),
+    (19, "the metadata's topic"): (FIRST, {29}),
+    (33, "loggers"): (FIRST, {31}),
+    (50, "named"): ("each refusal names the user that was asked for; Kafka's have empty names", {31}),
+    (51, "empty password"): ("Kafka's UNKNOWN_SERVER_ERROR is a broker's fault; the credential is what is wrong", {93}),
+    (36, "handshake alone"): (NO_LOGIN, {0}),
+    (36, "two handshakes"): (NO_LOGIN, {0}),
+    (30, "match as a pattern"): (NO_SUCH_CODE, {42}),
+    **{(29, f"{field} {code}"): (NO_SUCH_CODE, {42}) for field in FILTER for code in (0, 99)},
+    **{(30, f"{field} {code}"): (NO_SUCH_CODE, {42}) for field in BINDING for code in (0, 1)},
+    **{(31, f"{field} 0"): (NO_SUCH_CODE, {42}) for field in FILTER},
 }
 
 
 def secured_reason(case, expected, found):
     key, _, label, _ = case.split("/")
-    return SECURED.get((int(key), label))
+    why, codes = SECURED.get((int(key), label), (None, None))
+    if why == NO_LOGIN and found.get("step 1") != {"closed": True}:
+        return None
+    return why if {int(code) for code in re.findall(r'"errorCode": (-?\d+)', json.dumps(found))} == codes else None

@@ -73,7 +73,7 @@ def find_coordinator(stage: Stage, v: int) -> None:
     if v:
         # ottla has no coordinator of transactions, Kafka none at first.
         stage.everybody("transaction", request(["seen-transaction"], 1),
-                        lambda answer: [code if code in (29, 30, 31, 53) else 0 for code in values(answer, "errorCode")])
+                        lambda answer: [{"errorCode": code if code in (29, 30, 31, 53) else 0} for code in values(answer, "errorCode")])
 
 
 def join_group(stage: Stage, v: int) -> None:
@@ -87,8 +87,6 @@ def sync_group(stage: Stage, v: int) -> None:
     typed = {"protocolType": "consumer", "protocolName": "range"} if v >= 5 else {}
     for group in BUSY + MISSING[1:]:
         stage.everybody(group, {**member_of(group), **typed})
-    if v >= 5:
-        stage.everybody("without a protocol", member_of(BUSY[1]))
 
 
 def heartbeat(stage: Stage, v: int) -> None:

@@ -3,6 +3,9 @@
 What a user may do to a topic is told by the field of authorized operations, which Kafka also fills where nothing is allowed.
 """
 
+import time
+
+from batch import batch
 from group_cases import beat
 from group_rows import assigned
 from people import ADMIN, CLUSTER, DENY, GROUP, PREFIXED, TOPIC, Json, acl
@@ -127,7 +130,26 @@ def sessions(stage: Stage, v: int) -> None:
     stage.revoke(reads[:1])
     stage.one("in the session, with other ACLs", {**later, "sessionEpoch": 2}, "reader", fetched)
     stage.one("in another's session", {**later, "sessionEpoch": 3}, "thief", fetched)
+    stage.ask(1, v, {**later, "sessionEpoch": -1}, "thief")
+    stage.one("after another has closed it", {**later, "sessionEpoch": 3}, "reader", lambda answer: {"errorCode": answer["errorCode"]})
     stage.revoke(reads)
+
+
+def waiting_fetch(stage: Stage) -> None:
+    """Records that come after an ACL was taken back, while a fetch waits for them."""
+    stage.key, stage.version = 1, 12
+    stage.create(["awaited"])
+    reads = [acl("reader", "Read", TOPIC, "awaited")]
+    stage.grant(reads)
+    request = fetch_request(stage, 12, ["awaited"])
+    stage.until(1, 12, request, lambda answer: not any(values(answer, "errorCode")), "reader")
+    line = {"connection": "reader", "api": 1, "version": 12, "request": {**request, "minBytes": 1, "maxWaitMs": 30_000}}
+    stage.world.send({**line, "silent": True})
+    time.sleep(0.3)
+    stage.revoke(reads)
+    stage.must(0, 11, {"acks": -1, "timeoutMs": 3000, "topicData": [
+        {"name": "awaited", "partitionData": [{"index": 0, "records": batch()}]}]})
+    stage.note("revoked while it waits", fetched(stage.world.send({**line, "sent": True})["response"]), "reader")
 
 
 def subscriptions(stage: Stage) -> None:

@@ -38,6 +38,7 @@ import org.apache.kafka.common.requests.ResponseHeader;
  * A line is {"api", "version", "request"}: the request's fields by name, those left out have Kafka's defaults; records
  * are base64. The answer is {"response"}, or {"closed": true} if the broker ended the connection. {"raw"} sends the
  * bytes as they are and answers {"raw"}. Lines with the same "connection" share one; it is opened from the address "from".
+ * A "silent" line does not wait for its answer; the same line as "sent" only waits for it.
  */
 public final class Wire {
     private final String host;
@@ -91,7 +92,9 @@ public final class Wire {
         ByteBuffer body = RequestUtils.serialize(header.data(), header.headerVersion(), request, version);
         ByteBuffer frame = ByteBuffer.allocate(4 + body.remaining());
         frame.putInt(body.remaining()).put(body).flip();
-        send(frame);
+        if (!line.path("sent").asBoolean(false)) {
+            send(frame);
+        }
         if (line.path("silent").asBoolean(false)) {
             return;
         }
