@@ -36,6 +36,8 @@ use crate::wire::writer::{EncodeError, Writer};
 
 /// Version 0 knows no null list and no empty answer: it means all topics by an empty list.
 const EMPTY_MEANS_NONE_SINCE: i16 = 1;
+/// From here on an answer begins with its throttle time, which is each client's own.
+const THROTTLE_SINCE: i16 = 3;
 /// The first version that tells a missing listener from a missing leader.
 const LISTENER_ERROR_SINCE: i16 = 6;
 /// The first version whose requests carry topic ids, and the first that answers to them.
@@ -113,6 +115,10 @@ pub(crate) fn is_long(cx: &Context, body: &Body) -> bool {
 /// Answers a request that is about all topics.
 pub(crate) fn answer_all(cx: Context, body: Body, made: Made) -> Reply {
     let respond = |cx: &Context, made: &Result<Bytes, EncodeError>| match made {
+        Ok(answer) if cx.version >= THROTTLE_SINCE && !answer.is_empty() => cx.respond(|writer| {
+            writer.throttle_time(0);
+            writer.written_before(&answer.slice(size_of::<i32>()..));
+        }),
         Ok(answer) => cx.respond(|writer| writer.written_before(answer)),
         Err(source) => Reply::Close(CloseReason::Response {
             api: cx.api,
