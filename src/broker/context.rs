@@ -14,7 +14,7 @@ use bytes::BytesMut;
 use super::Broker;
 use super::admin::NoAnswer;
 use super::core::Core;
-use super::quota::{Allowance, amount};
+use super::quota::Allowance;
 use super::reply::{CloseReason, FileSlice, Holding, Reply, Response};
 use crate::controller::ControllerError;
 use crate::metadata::quota::QuotaKey;
@@ -143,7 +143,7 @@ impl Context {
         files: Vec<FileSlice>,
         body: impl FnOnce(&mut Writer),
     ) -> Reply {
-        let throttle = self.throttle(&files);
+        let throttle = self.throttle();
         let encoded = frame::encode_response(self.api, version, self.correlation_id, |writer| {
             if let Some(wait) = throttle {
                 writer.set_throttle(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX));
@@ -165,15 +165,10 @@ impl Context {
         }
     }
 
-    /// Charges for a response with these records; how long the client must wait after it.
-    fn throttle(&self, records: &[FileSlice]) -> Option<Duration> {
-        if self.api == ApiKey::Fetch {
-            if self.connection.learned.is_follower.get() {
-                return None;
-            }
-            let bytes = records.iter().map(|slice| u64::from(slice.len)).sum();
-            self.meter()
-                .charge(QuotaKey::ConsumerByteRate, amount(bytes));
+    /// How long the client must wait after this response.
+    fn throttle(&self) -> Option<Duration> {
+        if self.api == ApiKey::Fetch && self.connection.learned.is_follower.get() {
+            return None;
         }
         // The time of this request is known only once it has left: it counts for the next.
         self.meter().charge(QuotaKey::RequestPercentage, 0.0);

@@ -28,6 +28,8 @@ pub use bucket::Bucket;
 const SWEEP_FROM: usize = 1_024;
 /// Clients choose their ids: beyond this, debts are forgotten too.
 const BUCKETS_MAX: usize = 100_000;
+/// Timers and answers count milliseconds. Less stays in the bucket as a debt.
+const THROTTLE_MIN: Duration = Duration::from_millis(1);
 
 /// The buckets of one broker.
 #[derive(Debug)]
@@ -170,8 +172,7 @@ impl Allowance {
 
     /// Makes it wait at least so long from now.
     pub(super) fn throttle(&self, wait: Duration) {
-        // Timers and answers count milliseconds. Less stays in the bucket as a debt.
-        if wait >= Duration::from_millis(1) {
+        if wait >= THROTTLE_MIN {
             let until = u64::try_from((clock::uptime() + wait).as_micros()).unwrap_or(u64::MAX);
             self.until.fetch_max(until, Ordering::Relaxed);
         }
@@ -216,7 +217,7 @@ impl Meter<'_> {
     }
 
     /// The same, and makes it wait.
-    pub(super) fn charge(self, key: QuotaKey, amount: f64) {
+    pub(super) fn charge(self, key: QuotaKey, amount: f64) -> Duration {
         let wait = self.record(key, amount);
         if !wait.is_zero() {
             self.broker
@@ -225,6 +226,7 @@ impl Meter<'_> {
                 .add(u64::try_from(wait.as_millis()).unwrap_or(0));
             self.connection.allowance.throttle(wait);
         }
+        wait
     }
 }
 
@@ -240,6 +242,16 @@ impl Context {
             connection: &self.connection,
             client_id: self.client_id.as_deref(),
         }
+    }
+
+    pub(super) fn charge_fetch(&self, bytes: u64) {
+        self.meter()
+            .charge(QuotaKey::ConsumerByteRate, amount(bytes));
+    }
+
+    /// Whether the client's consumers have fetched more than their quota; if so, this connection has to wait.
+    pub(super) fn is_fetch_quota_overdrawn(&self) -> bool {
+        self.meter().charge(QuotaKey::ConsumerByteRate, 0.0) >= THROTTLE_MIN
     }
 
     /// What one fetch response of this client should hold at most, so that the wait after it is about one window.

@@ -5,9 +5,10 @@ use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::alter_client_quotas::{
     AlterClientQuotasRequest, OpData, RequestedEntityData, RequestedEntryData,
 };
+use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 
 use crate::client::Client;
-use crate::records::{PRODUCE_VERSION, batch, create, create_topic, produce_request};
+use crate::records::{PRODUCE_VERSION, batch, create, create_topic, produce, produce_request};
 use crate::sasl::{create_user, is_served, logged_in};
 use crate::{Lab, assert_says, until};
 
@@ -76,6 +77,42 @@ fn a_producer_over_its_quota_is_answered_and_then_not_read() {
         uptime().saturating_sub(sent).as_millis() >= 4_000,
         "its next request was not held back"
     );
+}
+
+/// The wait was the connection's alone: a client that connected anew for each fetch had no limit.
+#[test]
+fn a_consumer_over_its_quota_gets_nothing_on_a_new_connection_either() {
+    let lab = Lab::new();
+    let node = lab.start("PLAINTEXT", &[]);
+    let connect = || Client::connect(node.address());
+    assert_eq!(create_topic(&mut connect(), "t"), ErrorCode::None);
+    assert_eq!(
+        produce(&mut connect(), "t", 1, &batch(&[&"x".repeat(200_000)])).0,
+        ErrorCode::None
+    );
+    set(
+        &mut connect(),
+        ("user", None),
+        "consumer_byte_rate",
+        1_000.0,
+    );
+    let request = FetchRequest {
+        topics: vec![FetchTopic {
+            topic: "t".into(),
+            partitions: vec![FetchPartition {
+                partition_max_bytes: 1 << 20,
+                ..FetchPartition::default()
+            }],
+            ..FetchTopic::default()
+        }],
+        ..FetchRequest::default()
+    };
+    let fetch = || {
+        connect().call(12, &request, |response| {
+            (response.responses.len(), response.throttle_time_ms > 0)
+        })
+    };
+    assert_eq!([fetch(), fetch()], [(1, true), (0, true)]);
 }
 
 #[test]

@@ -140,6 +140,14 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
         Ok(Admission::Incremental { session, epoch }) => (Some((session, epoch)), false),
         Err(error) => return refuse(&cx, error.into()),
     };
+    if fetch.follower.is_none() && cx.is_fetch_quota_overdrawn() {
+        // As in Kafka: no records, and the time to wait. A new connection would otherwise escape it.
+        let response = FetchResponse {
+            session_id: session.map_or(0, |(session, _)| fetch_session::session_id(&session)),
+            ..FetchResponse::default()
+        };
+        return cx.respond(|writer| response.encode(writer, cx.version));
+    }
     let mut admitted = Admitted {
         fetch,
         session,
@@ -477,6 +485,9 @@ fn answer(cx: &Context, admitted: &Admitted, reading: Reading) -> Reply {
         node_endpoints,
         ..FetchResponse::default()
     };
+    if admitted.fetch.follower.is_none() {
+        cx.charge_fetch(files.iter().map(|slice| u64::from(slice.len)).sum());
+    }
     cx.respond_with(files, |writer| response.encode(writer, cx.version))
 }
 
