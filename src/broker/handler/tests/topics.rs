@@ -82,7 +82,7 @@ fn a_name_given_twice_is_answered_once() {
             .collect();
         assert_eq!(
             codes,
-            [("a", ErrorCode::InvalidRequest), ("b", ErrorCode::None)]
+            [("b", ErrorCode::None), ("a", ErrorCode::InvalidRequest)]
         );
     });
 }
