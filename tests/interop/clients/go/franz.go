@@ -75,6 +75,8 @@ func (f *franz) do(r request) (answer, error) {
 		return f.produce(ctx, r)
 	case "consume":
 		return f.consume(ctx, r)
+	case "flow":
+		return nil, startFlow(r, franzWrite, franzRead)
 	case "join":
 		var err error
 		f.member, err = joinFranz(f.bootstrap, r)

@@ -42,6 +42,7 @@ type request struct {
 	Limit      *int64            `json:"limit"`
 	Log        string            `json:"log"`
 	Offsets    map[int32]int64   `json:"offsets"`
+	flowRequest
 }
 
 type answer map[string]any

@@ -75,6 +75,8 @@ func (s *saramaDriver) do(r request) (answer, error) {
 		return s.produce(r)
 	case "consume":
 		return s.consume(r)
+	case "flow":
+		return nil, startFlow(r, saramaWrite, saramaRead)
 	case "join":
 		var err error
 		s.member, err = joinSarama(s.bootstrap, saramaConfig(s.version), r)

@@ -9,6 +9,7 @@ const { version } = require('kafkajs/package.json');
 const snappy = require('snappyjs');
 const lz4 = require('lz4-napi');
 const zstd = require('@bokuweb/zstd-wasm');
+const { Flow } = require('./flow');
 const { Member } = require('./member');
 
 const bytes = (data) => Buffer.from(data.buffer, data.byteOffset, data.byteLength);
@@ -150,6 +151,10 @@ const operations = {
 
   async delete_group({ group }) {
     await admin.deleteGroups([group]);
+  },
+
+  async flow(request) {
+    new Flow(request).run();
   },
 
   async join(request) {

@@ -10,6 +10,7 @@ from confluent_kafka.admin import (
 )
 
 import member
+from confluent_flow import ConfluentFlow
 from driver import TIMEOUT, described, line, load, serve
 
 
@@ -152,6 +153,9 @@ class Client:
 
     def delete_group(self, group):
         finish(self.client.delete_consumer_groups([group], request_timeout=TIMEOUT))
+
+    def flow(self, **request):
+        ConfluentFlow(request)
 
     def join(self, **how):
         self.member = Member(self.bootstrap, **how)

@@ -14,6 +14,7 @@ from kafka.errors import KafkaError, NoError
 
 import member
 from driver import TIMEOUT, described, line, load, serve
+from kafka_python_flow import KafkaPythonFlow
 
 
 class Client:
@@ -161,6 +162,9 @@ class Client:
         for said in self.client.delete_groups([group]).values():
             if said != "OK":
                 raise RuntimeError(said)
+
+    def flow(self, **request):
+        KafkaPythonFlow(request)
 
     def join(self, **how):
         self.member = Member(self.bootstrap, **how)

@@ -34,9 +34,7 @@ final class AdminOps implements AutoCloseable {
     private final Admin admin;
     private final GroupOps groups;
 
-    AdminOps(String bootstrap) {
-        Properties config = new Properties();
-        config.put("bootstrap.servers", bootstrap);
+    AdminOps(Properties config) {
         config.put("default.api.timeout.ms", "15000");
         config.put("request.timeout.ms", "10000");
         admin = Admin.create(config);
@@ -72,7 +70,7 @@ final class AdminOps implements AutoCloseable {
             case "log_dirs" -> logDirs(answer);
             case "quorum" -> quorum(answer);
             default -> {
-                return groups.answer(request, answer);
+                return AccessOps.answer(admin, request) || groups.answer(request, answer);
             }
         }
         return true;

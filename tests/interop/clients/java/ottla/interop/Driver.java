@@ -55,6 +55,11 @@ public final class Driver implements AutoCloseable {
                 case "consume" -> data.consume(request, answer);
                 case "join" -> member = new Member(bootstrap, request);
                 case "leave" -> member.leave();
+                case "flow" -> Flow.start(request);
+                case "log_in" -> {
+                    close();
+                    admin = new AdminOps(Security.properties(request));
+                }
                 default -> {
                     if (!admin().answer(request, answer)) {
                         answer.put("ok", false).put("unsupported", true);
@@ -71,7 +76,9 @@ public final class Driver implements AutoCloseable {
     /** Opened when it is first needed: a process that is a member of a group needs none. */
     private AdminOps admin() {
         if (admin == null) {
-            admin = new AdminOps(bootstrap);
+            Properties config = new Properties();
+            config.put("bootstrap.servers", bootstrap);
+            admin = new AdminOps(config);
         }
         return admin;
     }
