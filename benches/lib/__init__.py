@@ -1,4 +1,4 @@
-"""What the benchmarks share. They build on the helpers of tests/interop and tests/show."""
+"""What the benchmarks share. They build on the helpers of tests/interop, tests/show and tests/security."""
 
 import os
 import subprocess
@@ -12,7 +12,7 @@ TOOLS = INTEROP / "bench"
 BUILT = ROOT / "target/release"
 REPORTS = ROOT / "target/bench"
 
-sys.path += [str(ROOT / "tests/interop/lib"), str(ROOT / "tests/show"), str(TOOLS / "python")]
+sys.path += [str(ROOT / "tests/interop/lib"), str(ROOT / "tests/show"), str(ROOT / "tests/security"), str(TOOLS / "python")]
 
 
 class Failed(Exception):

@@ -52,20 +52,24 @@ def ready_topic(server: Server, partitions: int = 1, config: Sequence[str] = (),
     return topic
 
 
-def produce(server: Server, topic: str, size: int, count: int) -> Work:
-    """With the benchmark program of librdkafka, or of NATS."""
+def plain(server: Server) -> list[object]:
+    return [TOOLS / "rdkafka_performance", "-b", server.addresses]
+
+
+def produce(server: Server, topic: str, size: int, count: int, way: Sequence[object] = ()) -> Work:
+    """With the benchmark program of librdkafka, or of NATS. `way` stands for the words of `plain`."""
     if isinstance(server, Nats):
         return nats_bench(server, "pub", "async", topic, "--stream", topic, "--size", size, "--msgs", count)
     settings = [f"-X{pair}" for pair in BATCHING]
-    printed = run(TOOLS / "rdkafka_performance", "-P", "-q", "-b", server.addresses, "-t", topic, "-s", size, "-c", count, *settings)
+    printed = run(*(way or plain(server)), "-P", "-q", "-t", topic, "-s", size, "-c", count, *settings)
     return Work(count, number(rf"{count} delivered \(offset -?\d+, 0 failed\) in (\d+)ms", printed) / 1000)
 
 
-def consume(server: Server, topic: str, count: int) -> Work:
+def consume(server: Server, topic: str, count: int, way: Sequence[object] = ()) -> Work:
     if isinstance(server, Nats):
         return nats_bench(server, "ordered", "--stream", topic, "--msgs", count)
     # By default librdkafka stops fetching for a second whenever its queue is full.
-    printed = run(TOOLS / "rdkafka_performance", "-C", "-q", "-b", server.addresses, "-t", topic, "-p", 0, "-o", "beginning", "-c", count,
+    printed = run(*(way or plain(server)), "-C", "-q", "-t", topic, "-p", 0, "-o", "beginning", "-c", count,
                   "-Xfetch.queue.backoff.ms=1")
     return Work(int(number(r"(\d+) messages \(", printed)), number(r"consumed in (\d+)ms", printed) / 1000)
 

@@ -148,7 +148,7 @@ class Broker(Server):
         return ",".join(f"{number}@127.0.0.1:{port + 1}" for number, port in enumerate(self.ports, 1))
 
     def admin(self, *words: object) -> str:
-        return run(BUILT / "ottla", *words, "-b", self.addresses)
+        return run(os.environ.get("OTTLA_BIN", BUILT / "ottla"), *words, "-b", self.addresses)
 
     def create(self, partitions: int = 1, config: Sequence[str] = ()) -> str:
         def attempt() -> str:
@@ -163,7 +163,9 @@ class Ottla(Broker):
 
     def command(self, node: int, data: Path) -> list[object]:
         peers = ["--id", node + 1, "--peers", self.voters()] if self.nodes > 1 else []
-        return [os.environ.get("OTTLA_BIN", BUILT / "ottla"), "node", "start", "--listen", f"127.0.0.1:{self.ports[node]}", "--data", data,
+        has_listeners = any(pair.startswith("listeners=") for pair in self.config)
+        listen = [] if has_listeners else ["--listen", f"127.0.0.1:{self.ports[node]}"]
+        return [os.environ.get("OTTLA_BIN", BUILT / "ottla"), "node", "start", *listen, "--data", data,
                 *peers, *(f"--config={pair}" for pair in self.config)]
 
 
