@@ -9,6 +9,10 @@ pub const DEFAULT_HTTP: &str = "127.0.0.1:9644";
 
 /// Where HTTP is served, and under which names.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "settings that do not depend on each other"
+)]
 pub struct HttpConfig {
     /// Empty for every address.
     pub host: String,

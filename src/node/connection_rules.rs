@@ -48,20 +48,13 @@ pub(super) async fn follow(broker: Arc<Broker>, quota: Arc<ConnectionQuota>) {
     let (mut settings, mut versions) = (broker.live.subscribe(), broker.metadata.versions());
     let mut applied = None;
     loop {
-        let (live, image) = (
-            settings.borrow_and_update().clone(),
-            broker.metadata.image(),
-        );
-        let now = Some((live.clone(), image.quotas().digest()));
-        if applied != now {
-            applied = now;
-            if let Ok(rules) =
-                tokio::task::spawn_blocking(move || resolve(&live, image.quotas())).await
-            {
-                quota.set(rules);
-            }
-        } else {
-            drop(image);
+        let live = settings.borrow_and_update().clone();
+        let quotas = broker.metadata.load().quotas().clone();
+        let now = (live.clone(), quotas.digest());
+        if applied.replace(now.clone()) != Some(now)
+            && let Ok(rules) = tokio::task::spawn_blocking(move || resolve(&live, &quotas)).await
+        {
+            quota.set(rules);
         }
         let changed = tokio::select! {
             changed = settings.changed() => changed,

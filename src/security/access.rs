@@ -44,6 +44,7 @@ pub struct Denial {
 
 /// What a node tells `ottla acl check` and `ottla cluster upgrade` about its access control.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "the fields of a JSON object")]
 pub struct AccessStatus {
     pub has_authorizer: bool,
     pub is_enforced: bool,

@@ -135,9 +135,8 @@ impl Issuer {
             Source::Url(uri, tls) => (uri, tls),
         };
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let port = uri
-            .port_u16()
-            .unwrap_or(if tls.is_some() { 443 } else { 80 });
+        let usual = if tls.is_some() { 443 } else { 80 };
+        let port = uri.port_u16().unwrap_or(usual);
         let socket = TcpStream::connect((host, port)).await?;
         let body = match tls {
             Some(tls) => {

@@ -118,7 +118,7 @@ impl Contents {
                     .extend(store.entries().filter_map(|(_, entry)| match entry {
                         KeyStoreEntry::Certificate(certificate) => Some(der(certificate)),
                         KeyStoreEntry::PrivateKeyChain(_) | KeyStoreEntry::Secret(_) => None,
-                    }))
+                    }));
             }
         }
         Ok(())

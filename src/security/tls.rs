@@ -112,7 +112,7 @@ impl<T> Tls<T> {
                     tracing::info!("{role}: new certificates are in use");
                 }
                 Err(error) => {
-                    tracing::warn!("{role}: the previous certificates stay in use: {error}")
+                    tracing::warn!("{role}: the previous certificates stay in use: {error}");
                 }
             }
         }

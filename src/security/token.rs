@@ -211,7 +211,7 @@ fn check(claims: &Value, config: &TokenConfig, now: WallMillis) -> Result<Claims
         let audience = required("aud")?;
         let named = audience
             .as_array()
-            .map_or(std::slice::from_ref(audience), Vec::as_slice);
+            .map_or_else(|| std::slice::from_ref(audience), Vec::as_slice);
         if !named
             .iter()
             .any(|one| config.audiences.iter().any(|expected| one == expected))

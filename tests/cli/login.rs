@@ -1,7 +1,7 @@
 //! TLS and logins of the commands, and what they say when a listener wants something else.
 
 use std::io::Read as _;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -21,10 +21,13 @@ fn assert_refused(lab: &Secured, flags: &str, words: &[&str]) {
         "produce t",
         "group describe g",
     ] {
-        let began = Instant::now();
+        let began = ottla::clock::mono();
         let done = lab.try_with(&format!("{command} --timeout 60s {flags}"), &[], b"a\n");
         done.assert_failed(words);
-        assert!(began.elapsed() < Duration::from_secs(30), "{command}");
+        assert!(
+            ottla::clock::mono().since(began) < Duration::from_secs(30),
+            "{command}"
+        );
     }
 }
 

@@ -493,11 +493,7 @@ mod tests {
     const ID: Uuid = Uuid::from_u128(7);
 
     fn reader(index: i32, position: i64) -> Reader {
-        let client = Client::new(
-            Vec::new(),
-            Duration::from_secs(30),
-            std::sync::Arc::default(),
-        );
+        let client = Client::new(Vec::new(), Duration::from_secs(30), Arc::default());
         let level = Isolation::ReadUncommitted;
         let mut reader = Reader::of_member(client, level, Metadata::default(), At::Latest);
         reader.read(("t".into(), index), Cursor::new(position, None));

@@ -37,8 +37,8 @@ pub(in crate::cli) struct NewPassword {
     /// Whose password it is
     name: String,
     /// A file with the new password [default: the standard input, or a prompt]
-    #[arg(long, value_name = "FILE")]
-    new_password_file: Option<PathBuf>,
+    #[arg(long = "new-password-file", value_name = "FILE")]
+    file: Option<PathBuf>,
     /// The user logs in with this one only: SCRAM-SHA-256 or SCRAM-SHA-512 [default: both]
     #[arg(long, value_name = "NAME", value_parser = scram)]
     new_mechanism: Option<ScramHash>,
@@ -104,7 +104,7 @@ impl NewPassword {
     }
 
     fn read(&self) -> Result<Secret> {
-        let password = match &self.new_password_file {
+        let password = match &self.file {
             Some(path) => read_secret(path)?,
             None if std::io::stdin().is_terminal() => {
                 let password = prompt(&format!("New password of {}: ", self.name))?;

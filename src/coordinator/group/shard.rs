@@ -28,6 +28,7 @@ pub struct BatchId(u64);
 
 /// What happens to a shard.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly every event is a request")]
 pub enum Event {
     /// Somebody asks.
     Ask(AskId, Request),
