@@ -17,6 +17,7 @@ pub mod peer;
 mod sendfile;
 mod session;
 mod stopwatch;
+mod strangers;
 mod stream;
 
 pub use by_ip::{ConnectionQuota, ConnectionRules};

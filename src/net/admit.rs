@@ -2,10 +2,9 @@
 //!
 //! - A2: the service sees nothing but `ApiVersions` before both are done.
 //! - Strangers take nothing from those who are served. They have no share of the memory for requests, and handshakes run on another thread.
-//! - They are bounded in time, in bytes and in number: when there are too many, the one that has taken longest is closed.
+//! - They are bounded in time, in bytes and in number: see [`Strangers`].
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +12,12 @@ use std::time::Duration;
 use bytes::{BufMut as _, BytesMut};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 
 use super::buffer::SMALL;
 use super::connection::End;
 use super::session::Session;
+use super::strangers::{Place, Strangers};
 use super::stream::{ReadAhead, Stream};
 use crate::broker::reply::{CloseReason, Reply, Service};
 use crate::security::users::Refusal;
@@ -36,10 +36,7 @@ const LONG_FRAME_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct Admission {
     policy: Arc<Policy>,
-    count_max: usize,
-    /// By arrival. Dropping the sender closes the connection.
-    waiting: RefCell<BTreeMap<u64, oneshot::Sender<()>>>,
-    arrivals: Cell<u64>,
+    strangers: Strangers,
     long_frames: Semaphore,
 }
 
@@ -57,9 +54,7 @@ impl Admission {
     pub(super) fn new(policy: Arc<Policy>, count_max: usize) -> Self {
         Self {
             policy,
-            count_max,
-            waiting: RefCell::default(),
-            arrivals: Cell::new(0),
+            strangers: Strangers::new(count_max),
             long_frames: Semaphore::new(LONG_FRAMES_MAX),
         }
     }
@@ -67,7 +62,7 @@ impl Admission {
     /// Tells `service` who the client is.
     pub(super) async fn admit(
         &self,
-        socket: TcpStream,
+        (socket, address): (TcpStream, IpAddr),
         service: &mut impl Service,
     ) -> Result<Admitted, End> {
         let session = Session::new(&self.policy);
@@ -75,22 +70,13 @@ impl Admission {
             let stream = Stream::Plain(socket);
             return Ok(Admitted { stream, session });
         }
-        let arrival = self.arrivals.replace(self.arrivals.get() + 1);
-        let (place, displaced) = oneshot::channel();
-        {
-            let mut waiting = self.waiting.borrow_mut();
-            if waiting.len() >= self.count_max {
-                waiting.pop_first();
-            }
-            waiting.insert(arrival, place);
-        }
+        let (mut place, displaced) = self.strangers.enter(address);
         // Boxed: a connection's task would otherwise keep room for a handshake for as long as it lives.
         let stream = tokio::select! {
-            stream = Box::pin(self.authenticate(socket, session.as_ref(), service)) => stream,
+            stream = Box::pin(self.authenticate(socket, session.as_ref(), service, &mut place)) => stream,
             () = tokio::time::sleep(WITHIN) => Err(refused(format!("no handshake and login within {} s", WITHIN.as_secs()))),
-            _ = displaced => Err(refused("too many connections have not finished their handshake and login, and this is the oldest")),
+            _ = displaced => Err(refused("too many connections have not finished their handshake and login")),
         };
-        self.waiting.borrow_mut().remove(&arrival);
         let coming = session
             .as_ref()
             .and_then(|session| session.coming_refusal());
@@ -103,10 +89,11 @@ impl Admission {
         socket: TcpStream,
         session: Option<&Rc<Session>>,
         service: &mut impl Service,
+        place: &mut Place<'_>,
     ) -> Result<Stream, End> {
         let (mut stream, certified) = self.encrypt(socket).await?;
         if let Some(session) = session.filter(|session| session.is_pending()) {
-            self.log_in(&mut stream, session, service).await?;
+            self.log_in(&mut stream, session, service, place).await?;
         } else {
             let principal = certified.unwrap_or_else(|| principal::ANONYMOUS.into());
             self.policy
@@ -153,8 +140,10 @@ impl Admission {
         stream: &mut Stream,
         session: &Rc<Session>,
         service: &mut impl Service,
+        place: &mut Place<'_>,
     ) -> Result<(), End> {
         loop {
+            place.advance();
             let frame = self.read_frame(stream).await?;
             let reply = session
                 .intercept(&frame)

@@ -169,7 +169,7 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
         match take_over(socket, config.guard.silence_max) {
             Ok(socket) => {
                 let life = live(
-                    (socket, delay),
+                    (socket, peer, delay),
                     service(peer),
                     (admission.clone(), shared.clone()),
                     stopping,
@@ -197,7 +197,7 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
 
 /// The life of one connection, which begins after `delay`.
 async fn live<S: Service>(
-    (socket, delay): (tokio::net::TcpStream, Duration),
+    (socket, peer, delay): (tokio::net::TcpStream, SocketAddr, Duration),
     mut service: S,
     (admission, shared): (Rc<Admission>, Rc<Shared>),
     stopping: OwnedNotified,
@@ -207,7 +207,7 @@ async fn live<S: Service>(
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
-        admission.admit(socket, &mut service).await
+        admission.admit((socket, peer.ip()), &mut service).await
     };
     let admitted = tokio::select! {
         biased;

@@ -1,0 +1,125 @@
+//! The connections of one core that are in their handshake or login, and which of them goes when there are too many.
+//!
+//! It is one of the address that has the most, so a flood displaces its own. Of those it is the one that has not advanced for longest.
+
+use std::cell::RefCell;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+
+use tokio::sync::oneshot;
+
+#[derive(Debug)]
+pub(super) struct Strangers {
+    count_max: usize,
+    table: RefCell<Table>,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    /// By address, then by ticket. Dropping a sender closes its connection. No address has an empty map.
+    waiting: HashMap<IpAddr, BTreeMap<u64, oneshot::Sender<()>>>,
+    count: usize,
+    last_ticket: u64,
+}
+
+/// One connection's place, until this is dropped.
+#[derive(Debug)]
+pub(super) struct Place<'a> {
+    table: &'a RefCell<Table>,
+    address: IpAddr,
+    ticket: u64,
+}
+
+impl Strangers {
+    pub(super) fn new(count_max: usize) -> Self {
+        let table = RefCell::default();
+        Self { count_max, table }
+    }
+
+    /// A place, and what resolves if the connection loses it to another.
+    pub(super) fn enter(&self, address: IpAddr) -> (Place<'_>, oneshot::Receiver<()>) {
+        let mut table = self.table.borrow_mut();
+        if table.count >= self.count_max {
+            let oldest = table.waiting.iter().filter_map(|(address, places)| {
+                Some((
+                    places.len(),
+                    Reverse(*places.first_key_value()?.0),
+                    *address,
+                ))
+            });
+            if let Some((_, Reverse(ticket), address)) = oldest.max() {
+                table.remove(address, ticket);
+            }
+        }
+        let (sender, displaced) = oneshot::channel();
+        let ticket = table.insert(address, sender);
+        (
+            Place {
+                table: &self.table,
+                address,
+                ticket,
+            },
+            displaced,
+        )
+    }
+}
+
+impl Table {
+    fn insert(&mut self, address: IpAddr, sender: oneshot::Sender<()>) -> u64 {
+        self.last_ticket += 1;
+        self.count += 1;
+        self.waiting
+            .entry(address)
+            .or_default()
+            .insert(self.last_ticket, sender);
+        self.last_ticket
+    }
+
+    fn remove(&mut self, address: IpAddr, ticket: u64) -> Option<oneshot::Sender<()>> {
+        let places = self.waiting.get_mut(&address)?;
+        let sender = places.remove(&ticket)?;
+        if places.is_empty() {
+            self.waiting.remove(&address);
+        }
+        self.count -= 1;
+        Some(sender)
+    }
+}
+
+impl Place<'_> {
+    /// The connection has taken a step.
+    pub(super) fn advance(&mut self) {
+        let mut table = self.table.borrow_mut();
+        if let Some(sender) = table.remove(self.address, self.ticket) {
+            self.ticket = table.insert(self.address, sender);
+        }
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        self.table.borrow_mut().remove(self.address, self.ticket);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A login was closed half way, because a flood from elsewhere had made it the oldest.
+    #[test]
+    fn a_flood_displaces_its_own_and_those_that_stand_still() {
+        let strangers = Strangers::new(3);
+        let (client, flood) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
+        let mut all = [client, flood, flood].map(|address| strangers.enter(address));
+        all[1].0.advance();
+        let _next = strangers.enter(flood);
+        let is_displaced = all.each_mut().map(|(_, displaced)| {
+            displaced.try_recv() == Err(oneshot::error::TryRecvError::Closed)
+        });
+        assert_eq!(is_displaced, [false, false, true]);
+        drop(all);
+        assert_eq!(strangers.table.borrow().count, 1);
+    }
+}
