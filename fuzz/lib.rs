@@ -1,8 +1,23 @@
-//! The codec and the quorum's formats alone, under the names of the crates that they are part of: the
+//! The codec, the quorum's formats and the readers of logins alone, under the names of the crates that they are part of: the
 //! dependencies of the rest would take minutes to build with instrumentation and are not fuzzed.
 
 #[path = "../src/wire/mod.rs"]
 pub mod wire;
+
+// `security`, of which these modules read what strangers send.
+#[path = "security.rs"]
+pub mod security;
+#[path = "../src/config/sasl/token.rs"]
+mod token_config;
+pub mod config {
+    pub mod sasl {
+        pub use crate::token_config::TokenConfig;
+    }
+}
+#[path = "../src/metadata"]
+pub mod metadata {
+    pub mod credential;
+}
 
 // `raft/`, of which only these modules read bytes.
 #[path = "../raft/src/archive.rs"]
