@@ -212,8 +212,11 @@ impl StaticConfig {
         if let Some(path) = &sources.file {
             let pairs = file::read(path)?;
             config.empty_file = pairs.is_empty().then(|| path.clone());
-            for (key, value) in pairs {
-                config.give(&key, &value, Origin::File(path.clone()))?;
+            let mut previous = "";
+            for (key, value) in &pairs {
+                let given = config.give(key, value, Origin::File(path.clone()));
+                given.map_err(|error| without_secret(error, previous, path))?;
+                previous = key;
             }
         }
         for prefix in [KAFKA, KAFKA_OF_BITNAMI, OTTLA] {
@@ -307,9 +310,12 @@ impl StaticConfig {
         }
         let text = match key {
             Some(key) => normalise(&key, value, &origin)?,
-            None if is_tolerated(name) => value.to_owned(),
+            None if is_tolerated(name) && suggest::access_key(name, value).is_none() => {
+                value.to_owned()
+            }
             None => {
-                let suggestion = suggest::broker_key(name);
+                let suggestion =
+                    suggest::access_key(name, value).or_else(|| suggest::broker_key(name));
                 return Err(ConfigError::UnknownKey {
                     key: name.to_owned(),
                     origin,
@@ -337,7 +343,9 @@ impl StaticConfig {
 
     fn give_env(&mut self, prefix: &str, rest: &str, value: &str) -> Result<(), ConfigError> {
         let key = env_key(rest);
-        let is_known = broker_keys::find(&key).is_some() || is_tolerated(&key);
+        let is_known = broker_keys::find(&key).is_some()
+            || is_tolerated(&key)
+            || suggest::access_key(&key, value).is_some();
         // KAFKA_OPTS, KAFKA_HEAP_OPTS and many more are set by images and mean nothing here.
         let is_kafkas = prefix.starts_with(KAFKA);
         if !is_known && (is_kafkas || NOT_KEYS.contains(&rest) || is_service_link(rest)) {
@@ -348,6 +356,30 @@ impl StaticConfig {
         }
         self.give(&key, value, Origin::Env(format!("{prefix}{rest}")))
     }
+}
+
+/// A secret that runs over its line, or lacks its `=`, is read as a key. The error must not repeat it.
+fn without_secret(error: ConfigError, previous: &str, path: &Path) -> ConfigError {
+    let ConfigError::UnknownKey {
+        key, suggestion, ..
+    } = &error
+    else {
+        return error;
+    };
+    let is_secret =
+        |name: &&str| broker_keys::find_given(name).is_some_and(|key| key.is_sensitive());
+    let mut beginnings = (0..key.len().min(256)).filter_map(|end| key.get(..end));
+    let reason = if let Some(name) = beginnings.find(is_secret) {
+        format!("{name} is not followed by =")
+    } else if is_secret(&previous) && suggestion.is_none() {
+        format!(
+            "the line after {previous} has no known key: if the value goes on there, end its lines with \\ and no blank"
+        )
+    } else {
+        return error;
+    };
+    let path = path.to_owned();
+    ConfigError::Syntax { path, reason }
 }
 
 fn normalise(key: &ConfigKey, value: &str, origin: &Origin) -> Result<String, ConfigError> {
@@ -531,6 +563,49 @@ mod tests {
                 .contains("did you mean min.insync.replicas?"),
             "{error}"
         );
+    }
+
+    /// The node started, and let everybody in.
+    #[test]
+    fn a_typo_in_a_key_that_restricts_access_is_never_ignored() {
+        let (acls, certificates) = ("authorizer.class.name", "listener.name.ssl.ssl.client.auth");
+        for (typo, meant) in [
+            ("authorizer.classname", acls),
+            ("authorizer.class", acls),
+            (
+                "listener.name.a.b.ssl.client.auth",
+                "listener.name.a_b.ssl.client.auth",
+            ),
+            ("listener.name.ssl.ssl.client.aut", certificates),
+            ("listener.name.ssl.client.auth", certificates),
+            ("listener.name.SSL.ssl.client.auth", certificates),
+        ] {
+            let error = read(&[(typo, "required")], &[], "")
+                .unwrap_err()
+                .to_string();
+            assert!(error.ends_with(&format!("mean {meant}?")), "{error}");
+            assert!(read(&[(meant, "required")], &[], "").is_ok());
+        }
+        for typo in ["KAFKA_AUTHORISER_CLASS_NAME", "KAFKA_SSL_CLIENT_AUHT"] {
+            assert!(read(&[], &[(typo, "required")], "").is_err(), "{typo}");
+            assert!(read(&[], &[(typo, "none")], "").is_ok(), "{typo}");
+        }
+    }
+
+    #[test]
+    fn a_secret_that_is_read_as_a_key_is_not_repeated() {
+        for (file, named) in [
+            ("ssl.keystore.password=\nSECRET\n", "ssl.keystore.password"),
+            ("ssl.keystore.passwordSECRET\n", "ssl.keystore.password"),
+            ("ssl.keystore.key=-----BEGIN\nSECRET\n", "ssl.keystore.key"),
+            ("ssl.key.password=SECRET\nlog.dirz=/a\n", "log.dirs?"),
+        ] {
+            let error = read(&[], &[], file).unwrap_err().to_string();
+            assert!(
+                error.contains(named) && !error.contains("SECRET"),
+                "{error}"
+            );
+        }
     }
 
     #[test]

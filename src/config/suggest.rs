@@ -1,6 +1,11 @@
 //! The key that a typo probably meant.
 
+use crate::config::security_keys::LISTENER_PREFIX;
 use crate::config::{broker_keys, topic_keys};
+
+/// The keys without which a node lets in more than its operator meant, and no client notices.
+const AUTHORIZER: &str = "authorizer.class.name";
+const CLIENT_AUTH: &str = "ssl.client.auth";
 
 /// What an error message adds when a key was probably meant.
 pub(super) fn hint(suggestion: Option<&str>) -> String {
@@ -16,6 +21,31 @@ pub(super) fn broker_key(typo: &str) -> Option<String> {
         return Some(synonym.broker.to_owned());
     }
     nearest(typo, broker_keys::all().into_iter().map(|key| key.name))
+}
+
+/// The key that turns on ACLs or client certificates, if `name` is a misspelling of it. Such a name is not ignored, unless its
+/// value turns nothing on.
+pub(super) fn access_key(name: &str, value: &str) -> Option<String> {
+    if matches!(value.trim(), "" | "none") {
+        return None;
+    }
+    let meant = if let Some(rest) = name.strip_prefix(LISTENER_PREFIX) {
+        let scope = rest
+            .strip_suffix(CLIENT_AUTH)
+            .and_then(|scope| scope.strip_suffix('.'));
+        let (listener, key) = scope
+            .map(|scope| (scope, CLIENT_AUTH))
+            .or_else(|| rest.split_once('.'))?;
+        let is_meant = key == "client.auth" || nearest(key, [CLIENT_AUTH].into_iter()).is_some();
+        // An underscore in a variable's name has become a dot.
+        let listener = listener.to_ascii_lowercase().replace('.', "_");
+        is_meant.then(|| format!("{LISTENER_PREFIX}{listener}.{CLIENT_AUTH}"))?
+    } else if name == "authorizer.class" {
+        AUTHORIZER.to_owned()
+    } else {
+        nearest(name, [AUTHORIZER, CLIENT_AUTH].into_iter())?
+    };
+    (meant != name).then_some(meant)
 }
 
 /// The nearest topic key.
