@@ -43,7 +43,16 @@ impl Stored {
     }
 }
 
-type Build<T> = fn(&TlsConfig, &Stored) -> Result<T, SetupError>;
+/// What is done about an own certificate that has expired.
+#[derive(Clone, Copy)]
+enum Expired {
+    /// At the start: the node's other listeners are still of use.
+    Warn,
+    /// In place of one that is in use.
+    Refuse,
+}
+
+type Build<T> = fn(&TlsConfig, &Stored, Expired) -> Result<T, SetupError>;
 
 /// A configuration of rustls, and where it came from.
 pub struct Tls<T> {
@@ -84,7 +93,7 @@ impl<T> Tls<T> {
     fn load(config: &TlsConfig, build: Build<T>) -> Result<Arc<Self>, SetupError> {
         let first = Stored::read(config)?;
         Ok(Arc::new(Self {
-            current: ArcSwap::from_pointee(build(config, &first)?),
+            current: ArcSwap::from_pointee(build(config, &first, Expired::Warn)?),
             config: config.clone(),
             build,
             first,
@@ -106,7 +115,7 @@ impl<T> Tls<T> {
                 continue;
             }
             seen = stored.as_ref().ok().cloned();
-            match stored.and_then(|stored| (self.build)(&self.config, &stored)) {
+            match stored.and_then(|stored| (self.build)(&self.config, &stored, Expired::Refuse)) {
                 Ok(built) => {
                     self.current.store(Arc::new(built));
                     tracing::info!("{role}: new certificates are in use");
@@ -119,7 +128,11 @@ impl<T> Tls<T> {
     }
 }
 
-fn server(config: &TlsConfig, stored: &Stored) -> Result<ServerConfig, SetupError> {
+fn server(
+    config: &TlsConfig,
+    stored: &Stored,
+    expired: Expired,
+) -> Result<ServerConfig, SetupError> {
     let provider = provider(config)?;
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&versions(config))
@@ -133,13 +146,17 @@ fn server(config: &TlsConfig, stored: &Stored) -> Result<ServerConfig, SetupErro
         );
         builder.with_client_cert_verifier(Arc::new(trust))
     };
-    let mut server = builder.with_cert_resolver(identity(config, stored, &provider)?);
+    let mut server = builder.with_cert_resolver(identity(config, stored, &provider, expired)?);
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
     Ok(server)
 }
 
-fn client(config: &TlsConfig, stored: &Stored) -> Result<ClientConfig, SetupError> {
+fn client(
+    config: &TlsConfig,
+    stored: &Stored,
+    expired: Expired,
+) -> Result<ClientConfig, SetupError> {
     let provider = provider(config)?;
     let trust = ServerTrust::new(trusted(config, stored)?, config.verifies_host);
     let builder = ClientConfig::builder_with_provider(provider.clone())
@@ -150,7 +167,7 @@ fn client(config: &TlsConfig, stored: &Stored) -> Result<ClientConfig, SetupErro
     let mut client = if config.identity.is_empty() {
         builder.with_no_client_auth()
     } else {
-        builder.with_client_cert_resolver(identity(config, stored, &provider)?)
+        builder.with_client_cert_resolver(identity(config, stored, &provider, expired)?)
     };
     client.resumption = rustls::client::Resumption::disabled();
     Ok(client)
@@ -188,6 +205,7 @@ fn identity(
     config: &TlsConfig,
     stored: &Stored,
     provider: &CryptoProvider,
+    expired: Expired,
 ) -> Result<Arc<SingleCertAndKey>, SetupError> {
     let purpose = Purpose::Identity {
         store_password: config.identity_password.as_ref(),
@@ -223,10 +241,11 @@ fn identity(
     }
     let end = own.validity().not_after;
     if end.timestamp() < clock::wall().as_millis() / 1000 {
-        tracing::warn!(
-            "the certificate in {} has expired on {end}",
-            stores.join(" with ")
-        );
+        let error = problem(&format!("has a certificate that expired on {end}"));
+        match expired {
+            Expired::Warn => tracing::warn!("{error}"),
+            Expired::Refuse => return Err(error),
+        }
     }
     Ok(Arc::new(
         CertifiedKey::new(contents.certificates, key).into(),

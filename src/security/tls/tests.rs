@@ -100,3 +100,18 @@ fn a_store_that_cannot_work_says_what_it_lacks() {
         assert!(error.contains(said), "{error}");
     }
 }
+
+/// It replaced a certificate that worked.
+#[test]
+fn an_expired_certificate_starts_a_node_and_renews_nothing() {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+    params.not_after = rcgen::date_time_ymd(2020, 1, 1);
+    let pem = params.self_signed(&key).unwrap().pem() + &key.serialize_pem();
+    assert_eq!(load(pem.as_bytes(), None), Ok(()));
+    let given = |key: &str| (key == "ssl.keystore.location").then(|| "node.pem".to_owned());
+    let config = TlsConfig::resolve(&Lookup::new(&given)).unwrap();
+    let (identity, trust) = (vec![pem.into_bytes()], None);
+    let error = server(&config, &Stored { identity, trust }, Expired::Refuse).unwrap_err();
+    assert!(error.to_string().contains("expired on Jan"), "{error}");
+}
