@@ -83,6 +83,9 @@ impl Selection {
         let mut acls = BTreeSet::new();
         for (resource_type, pattern_type, name) in self.resources() {
             check_name(pattern_type, name)?;
+            if resource_type == ResourceType::Topic && name.contains(',') {
+                bail!("no topic has a comma in its name: repeat --topic for each of {name}");
+            }
             let operations = self.operations(resource_type);
             if operations.is_empty() {
                 bail!("--group goes with --consumer, and --transactional-id with --producer");

@@ -20,6 +20,13 @@ pub(super) fn principal(text: &str) -> Result<String, &'static str> {
     if name.is_empty() {
         return Err("expected a user's name, or * for everybody");
     }
+    if name.trim() != name {
+        return Err("the blank would be part of the name: leave it out");
+    }
+    // The subject of a certificate has commas too.
+    if name == text && name.contains(',') && !name.contains('=') {
+        return Err("repeat the flag for each user; a name that has a comma is written User:NAME");
+    }
     Ok(principal::of_user(name).to_string())
 }
 
@@ -88,10 +95,13 @@ mod tests {
             ("CN=a,O=b:c", "User:CN=a,O=b:c"),
             ("system:serviceaccount:a", "User:system:serviceaccount:a"),
             ("Group:staff", "Group:staff"),
+            ("User:a,b", "User:a,b"),
         ] {
             assert_eq!(principal(text).unwrap(), meant);
         }
-        assert!(principal("").is_err() && principal("User:").is_err());
+        for wrong in ["", "User:", "User: alice", "alice,bob"] {
+            assert!(principal(wrong).is_err(), "{wrong}");
+        }
     }
 
     #[test]
