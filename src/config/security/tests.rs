@@ -156,7 +156,8 @@ fn ports_beyond_loopback_without_authentication_are_named() {
 
 #[test]
 fn an_authorizer_of_any_class_is_enforced() {
-    let config = load("authorizer.class.name=com.example.Own\nsuper.users=User:a; b").unwrap();
+    let config =
+        load("authorizer.class.name=com.example.Own\nsuper.users=User:a,User:c; b").unwrap();
     assert_eq!(
         config
             .security
@@ -169,7 +170,9 @@ fn an_authorizer_of_any_class_is_enforced() {
     );
     let warnings = config.security_warnings().concat();
     assert!(
-        warnings.contains("com.example.Own") && warnings.contains("write User:b"),
+        ["com.example.Own", "write User:b", "put ; between"]
+            .iter()
+            .all(|part| warnings.contains(part)),
         "{warnings}"
     );
     assert_eq!(

@@ -119,6 +119,13 @@ impl NodeConfig {
         warnings.extend(
             odd.map(|name| format!("super.users: {name} matches nobody; write User:{name}")),
         );
+        let joined = authorizer
+            .super_users
+            .iter()
+            .filter(|name| name.contains(",User:"));
+        warnings.extend(
+            joined.map(|name| format!("super.users: {name} is one name; put ; between users")),
+        );
         let mut listeners = security.listeners.iter();
         let inter_broker = listeners.find(|listener| listener.name == self.inter_broker_listener);
         let is_anonymous =
