@@ -598,7 +598,7 @@ mod tests {
             ("ssl.keystore.password=\nSECRET\n", "ssl.keystore.password"),
             ("ssl.keystore.passwordSECRET\n", "ssl.keystore.password"),
             ("ssl.keystore.key=-----BEGIN\nSECRET\n", "ssl.keystore.key"),
-            ("ssl.key.password=SECRET\nlog.dirz=/a\n", "log.dirs?"),
+            ("ssl.key.password=SECRET\nlog.dirss=/a\n", "log.dirs?"),
         ] {
             let error = read(&[], &[], file).unwrap_err().to_string();
             assert!(
