@@ -480,10 +480,12 @@ fn settings_are_called_used_if_somebody_reads_them() {
         "src/config/topic_keys.rs",
         "src/config/source.rs",
     ];
+    /// Reads a client's properties, some of which have the names of a broker's.
+    const CLIENT: &str = "src/cli/credentials.rs";
     let sources = sources(&["src"]);
-    let readers = sources
-        .iter()
-        .filter(|(path, _)| !TABLES.contains(&path.as_str()) && !is_test_file(path));
+    let readers = sources.iter().filter(|(path, _)| {
+        !TABLES.contains(&path.as_str()) && path.as_str() != CLIENT && !is_test_file(path)
+    });
     let code: String = readers.map(|(_, text)| production_part(text)).collect();
     let mut found = Vec::new();
     for key in ottla::config::broker_keys::all() {
