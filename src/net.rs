@@ -11,6 +11,7 @@ pub mod connection;
 mod core;
 pub mod dial;
 mod listener;
+mod low_water;
 mod output;
 mod pace;
 pub mod peer;

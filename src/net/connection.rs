@@ -540,6 +540,7 @@ impl<S: Service> Connection<S> {
             return Ok(Poll::Pending);
         }
         if self.stream.poll_read_ready(cx)?.is_pending() {
+            self.stream.wait_for(self.missing(), cx)?;
             return Ok(Poll::Pending);
         }
         let room = self.make_room();
@@ -559,6 +560,13 @@ impl<S: Service> Connection<S> {
             self.end = Some(End::LeftInFrame);
         }
         Ok(Poll::Ready(count))
+    }
+
+    /// Bytes that the frame in the buffer still lacks; 0 while its size is not known.
+    fn missing(&self) -> usize {
+        let size = frame::announced_size(&self.buffer, self.shared.limits.frame_bytes);
+        let whole = size.ok().flatten().map_or(0, |size| SIZE_BYTES + size);
+        whole.saturating_sub(self.buffer.len())
     }
 
     /// Whether the next frame is incomplete and may come in.

@@ -10,6 +10,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
 use super::buffer::SMALL;
+use super::low_water::LowWater;
 use super::sendfile;
 
 #[derive(Debug)]
@@ -58,6 +59,13 @@ impl Stream {
                 read => read,
             }),
         }
+    }
+
+    /// Says that nothing could be read, and that the frame which is coming in lacks so many bytes.
+    pub(super) fn wait_for(&mut self, missing: usize, cx: &mut Context<'_>) -> io::Result<()> {
+        let Self::Tls(tls) = self else { return Ok(()) };
+        let (ahead, _) = tls.get_mut();
+        ahead.low_water.wait_for(&ahead.socket, missing, cx)
     }
 
     /// Whether bytes that were written have not reached the socket yet: [`Stream::poll_write_ready`] sends them.
@@ -147,12 +155,16 @@ impl AsyncWrite for Stream {
 pub(super) struct ReadAhead {
     socket: TcpStream,
     received: BytesMut,
+    low_water: LowWater,
 }
 
 impl ReadAhead {
     pub(super) fn new(socket: TcpStream) -> Self {
-        let received = BytesMut::new();
-        Self { socket, received }
+        Self {
+            socket,
+            received: BytesMut::new(),
+            low_water: LowWater::default(),
+        }
     }
 }
 
@@ -162,12 +174,15 @@ impl AsyncRead for ReadAhead {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Self { socket, received } = self.get_mut();
+        let Self {
+            socket, received, ..
+        } = self.get_mut();
         if received.is_empty() {
             let mut room = std::mem::take(received);
             ready!(socket.poll_read_ready(cx))?;
             room.reserve(SMALL);
-            ready!(poll_socket(socket, cx, &mut room))?;
+            // Takes a short read for the end of what is there, and so leaves the next packets to gather.
+            ready!(pin!(socket.read_buf(&mut room)).poll(cx))?;
             *received = room;
         }
         let count = received.len().min(buffer.remaining());

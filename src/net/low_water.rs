@@ -1,0 +1,124 @@
+//! Waits for a large part of a long frame, instead of waking for each packet (`SO_RCVLOWAT`).
+//!
+//! A TLS client may send a batch as a thousand small records. Reading each as it comes costs more than decrypting it.
+//!
+//! - The mark is never above what is certain to come, so the end of a frame is never waited for.
+//! - What a slow client sends is read within [`PATIENCE`], so its progress is seen.
+
+use std::io;
+use std::os::fd::AsRawFd;
+use std::pin::Pin;
+use std::task::Context;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::time::{Instant, Sleep};
+
+/// The longest TLS record. So much of what is missing may be with rustls already, in a record that is incomplete.
+const RECORD_MAX: usize = 5 + (16 << 10) + 2048;
+/// What is read at once should still be in the processor's cache.
+const MARK_MAX: usize = 256 << 10;
+const PATIENCE: Duration = Duration::from_millis(20);
+
+/// The low-water mark of one socket.
+#[derive(Debug, Default)]
+pub(super) struct LowWater {
+    /// 0 is the system's default: any byte.
+    mark: usize,
+    /// What was missing at the last wait, and when the mark stops holding bytes back.
+    waiting: Option<(usize, Pin<Box<Sleep>>)>,
+}
+
+impl LowWater {
+    /// To be called whenever the socket has nothing to read, with the bytes of plaintext that the frame still lacks.
+    pub(super) fn wait_for(
+        &mut self,
+        socket: &TcpStream,
+        missing: usize,
+        cx: &mut Context<'_>,
+    ) -> io::Result<()> {
+        let wanted = missing.saturating_sub(RECORD_MAX).min(MARK_MAX);
+        let mark = if wanted < RECORD_MAX {
+            self.waiting = None;
+            0
+        } else if self.is_patient(missing, cx) {
+            wanted
+        } else {
+            0
+        };
+        if mark != self.mark {
+            // Linux signals at once if the new mark is reached already.
+            set_mark(socket, mark)?;
+            self.mark = mark;
+        }
+        Ok(())
+    }
+
+    /// Whether the last progress was a moment ago.
+    fn is_patient(&mut self, missing: usize, cx: &mut Context<'_>) -> bool {
+        let begin = || (missing, Box::pin(tokio::time::sleep(PATIENCE)));
+        let (before, timer) = self.waiting.get_or_insert_with(begin);
+        if *before != missing {
+            *before = missing;
+            timer.as_mut().reset(Instant::now() + PATIENCE);
+        }
+        timer.as_mut().poll(cx).is_pending()
+    }
+}
+
+#[expect(unsafe_code, reason = "neither rustix nor socket2 has this option")]
+fn set_mark(socket: &TcpStream, mark: usize) -> io::Result<()> {
+    let value = libc::c_int::try_from(mark.max(1)).map_err(io::Error::other)?;
+    let size = libc::socklen_t::try_from(size_of_val(&value)).map_err(io::Error::other)?;
+    let (level, option) = (libc::SOL_SOCKET, libc::SO_RCVLOWAT);
+    // SAFETY: the socket is borrowed, so its descriptor is open, and the call reads `size` bytes of `value`.
+    let result = unsafe {
+        libc::setsockopt(
+            socket.as_raw_fd(),
+            level,
+            option,
+            (&raw const value).cast(),
+            size,
+        )
+    };
+    if result == 0 {
+        Ok(())
+    } else {
+        Err(io::Error::last_os_error())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Without the timer the ten bytes would stay unseen for good, and the frame would be taken for stalled.
+    #[tokio::test]
+    async fn bytes_below_the_mark_are_seen_after_a_while() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut client = TcpStream::connect(address).await.unwrap();
+        let (server, _) = listener.accept().await.unwrap();
+        let mut low_water = LowWater::default();
+        let mut cx = Context::from_waker(std::task::Waker::noop());
+        low_water.wait_for(&server, 1 << 20, &mut cx).unwrap();
+        assert_eq!(low_water.mark, MARK_MAX);
+        client.write_all(&[0; 10]).await.unwrap();
+        poll_fn(|cx| {
+            low_water.wait_for(&server, 1 << 20, cx).unwrap();
+            server.poll_read_ready(cx)
+        })
+        .await
+        .unwrap();
+        assert_eq!(low_water.mark, 0);
+        low_water.wait_for(&server, 100_000, &mut cx).unwrap();
+        assert_eq!(low_water.mark, 100_000 - RECORD_MAX);
+        low_water.wait_for(&server, RECORD_MAX, &mut cx).unwrap();
+        assert_eq!(low_water.mark, 0);
+    }
+}
