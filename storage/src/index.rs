@@ -9,6 +9,7 @@
 //!
 //! The layout is in docs/formats/indexes.md.
 
+mod aborted;
 mod active;
 mod bytes;
 mod entry;
@@ -17,6 +18,8 @@ mod offset;
 mod segment;
 mod time;
 
+pub use aborted::AbortedTransaction;
+pub(crate) use aborted::{AbortedIndex, AbortedSnapshot};
 pub use active::ActiveIndex;
 pub use bytes::IndexBytes;
 pub(crate) use entry::IndexEntry;

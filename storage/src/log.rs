@@ -17,6 +17,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use crate::batch::BatchView;
 use crate::directory::DirectoryFailure;
 use crate::epoch_cache::EpochCache;
 use crate::ids::{LeaderEpoch, Offset};
@@ -28,6 +29,7 @@ use crate::segment::stored_index::StoredIndex;
 use crate::time::WallMillis;
 use crate::view::{Active, LogReader, LogView};
 
+pub(crate) mod aborted_files;
 mod append;
 mod backlog;
 mod cleaning;
@@ -37,6 +39,7 @@ mod follower;
 mod retention;
 mod roll;
 mod shared;
+mod transactions;
 mod truncate;
 
 #[cfg(test)]
@@ -51,6 +54,7 @@ pub use follower::{FollowerAppend, FollowerAppendError};
 pub use retention::Removed;
 pub(crate) use retention::{expires_at, removable, tell};
 pub(crate) use shared::{LogShared, Opened};
+pub(crate) use transactions::{Transactions, VisibleTransactions};
 pub use truncate::TruncateError;
 pub(crate) use truncate::{TruncationSlot, observe};
 
@@ -64,6 +68,7 @@ pub struct PartitionLog {
     active: Growing,
     epochs: Arc<EpochCache>,
     producers: ProducerStates,
+    transactions: Transactions,
     phase: Phase,
     unflushed: Unflushed,
 }
@@ -118,6 +123,7 @@ pub(crate) struct Found {
     /// What the checkpoint holds of them.
     pub(crate) written_epochs: EpochCache,
     pub(crate) producers: ProducerStates,
+    pub(crate) transactions: Transactions,
 }
 
 impl Growing {
@@ -158,6 +164,7 @@ impl Found {
             segments: self.segments.clone().into(),
             active: self.active.visible(),
             generation: 0,
+            transactions: self.transactions.visible(),
             writes: 0,
         }
     }
@@ -180,6 +187,7 @@ impl PartitionLog {
             active: found.active,
             epochs: Arc::clone(&view.epochs),
             producers: found.producers,
+            transactions: found.transactions,
             phase: Phase::Ready,
             unflushed: Unflushed::default(),
         }
@@ -241,10 +249,13 @@ impl PartitionLog {
         self.shared.directory.failure()
     }
 
-    /// Remembers what the journal is to say of the high watermark, and how far the cleaner may go. Writes nothing.
+    /// Remembers what the journal is to say of the high watermark, and how far readers and the cleaner may go. Writes nothing.
     pub fn note_high_watermark(&mut self, high_watermark: Offset) {
         let bounded = high_watermark.clamp(self.bounds.log_start, self.bounds.log_end);
-        let open = self.producers.first_open_transaction();
+        if self.transactions.committed(&self.producers, bounded) {
+            self.publish();
+        }
+        let open = self.transactions.first_unstable();
         let stable_end = open.map_or(bounded, |open| open.min(bounded));
         self.shared.note_high_watermark(bounded, stable_end);
     }
@@ -283,6 +294,14 @@ impl PartitionLog {
         }
     }
 
+    /// Takes a batch that was written into what is known of producers and transactions.
+    fn replay(&mut self, batch: &BatchView<'_>) {
+        if let Err(error) = self.transactions.replay(&mut self.producers, batch) {
+            // It is in the log all the same; a marker that can not be read ends no transaction.
+            tracing::error!(log = %self.shared.key, %error, "producer state");
+        }
+    }
+
     /// The last segment; a log always has one.
     fn active_segment(&self) -> Option<&Arc<Segment>> {
         self.segments.last()
@@ -296,6 +315,7 @@ impl PartitionLog {
             segments: Arc::clone(&self.segments),
             active: self.active.visible(),
             generation: self.bounds.generation,
+            transactions: self.transactions.visible(),
             writes: self.bounds.writes,
         }
     }
@@ -309,8 +329,9 @@ impl PartitionLog {
         if let Phase::Truncating(slot) = &self.phase
             && slot.is_done.load(Ordering::Acquire)
         {
-            if let Some(producers) = slot.take_producers() {
-                self.producers = producers;
+            if let Some(rebuilt) = slot.take_rebuilt() {
+                (self.producers, self.transactions) = rebuilt;
+                self.publish();
             }
             self.phase = Phase::Ready;
         }

@@ -15,6 +15,7 @@ mod entry;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod transaction;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -23,6 +24,7 @@ use std::time::Duration;
 pub use entry::{AppendedBatch, ProducerAppend, ProducerEntry};
 pub(crate) use snapshot::ReadSnapshotError;
 pub use snapshot::SnapshotError;
+pub use transaction::{MarkerAppend, TxnContext, TxnVersion};
 
 use crate::batch::{BatchHeader, BatchView, EndTxnMarker, RecordError, RecordsError};
 use crate::ids::{Offset, ProducerEpoch, ProducerId, Sequence};
@@ -65,6 +67,25 @@ pub enum ProducerError {
     InvalidTxnState {
         /// The producer.
         id: ProducerId,
+    },
+    /// The batch would begin a transaction, and the coordinator has not confirmed it, or a marker has come since. Sent again,
+    /// it is verified again.
+    #[error("producer {id} has no transaction open here, and none was verified")]
+    NotVerified {
+        /// The producer.
+        id: ProducerId,
+    },
+    /// A later coordinator has written a marker for the producer (`TRANSACTION_COORDINATOR_FENCED`).
+    #[error(
+        "a marker for producer {id} from coordinator epoch {found}, the current one is {current}"
+    )]
+    CoordinatorFenced {
+        /// The producer.
+        id: ProducerId,
+        /// The coordinator epoch in the marker.
+        found: i32,
+        /// The one that the log knows.
+        current: i32,
     },
 }
 
@@ -181,11 +202,7 @@ impl ProducerStates {
         append: &ProducerAppend,
         origin: AppendOrigin,
     ) -> Result<Verdict, ProducerError> {
-        let Some(entry) = staged
-            .entries
-            .get(&append.id)
-            .or_else(|| self.entries.get(&append.id))
-        else {
+        let Some(entry) = self.latest(staged, append.id) else {
             return Ok(Verdict::New);
         };
         let is_client = origin == AppendOrigin::Client;
@@ -198,6 +215,15 @@ impl ProducerStates {
         }
         entry.check_transaction(append)?;
         Ok(Verdict::New)
+    }
+
+    /// The producer as what is staged will leave it.
+    fn latest<'a>(
+        &'a self,
+        staged: &'a StagedProducers,
+        id: ProducerId,
+    ) -> Option<&'a ProducerEntry> {
+        staged.entries.get(&id).or_else(|| self.entries.get(&id))
     }
 
     /// Takes over what was staged, once it is in the log, which now ends at `end`.
@@ -257,6 +283,12 @@ impl ProducerStates {
     /// The first offset of the oldest open transaction.
     pub fn first_open_transaction(&self) -> Option<Offset> {
         self.open.first().map(|(offset, _)| *offset)
+    }
+
+    /// The producers that have a transaction open, each with its epoch.
+    pub fn open_transactions(&self) -> impl Iterator<Item = (ProducerId, ProducerEpoch)> {
+        let open = self.open.iter();
+        open.filter_map(|(_, id)| Some((*id, self.entries.get(id)?.epoch?)))
     }
 
     /// How many producers are known.
@@ -347,11 +379,12 @@ impl StagedProducers {
 
     /// Stages a batch that was found [`Verdict::New`] in `states`, at the offsets it will have.
     pub fn add(&mut self, states: &ProducerStates, append: &ProducerAppend, at: AppendedBatch) {
-        let known = || states.get(append.id).cloned().unwrap_or_default();
-        self.entries
-            .entry(append.id)
-            .or_insert_with(known)
-            .append_at(append, at);
+        self.entry(states, append.id).append_at(append, at);
+    }
+
+    fn entry(&mut self, states: &ProducerStates, id: ProducerId) -> &mut ProducerEntry {
+        let known = || states.get(id).cloned().unwrap_or_default();
+        self.entries.entry(id).or_insert_with(known)
     }
 
     /// Whether nothing is staged.

@@ -17,8 +17,9 @@ use crate::batch::{
 use crate::directory::Fault;
 use crate::epoch_cache::{EpochCache, EpochEnd, EpochEntry};
 use crate::fs::{File, read_exact_at};
-use crate::ids::{LeaderEpoch, Offset};
-use crate::index::{IndexLimits, SegmentIndex};
+use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use crate::index::{AbortedTransaction, IndexLimits, SegmentIndex};
+use crate::log::VisibleTransactions;
 use crate::segment::scan::{HeaderScan, ScanError};
 use crate::segment::stored_index::StoredIndex;
 use crate::segment::visible::VisibleSegment;
@@ -34,6 +35,7 @@ pub struct LogView {
     /// Ascending; the last one grows. None of a log that was never written.
     pub(crate) segments: Arc<[Arc<Segment>]>,
     pub(crate) active: Active,
+    pub(crate) transactions: VisibleTransactions,
     /// Rises with every truncation: what was flushed before one says nothing of what came after.
     pub(crate) generation: u64,
     /// The writes begun when this was published.
@@ -220,6 +222,7 @@ impl LogView {
                 max_timestamp: None,
                 tail: None,
             },
+            transactions: VisibleTransactions::default(),
             generation: 0,
             writes: 0,
         }
@@ -238,6 +241,50 @@ impl LogView {
     /// The offset after the last record.
     pub fn log_end(&self) -> Offset {
         self.log_end
+    }
+
+    /// R7: every transaction below has ended, and its marker is below `high_watermark`.
+    pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
+        let first = self.transactions.first_unstable;
+        first.map_or(high_watermark, |first| {
+            first.max(self.log_start).min(high_watermark)
+        })
+    }
+
+    /// Whether the producer has a transaction open in this epoch.
+    pub fn has_open_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
+        self.transactions.is_open(id, epoch)
+    }
+
+    /// The aborted transactions that overlap `range`, which was read from this view at `offset`.
+    ///
+    /// # Errors
+    /// A damaged segment.
+    pub fn aborted_in(
+        &self,
+        offset: Offset,
+        range: &FileRange,
+    ) -> Result<Vec<AbortedTransaction>, ReadError> {
+        let aborted = &self.transactions.aborted;
+        let has_any = aborted.ending_from(offset).next().is_some();
+        let Some(base) = range
+            .segment
+            .as_ref()
+            .filter(|_| has_any)
+            .map(|it| it.base())
+        else {
+            return Ok(Vec::new());
+        };
+        let at = self.segment_at(base);
+        let mut end = self.end_of(at);
+        if let Some(segment) = self.visible(at) {
+            let next = segment
+                .headers(range.position + range.len)
+                .and_then(|mut it| it.next());
+            let next = next.map_err(|source| ReadError::Segment { base, source })?;
+            end = next.map_or(end, |(_, header)| header.base_offset());
+        }
+        Ok(aborted.overlapping(offset, end))
     }
 
     /// The latest leader epoch that the log knows of.
@@ -305,7 +352,7 @@ impl LogView {
             .saturating_sub(1)
     }
 
-    fn end_of(&self, at: usize) -> Offset {
+    pub(crate) fn end_of(&self, at: usize) -> Offset {
         self.segments
             .get(at + 1)
             .map_or(self.log_end, |next| next.base())

@@ -3,7 +3,8 @@
 //! - Of the records of a key the one with the highest offset stays. A tombstone stays until the delete horizon that the
 //!   first round to meet it writes into its batch (KIP-534); so does a marker that nobody needs.
 //! - Records without a key go: nothing supersedes them, and a compacted topic accepts none.
-//! - What lies at or above the end of the mapped part stays as it is.
+//! - What lies at or above the end of the mapped part stays as it is, except for aborted records: a cleaned segment has none,
+//!   so it needs no index of aborted transactions.
 //! - A batch of which nothing stays goes, unless it is needed: the last one of an active producer keeps its sequence, the
 //!   last one of a segment the offset after it, the first one of a leader epoch the epoch's start.
 
@@ -95,21 +96,22 @@ impl Rules<'_> {
         is_needed: bool,
     ) -> Result<Judgement, RuleError> {
         let header = batch.header();
-        if header.base_offset() >= self.end {
-            return Ok(Judgement {
-                kept: Kept::Whole,
-                records_dropped: 0,
-            });
-        }
+        let is_mapped = header.base_offset() < self.end;
         let is_needed = is_needed || self.is_last_of_producer(header);
         if header.attributes().is_control() {
             let is_unneeded = course.pass_control(header, marker_of(batch)?);
-            self.judge_control(batch, is_unneeded, is_needed)
+            if is_mapped {
+                return self.judge_control(batch, is_unneeded, is_needed);
+            }
         } else if course.pass_data(header) {
-            without_records(header, is_needed)
-        } else {
-            self.judge_data(batch, is_needed)
+            return without_records(header, is_needed);
+        } else if is_mapped {
+            return self.judge_data(batch, is_needed);
         }
+        Ok(Judgement {
+            kept: Kept::Whole,
+            records_dropped: 0,
+        })
     }
 
     fn judge_control(

@@ -20,8 +20,8 @@ use crate::directory::{Directory, Fault};
 use crate::fs::File;
 use crate::ids::Offset;
 use crate::index::SegmentIndex;
-use crate::log::LogShared;
 use crate::log::files::{self, RemovedSegment, ignore_missing};
+use crate::log::{LogShared, aborted_files};
 use crate::segment::{FileKind, Segment, write_index_files};
 
 /// The suffix of a copy that is being written.
@@ -126,6 +126,7 @@ impl Swap {
         ignore_missing(home.fs.rename(&swap, &path)).map_err(Fault::of_call)?;
         sync_names()?;
         write_index_files(home, self.copy.base(), &self.index)?;
+        aborted_files::save_cleaned(home, self.copy.base())?;
         sync_names()
     }
 }

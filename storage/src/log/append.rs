@@ -12,11 +12,13 @@ use std::sync::Arc;
 use super::roll::Incoming;
 use super::{PartitionLog, Phase};
 use crate::batch::{BatchError, BatchHeader, BatchMut, BatchView, CheckError, LogOrder};
+use crate::compact::rules::marker_of;
 use crate::directory::{DirectoryFailure, Fault};
 use crate::fs::File;
 use crate::ids::{LeaderEpoch, Offset};
 use crate::producer_state::{
-    AppendOrigin, AppendedBatch, ProducerAppend, ProducerError, StagedProducers, Verdict,
+    AppendOrigin, AppendedBatch, MarkerAppend, ProducerAppend, ProducerError, StagedProducers,
+    TxnContext, TxnVersion, Verdict,
 };
 use crate::time::WallMillis;
 use crate::validate::{Arrival, Policy, ValidateError, Validated, validate};
@@ -37,6 +39,8 @@ pub struct LeaderAppend<'a> {
     pub leader_epoch: LeaderEpoch,
     /// Who sent it.
     pub origin: AppendOrigin,
+    /// What is known of its transaction, if it has one.
+    pub txn: TxnContext,
 }
 
 /// What became of a prepared batch. To be answered when its group is committed, not before.
@@ -210,6 +214,7 @@ impl PartitionLog {
             arrival,
             leader_epoch,
             origin,
+            txn,
         } = append;
         let now = arrival.now;
         self.check_writable(origin)?;
@@ -230,6 +235,20 @@ impl PartitionLog {
         {
             return Ok(Prepared::Duplicate { at });
         }
+        if let Some(producer) = producer.filter(|producer| producer.is_transactional) {
+            let known_from = self.transactions.known_from();
+            let verified_from = txn.verified_from.filter(|from| *from >= known_from);
+            let txn = TxnContext {
+                verified_from,
+                ..txn
+            };
+            self.producers
+                .check_in_transaction(&group.staged, &producer, txn)?;
+        }
+        let marker = marker_in(&header, batch, txn.version);
+        if let Some(marker) = &marker {
+            self.producers.check_marker(&group.staged, marker)?;
+        }
         let base = group.next_offset;
         let incoming = Incoming::of(&header, base);
         let next_offset = incoming
@@ -248,6 +267,11 @@ impl PartitionLog {
         let at = AppendedBatch::of(&header);
         if let Some(producer) = &producer {
             group.staged.add(&self.producers, producer, at);
+        }
+        if let Some(marker) = &marker {
+            group
+                .staged
+                .add_marker(&self.producers, marker, (base, at.timestamp));
         }
         group.bytes += header.size() as u64;
         group.next_offset = next_offset;
@@ -402,7 +426,17 @@ impl PartitionLog {
                 self.active.size - entry.header.size() as u64,
             )
         });
+        let headers = || group.entries.iter().map(|entry| &entry.header);
+        if headers().any(|header| header.attributes().is_control()) {
+            // What a marker ends, and what else is open then, depends on the order of the batches.
+            let batches = group
+                .entries
+                .iter()
+                .map(|entry| BatchView::parse(entry.bytes.as_slice()));
+            batches.flatten().for_each(|batch| self.replay(&batch));
+        }
         self.producers.commit(group.staged, group.next_offset);
+        self.transactions.appended(&self.producers, headers());
         self.finish_commit(first_offset, bytes)
     }
 
@@ -433,6 +467,19 @@ impl PartitionLog {
             bytes,
         }
     }
+}
+
+/// The marker that a batch holds, if it is one.
+fn marker_in(header: &BatchHeader, batch: &[u8], version: TxnVersion) -> Option<MarkerAppend> {
+    if !header.attributes().is_control() {
+        return None;
+    }
+    Some(MarkerAppend {
+        id: header.producer_id()?,
+        epoch: header.producer_epoch()?,
+        marker: marker_of(&BatchView::parse(batch).ok()?).ok()??,
+        version,
+    })
 }
 
 /// Writes all the slices one after the other.

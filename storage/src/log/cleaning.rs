@@ -57,6 +57,7 @@ impl PartitionLog {
         let Cleaned {
             originals,
             base,
+            end,
             file,
             size,
             index,
@@ -72,6 +73,7 @@ impl PartitionLog {
         let before = self.segments.iter().take(at);
         let after = self.segments.iter().skip(at + originals.len());
         self.segments = before.chain([&copy]).chain(after).cloned().collect();
+        self.transactions.forget_aborted(base, end);
         self.publish();
         let others = originals.iter().skip(1);
         let swap = Swap {

@@ -7,11 +7,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::PartitionLog;
+use super::{PartitionLog, Transactions, aborted_files};
 use crate::batch::BatchView;
 use crate::directory::{Directory, Fault, RETRY_AFTER};
 use crate::fs::{FromStart, OpenMode, read_exact_at};
 use crate::ids::Offset;
+use crate::index::AbortedIndex;
 use crate::producer_state::{ProducerStates, ReadSnapshotError};
 use crate::segment::scan::ScanError;
 use crate::segment::{FileKind, Home, Segment, write_file, write_index_files};
@@ -140,13 +141,22 @@ pub(crate) fn remove_snapshots_above(home: &Home, end: Offset) -> Result<(), Fau
     Ok(())
 }
 
+/// What reading a log back finds.
+pub(crate) type Rebuilt = (ProducerStates, Transactions);
+
+/// Writes the snapshot of the producers at the end of `view`, after the aborted transactions that it takes for saved.
+pub(crate) fn write_snapshot(home: &Home, view: &LogView, snapshot: &[u8]) -> Result<(), Fault> {
+    aborted_files::save(home, view)?;
+    write_file(home, view.log_end, FileKind::ProducerSnapshot, snapshot)
+}
+
 /// The producers of the log that `view` shows: the newest snapshot that can be used, and the batches after it.
 pub(crate) fn rebuild_producers(
     view: &LogView,
     home: &Home,
     now: WallMillis,
     expiry: Duration,
-) -> Result<ProducerStates, ReadError> {
+) -> Result<Rebuilt, ReadError> {
     let fault = |source| ReadError::Segment {
         base: view.log_start,
         source: ScanError::Io {
@@ -174,11 +184,23 @@ pub(crate) fn rebuild_producers(
             }
         }
     }
-    let (from, mut producers) =
-        used.unwrap_or_else(|| (view.log_start, ProducerStates::new(view.log_start)));
-    replay(view, &mut producers, from)?;
+    let mut start = None;
+    if let Some((offset, producers)) = used {
+        let aborted = aborted_files::load(home, view, offset).map_err(fault)?;
+        if aborted.is_none() {
+            let dir = home.dir.display();
+            tracing::warn!(%dir, "a transaction index is missing or damaged: reading the whole log");
+        }
+        start = aborted.map(|aborted| (offset, producers, aborted));
+    }
+    let (from, mut producers, mut aborted) = start.unwrap_or_else(|| {
+        let producers = ProducerStates::new(view.log_start);
+        (view.log_start, producers, AbortedIndex::default())
+    });
+    replay(view, (&mut producers, &mut aborted), from)?;
     remove_stray_snapshots(home, view, &snapshots, from);
-    Ok(producers)
+    let transactions = Transactions::new(aborted, &producers);
+    Ok((producers, transactions))
 }
 
 fn read_snapshot(
@@ -211,7 +233,11 @@ fn remove_snapshot(home: &Home, offset: Offset) {
     }
 }
 
-fn replay(view: &LogView, producers: &mut ProducerStates, from: Offset) -> Result<(), ReadError> {
+fn replay(
+    view: &LogView,
+    (producers, aborted): (&mut ProducerStates, &mut AbortedIndex),
+    from: Offset,
+) -> Result<(), ReadError> {
     for at in view.segment_at(from)..view.segments.len() {
         let Some(visible) = view.visible(at).filter(|visible| visible.size > 0) else {
             continue;
@@ -235,7 +261,7 @@ fn replay(view: &LogView, producers: &mut ProducerStates, from: Offset) -> Resul
                 .map_err(|source| fault(ScanError::Io { position, source }))?;
             let batch =
                 BatchView::parse(&bytes).map_err(|_| fault(ScanError::Corrupt { position }))?;
-            if let Err(error) = producers.replay(&batch) {
+            if let Err(error) = Transactions::replay_into(aborted, producers, &batch) {
                 tracing::error!(dir = %visible.segment.home().dir.display(), %error, "producer state");
             }
         }
@@ -257,7 +283,8 @@ impl PartitionLog {
         let is_quick_to_open = || shared.home.fs.open(&snapshot, OpenMode::Read).is_ok();
         if !is_ready || shared.has_changed(&view) || !is_quick_to_open() {
             shared.sync(&view)?;
-            if is_ready {
+            // With file work left undone the files are not what the view shows, and a snapshot would vouch for them.
+            if is_ready && !shared.has_retries() {
                 self.write_closing_files(&view)?;
             }
             let home = &shared.home;
@@ -272,12 +299,7 @@ impl PartitionLog {
 
     fn write_closing_files(&mut self, view: &LogView) -> Result<(), Fault> {
         let home = Arc::clone(&self.shared.home);
-        write_file(
-            &home,
-            view.log_end,
-            FileKind::ProducerSnapshot,
-            &self.producers.encode(),
-        )?;
+        write_snapshot(&home, view, &self.producers.encode())?;
         if self.active.size > 0 {
             // Batches were shown in order, so closing the index can not fail.
             let _ = self.active.index.close();

@@ -171,11 +171,10 @@ impl PartitionLog {
             .first()
             .map(|header| (header.base_offset(), tail));
         for batch in Batches::new(bytes).flatten() {
-            if let Err(error) = self.producers.replay(&batch) {
-                // The leader accepted it, so it is in the log; a marker that can not be read ends no transaction.
-                tracing::error!(log = %self.shared.key, %error, "producer state of a follower");
-            }
+            self.replay(&batch);
         }
+        self.transactions
+            .appended(&self.producers, run.headers.iter());
         self.finish_commit(first_offset, bytes.len() as u64);
         Ok(())
     }

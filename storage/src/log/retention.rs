@@ -83,6 +83,9 @@ impl PartitionLog {
         let kept = view.segments.iter().skip(count).cloned();
         self.segments = kept.chain(next).collect();
         let start = self.segments.first().map(|first| first.base());
+        // Not earlier: until the segments go, a crash may bring an earlier log start back.
+        self.transactions
+            .forget_aborted(Offset::ZERO, start.unwrap_or_default());
         if !start.is_some_and(|start| self.advance_log_start(start)) {
             self.publish();
         }

@@ -5,14 +5,15 @@
 
 use std::sync::Arc;
 
-use super::{Growing, PartitionLog};
+use super::{Growing, PartitionLog, files};
 use crate::batch::BatchHeader;
 use crate::directory::{Directory, Fault};
 use crate::ids::Offset;
 use crate::index::SegmentIndex;
 use crate::log::LogShared;
-use crate::segment::{FileKind, Segment, write_file, write_index_files};
+use crate::segment::{Segment, write_index_files};
 use crate::time::WallMillis;
+use crate::view::LogView;
 
 /// A batch that is to be appended, as far as the segment's limits are concerned.
 #[derive(Clone, Copy, Debug)]
@@ -62,6 +63,7 @@ impl PartitionLog {
 
     /// Ends the active segment at the log end and goes on in a new one.
     pub(super) fn roll(&mut self, now: WallMillis) {
+        let view = self.next_view();
         let (next, old) = self.next_segment(now);
         let Some(segment) = self.active_segment().cloned() else {
             return;
@@ -71,7 +73,7 @@ impl PartitionLog {
             self.replace_last(next);
             return;
         }
-        let snapshot = Some((next.base(), self.producers.encode()));
+        let snapshot = (view, self.producers.encode());
         self.seal(&segment, old, snapshot);
         self.segments = self.segments.iter().cloned().chain([next]).collect();
         self.publish();
@@ -104,7 +106,7 @@ impl PartitionLog {
         &self,
         segment: &Arc<Segment>,
         mut growing: Growing,
-        snapshot: Option<(Offset, Vec<u8>)>,
+        snapshot: (LogView, Vec<u8>),
     ) {
         if let Err(error) = growing.index.close() {
             // Only batches shown out of order could do this; the index is a cache, so the log goes on.
@@ -125,7 +127,8 @@ impl PartitionLog {
 struct Sealed {
     segment: Arc<Segment>,
     index: SegmentIndex,
-    snapshot: Option<(Offset, Vec<u8>)>,
+    /// The log up to the segment's end, and its producers there.
+    snapshot: (LogView, Vec<u8>),
 }
 
 impl Sealed {
@@ -154,8 +157,11 @@ impl Sealed {
     fn write_files(&self, log: &Arc<LogShared>) -> Result<(), Fault> {
         let home = self.segment.home();
         write_index_files(home, self.segment.base(), &self.index)?;
-        if let Some((offset, bytes)) = &self.snapshot {
-            write_file(home, *offset, FileKind::ProducerSnapshot, bytes)?;
+        let (view, bytes) = &self.snapshot;
+        // The names of a segment that was cleaned meanwhile are its copy's. An earlier snapshot does as well.
+        let is_outdated = view.segments.iter().any(|segment| segment.is_disowned());
+        if !is_outdated || view.transactions.aborted.is_empty() {
+            files::write_snapshot(home, view, bytes)?;
         }
         log.names_changed();
         Ok(())

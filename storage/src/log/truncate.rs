@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use super::files::{self, RemovedSegment};
+use super::files::{self, Rebuilt, RemovedSegment};
 use super::shared::Tail;
 use super::{Growing, LogShared, PartitionLog, Phase, index_limits};
 use crate::directory::events::LogEvent;
@@ -29,22 +29,19 @@ use crate::view::{LogView, ReadError};
 #[derive(Debug, Default)]
 pub(crate) struct TruncationSlot {
     pub(crate) is_done: AtomicBool,
-    producers: Mutex<Option<ProducerStates>>,
+    rebuilt: Mutex<Option<Rebuilt>>,
 }
 
 impl TruncationSlot {
-    pub(super) fn take_producers(&self) -> Option<ProducerStates> {
-        self.producers
+    pub(super) fn take_rebuilt(&self) -> Option<Rebuilt> {
+        self.rebuilt
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .take()
     }
 
-    fn finish(&self, producers: ProducerStates) {
-        *self
-            .producers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(producers);
+    fn finish(&self, rebuilt: Rebuilt) {
+        *self.rebuilt.lock().unwrap_or_else(PoisonError::into_inner) = Some(rebuilt);
         self.is_done.store(true, Ordering::Release);
     }
 }
@@ -282,12 +279,16 @@ impl PartitionLog {
         let mut active = Growing::new(base, &self.config.segment);
         active.created = Some(now);
         let next = Arc::new(Segment::growing(base, Arc::clone(&self.shared.home), None));
+        // A log that begins anew keeps nothing, even of what lay below its new start.
+        let kept_end = if kept.is_empty() { Offset::ZERO } else { end };
+        let transactions = self.transactions.truncated(kept_end);
         let view = Arc::new(LogView {
             log_start: self.bounds.log_start.min(end),
             log_end: end,
             epochs: Arc::clone(&epochs),
             segments: kept.into_iter().chain([next]).collect(),
             active: active.visible(),
+            transactions: transactions.visible(),
             generation: self.bounds.generation + 1,
             writes: self.bounds.writes,
         });
@@ -301,6 +302,7 @@ impl PartitionLog {
         self.epochs = epochs;
         self.active = active;
         self.producers = ProducerStates::new(end);
+        self.transactions = transactions;
         self.shared.view.store(Arc::clone(&view));
         self.forget_cleaned_above(end);
         let slot = Arc::new(TruncationSlot::default());

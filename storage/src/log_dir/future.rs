@@ -19,6 +19,7 @@ use crate::directory::{Directory, Fault, replace_file};
 use crate::fs::{File, OpenMode, read_all, write_all_at};
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
+use crate::log::aborted_files;
 use crate::log::files::ignore_missing;
 use crate::partition_metadata;
 use crate::segment::{FileKind, Home, Segment, write_file};
@@ -355,6 +356,7 @@ impl FutureLog {
         let state = self.from.journal.state(self.key);
         let state = state.ok_or(MoveError::NotAsShown)?;
         let result = self.remove_others(view).and_then(|()| {
+            aborted_files::save(&self.home, view)?;
             let path = self.home.dir.join(LEADER_EPOCH_FILE);
             let epochs = encode_epochs(&view.epochs);
             replace_file(&*self.home.fs, &path, epochs.as_bytes())?;

@@ -87,6 +87,8 @@ pub struct ProducerEntry {
     /// -1 before the first marker.
     pub(super) coordinator_epoch: i32,
     pub(super) txn_first_offset: Option<Offset>,
+    /// Where this leader has appended the last marker that left the epoch as it was. In no snapshot.
+    pub(super) last_v1_marker: Option<Offset>,
 }
 
 impl Default for ProducerEntry {
@@ -97,6 +99,7 @@ impl Default for ProducerEntry {
             last_timestamp: WallMillis::NONE,
             coordinator_epoch: -1,
             txn_first_offset: None,
+            last_v1_marker: None,
         }
     }
 }

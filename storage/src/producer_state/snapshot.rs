@@ -169,6 +169,7 @@ fn read_entry(c: &mut Cursor<'_>) -> Option<(ProducerId, ProducerEntry)> {
             last_timestamp,
             coordinator_epoch,
             txn_first_offset,
+            last_v1_marker: None,
         },
     ))
 }

@@ -356,7 +356,7 @@ fn outcome(found: Result<Verdict, ProducerError>) -> Expected {
         Ok(Verdict::Duplicate(at)) => Expected::Duplicate(at),
         Err(ProducerError::InvalidEpoch { .. }) => Expected::Epoch,
         Err(ProducerError::OutOfOrderSequence { .. }) => Expected::Sequence,
-        Err(ProducerError::InvalidTxnState { .. }) => unreachable!("no transactions here"),
+        Err(other) => unreachable!("no transactions here: {other}"),
     }
 }
 

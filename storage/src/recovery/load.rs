@@ -9,7 +9,7 @@ use super::{Fault, FileKind, Found, LogState, Offset, OpenError, ReadError, Site
 use crate::epoch_cache::EpochCache;
 use crate::fs::{File, OpenMode, read_all};
 use crate::index::SegmentIndex;
-use crate::log::{Growing, files, index_limits, observe};
+use crate::log::{Growing, Transactions, files, index_limits, observe};
 use crate::producer_state::ProducerStates;
 use crate::segment::scan::{HeaderScan, first_timestamp};
 use crate::segment::{Segment, write_index_files};
@@ -38,7 +38,7 @@ pub(crate) fn load(site: &Site, state: &LogState) -> Result<Option<Found>, OpenE
     }
     found.epochs = all;
     found.written_epochs = written;
-    found.producers = files::rebuild_producers(
+    (found.producers, found.transactions) = files::rebuild_producers(
         &found.view(),
         &site.home,
         site.now,
@@ -81,6 +81,7 @@ pub(crate) fn load_segments(site: &Site, state: &LogState) -> Result<Option<Foun
         epochs: EpochCache::new(),
         written_epochs: EpochCache::new(),
         producers: ProducerStates::new(state.log_end),
+        transactions: Transactions::default(),
     }))
 }
 

@@ -11,9 +11,9 @@ use crate::batch::LogOrder;
 use crate::checkpoint::{LEADER_EPOCH_FILE, encode_epochs};
 use crate::epoch_cache::EpochCache;
 use crate::fs::{File, OpenMode};
-use crate::log::{Found, Growing, files, observe};
+use crate::log::{Found, Growing, Transactions, files, observe};
 use crate::producer_state::ProducerStates;
-use crate::segment::{Segment, write_file, write_index_files};
+use crate::segment::{Segment, write_index_files};
 use crate::time::WallMillis;
 
 /// What the scan of one segment found.
@@ -237,6 +237,7 @@ fn apply(site: &Site, state: &LogState, outcome: Outcome) -> Result<LogState, Op
         written_epochs: epochs.clone(),
         epochs,
         producers: ProducerStates::new(log_end),
+        transactions: Transactions::default(),
     };
     for (base, size) in outcome.trusted {
         found
@@ -302,15 +303,12 @@ fn epochs_of(site: &Site, state: &LogState, outcome: &Outcome) -> Result<EpochCa
 /// Writes the producer snapshot, syncs the names, and says what the journal is to say.
 fn finish(site: &Site, state: &LogState, found: &Found) -> Result<LogState, OpenError> {
     let (home, log_end) = (&site.home, found.log_end);
-    let view = found.view();
+    let mut view = found.view();
     files::remove_snapshots_above(home, log_end)?;
-    let producers = files::rebuild_producers(&view, home, site.now, site.config.producers.expiry)?;
-    write_file(
-        home,
-        log_end,
-        FileKind::ProducerSnapshot,
-        &producers.encode(),
-    )?;
+    let expiry = site.config.producers.expiry;
+    let (producers, transactions) = files::rebuild_producers(&view, home, site.now, expiry)?;
+    view.transactions = transactions.visible();
+    files::write_snapshot(home, &view, &producers.encode())?;
     home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)?;
     Ok(LogState {
         topic: Arc::clone(&state.topic),

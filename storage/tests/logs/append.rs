@@ -9,7 +9,7 @@ use ottla_storage::batch::{BatchBuilder, Batches, Compression, CompressionLevels
 use ottla_storage::log::{
     FollowerAppendError, LeaderAppend, LogConfig, PrepareError, Prepared, SegmentConfig,
 };
-use ottla_storage::producer_state::AppendOrigin;
+use ottla_storage::producer_state::{AppendOrigin, TxnContext};
 use ottla_storage::time::WallMillis;
 use ottla_storage::validate::Policy;
 use ottla_storage::{Offset, ReadError, ReadLimits};
@@ -93,6 +93,7 @@ fn a_group_is_one_unit_and_sees_what_was_prepared_before() {
             arrival: arrival(),
             leader_epoch: epoch(1),
             origin: AppendOrigin::Client,
+            txn: TxnContext::default(),
         };
         outcomes.push(log.prepare(&mut group, append));
     }

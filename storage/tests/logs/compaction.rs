@@ -21,7 +21,7 @@ use ottla_storage::{Clock, FileRange, LogReader, Offset, ProducerEpoch, Producer
 mod checkpoint;
 mod cleaner;
 mod crash;
-mod support;
+pub mod support;
 mod transactions;
 
 use support::*;

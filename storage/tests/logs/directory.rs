@@ -11,7 +11,7 @@ use ottla_storage::log::{
     FlushConfig, LeaderAppend, LogConfig, PrepareError, RetentionConfig, WriteError,
 };
 use ottla_storage::log_dir::{IdentityError, LogDir, LogDirOptions, StartError, StopError, Tuning};
-use ottla_storage::producer_state::AppendOrigin;
+use ottla_storage::producer_state::{AppendOrigin, TxnContext};
 use ottla_storage::validate::Policy;
 use ottla_storage::{DirectoryEvent, DirectoryId, LogEvent, LogEvents, LogId, OpenError};
 use uuid::Uuid;
@@ -151,6 +151,7 @@ fn a_full_disk_fails_the_group_and_heals() {
             arrival: arrival(),
             leader_epoch: epoch(1),
             origin: AppendOrigin::Client,
+            txn: TxnContext::default(),
         };
         log.prepare(&mut group, append).unwrap();
     }

@@ -22,3 +22,4 @@ mod model;
 mod recovery;
 mod retention;
 mod support;
+mod transactions;

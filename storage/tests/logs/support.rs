@@ -12,7 +12,7 @@ use ottla_storage::log::{
     Committed, LeaderAppend, LogConfig, PartitionLog, PrepareError, Prepared, SegmentConfig,
 };
 use ottla_storage::log_dir::{LogDir, LogDirOptions, StartError, Tuning};
-use ottla_storage::producer_state::AppendOrigin;
+use ottla_storage::producer_state::{AppendOrigin, TxnContext};
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::validate::{Arrival, Policy};
 use ottla_storage::{
@@ -223,11 +223,24 @@ pub fn arrival() -> Arrival {
     }
 }
 
-/// Prepares, writes and commits one batch.
+/// Prepares, writes and commits one batch of a client. Its transaction, if it has one, was verified just now.
 pub fn append(
     log: &mut PartitionLog,
     leader: LeaderEpoch,
+    bytes: Vec<u8>,
+) -> Result<(Prepared, Committed), PrepareError> {
+    let txn = TxnContext {
+        verified_from: Some(log.log_end()),
+        ..TxnContext::default()
+    };
+    append_as(log, leader, bytes, (AppendOrigin::Client, txn))
+}
+
+pub fn append_as(
+    log: &mut PartitionLog,
+    leader: LeaderEpoch,
     mut bytes: Vec<u8>,
+    (origin, txn): (AppendOrigin, TxnContext),
 ) -> Result<(Prepared, Committed), PrepareError> {
     let policy = Policy::default();
     let mut group = log.begin();
@@ -236,7 +249,8 @@ pub fn append(
         policy: &policy,
         arrival: arrival(),
         leader_epoch: leader,
-        origin: AppendOrigin::Client,
+        origin,
+        txn,
     };
     let prepared = log.prepare(&mut group, request)?;
     log.write(&group).unwrap();

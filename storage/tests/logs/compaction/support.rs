@@ -17,10 +17,10 @@ use ottla_storage::time::WallMillis;
 
 use crate::support::*;
 
-pub(super) const DATA: &str = "/data";
+pub const DATA: &str = "/data";
 pub(super) const DELETE_RETENTION: Duration = Duration::from_secs(100);
 
-pub(super) fn config() -> Arc<LogConfig> {
+pub fn config() -> Arc<LogConfig> {
     let compaction = CompactionConfig {
         is_enabled: true,
         dirty_ppm_min: 0,
@@ -33,10 +33,10 @@ pub(super) fn config() -> Arc<LogConfig> {
     })
 }
 
-pub(super) type Keyed<'a> = (&'a str, Option<&'a str>);
+pub type Keyed<'a> = (&'a str, Option<&'a str>);
 
 /// A batch of keyed records as a producer sends it.
-pub(super) fn keyed(builder: BatchBuilder, records: &[Keyed<'_>], timestamp: i64) -> Vec<u8> {
+pub fn keyed(builder: BatchBuilder, records: &[Keyed<'_>], timestamp: i64) -> Vec<u8> {
     let mut builder = builder;
     for (at, (key, value)) in (0..).zip(records) {
         let record = NewRecord {
@@ -71,14 +71,14 @@ pub(super) fn fill(log: &mut PartitionLog) {
 }
 
 /// Everything is committed, flushed, and the journal has heard of it.
-pub(super) fn settle(log: &mut PartitionLog, bench: &Bench) {
+pub fn settle(log: &mut PartitionLog, bench: &Bench) {
     log.note_high_watermark(log.log_end());
     log.request_flush();
     bench.dir.run_pending();
     bench.settle();
 }
 
-pub(super) fn tools() -> CleanTools {
+pub fn tools() -> CleanTools {
     CleanTools {
         map_bytes: 1 << 20,
         map_load_percent: 90,
@@ -124,7 +124,7 @@ pub(super) fn compacted(bench: &Bench, key: LogKey) -> CompactedLog {
     logs.find(|log| log.key() == key).unwrap()
 }
 
-pub(super) fn clean_with<'a>(
+pub fn clean_with<'a>(
     log: &'a mut PartitionLog,
     bench: &'a Bench,
     tools: &CleanTools,
@@ -214,14 +214,14 @@ pub(super) fn offsets_of(records: &[Found], key: &str) -> Vec<i64> {
         .collect()
 }
 
-pub(super) fn open(config: &Arc<LogConfig>) -> (SimDisk, Bench, PartitionLog) {
+pub fn open(config: &Arc<LogConfig>) -> (SimDisk, Bench, PartitionLog) {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let log = bench.create(key(0), config).unwrap();
     (disk, bench, log)
 }
 
-pub(super) fn file(name: &str) -> PathBuf {
+pub fn file(name: &str) -> PathBuf {
     Path::new(DATA).join(format!("{TOPIC}-0")).join(name)
 }
 

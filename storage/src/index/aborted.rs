@@ -1,0 +1,161 @@
+//! The aborted transactions of a log, in the order of their markers, and their bytes in a `.txnindex` (docs/formats/indexes.md).
+
+use super::list::{ActiveList, ListSnapshot};
+use crate::cursor::Cursor;
+use crate::ids::{Offset, ProducerId};
+
+const VERSION: i16 = 0;
+const ENTRY_BYTES: usize = 34;
+
+/// A transaction whose records `read_committed` consumers skip.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AbortedTransaction {
+    /// Whose it was.
+    pub producer_id: ProducerId,
+    /// Its first offset in this partition.
+    pub first_offset: Offset,
+    /// The offset of its marker.
+    pub last_offset: Offset,
+    /// No transaction that ends after this one begins below.
+    pub last_stable_offset: Offset,
+}
+
+impl AbortedTransaction {
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut cursor = Cursor::new(bytes);
+        cursor.i16().filter(|version| *version == VERSION)?;
+        let entry = Self {
+            producer_id: ProducerId::from_wire(cursor.i64()?)?,
+            first_offset: Offset::from_wire(cursor.i64()?)?,
+            last_offset: Offset::from_wire(cursor.i64()?)?,
+            last_stable_offset: Offset::from_wire(cursor.i64()?)?,
+        };
+        let is_possible = entry.first_offset < entry.last_offset
+            && entry.last_stable_offset <= entry.last_offset.next();
+        is_possible.then_some(entry)
+    }
+
+    /// The entries of a file; `None` if it is damaged.
+    pub fn decode_all(bytes: &[u8]) -> Option<Vec<Self>> {
+        let entries: Option<Vec<_>> = bytes.chunks(ENTRY_BYTES).map(Self::decode).collect();
+        entries.filter(|all| all.is_sorted_by(|a, b| a.last_offset < b.last_offset))
+    }
+
+    /// The file of these entries.
+    pub(crate) fn encode_all(entries: impl Iterator<Item = Self>) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for entry in entries {
+            bytes.extend(VERSION.to_be_bytes());
+            bytes.extend(entry.producer_id.get().to_be_bytes());
+            for offset in [
+                entry.first_offset,
+                entry.last_offset,
+                entry.last_stable_offset,
+            ] {
+                bytes.extend(offset.get().to_be_bytes());
+            }
+        }
+        bytes
+    }
+}
+
+/// The writer's list. A log without aborted transactions allocates nothing for it.
+#[derive(Debug, Default)]
+pub(crate) struct AbortedIndex(Option<ActiveList<AbortedTransaction>>);
+
+impl AbortedIndex {
+    pub(crate) fn push(&mut self, entry: AbortedTransaction) {
+        if !self.0.get_or_insert_with(ActiveList::new).push(entry) {
+            tracing::error!("the log has more aborted transactions than its index holds");
+        }
+    }
+
+    /// Takes out the entries whose markers are in `from..to`. Snapshots keep them.
+    pub(crate) fn remove(&mut self, from: Offset, to: Offset) {
+        let all = self.snapshot();
+        if all.ending_in(from, to).next().is_some() {
+            *self = Self::default();
+            let kept = all.ending_in(Offset::ZERO, from);
+            kept.chain(all.ending_from(to))
+                .for_each(|entry| self.push(entry));
+        }
+    }
+
+    pub(crate) fn snapshot(&self) -> AbortedSnapshot {
+        AbortedSnapshot(self.0.as_ref().map(ActiveList::snapshot))
+    }
+}
+
+/// What the list held at one moment.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AbortedSnapshot(Option<ListSnapshot<AbortedTransaction>>);
+
+impl AbortedSnapshot {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    fn get(&self, at: usize) -> Option<AbortedTransaction> {
+        self.0.as_ref()?.get(at)
+    }
+
+    /// Those whose markers are at or above `from`.
+    pub(crate) fn ending_from(&self, from: Offset) -> impl Iterator<Item = AbortedTransaction> {
+        let (mut low, mut high) = (0, self.0.as_ref().map_or(0, ListSnapshot::len));
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.get(middle).is_some_and(|it| it.last_offset < from) {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        (low..).map_while(|at| self.get(at))
+    }
+
+    /// Those whose markers are in `from..to`.
+    pub(crate) fn ending_in(
+        &self,
+        from: Offset,
+        to: Offset,
+    ) -> impl Iterator<Item = AbortedTransaction> {
+        self.ending_from(from)
+            .take_while(move |it| it.last_offset < to)
+    }
+
+    /// Those that overlap `from..to`.
+    pub(crate) fn overlapping(&self, from: Offset, to: Offset) -> Vec<AbortedTransaction> {
+        let mut found = Vec::new();
+        for entry in self.ending_from(from) {
+            if entry.first_offset < to {
+                found.push(entry);
+            }
+            if entry.last_stable_offset >= to {
+                break;
+            }
+        }
+        found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_is_kafkas_bytes_and_a_damaged_file_is_refused() {
+        let entry = AbortedTransaction {
+            producer_id: ProducerId::from_wire(7).unwrap(),
+            first_offset: 2.into(),
+            last_offset: 5.into(),
+            last_stable_offset: 4.into(),
+        };
+        let bytes = AbortedTransaction::encode_all([entry].into_iter());
+        let numbers = [7_i64, 2, 5, 4].map(i64::to_be_bytes);
+        assert_eq!(bytes, [&[0, 0], numbers.as_flattened()].concat());
+        assert_eq!(AbortedTransaction::decode_all(&bytes), Some(vec![entry]));
+        for damaged in [&bytes[..33], &[0; 34], &bytes.repeat(2)] {
+            assert_eq!(AbortedTransaction::decode_all(damaged), None);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The `.txnindex` files of a log: the aborted transactions below its producer snapshots. On the I/O thread only.
+//!
+//! - The files are durable before a snapshot is written. What lies above a snapshot is found by replaying the log.
+//! - S8: a log that has aborted transactions has the file [`FLAG`], and an index for every segment, empty or not. So a missing
+//!   index is noticed, and the log is replayed from its start.
+
+use std::io;
+
+use super::files::ignore_missing;
+use crate::directory::{Fault, replace_file};
+use crate::fs::{OpenMode, read_all};
+use crate::ids::Offset;
+use crate::index::{AbortedIndex, AbortedTransaction};
+use crate::segment::{FileKind, Home, write_file};
+use crate::view::LogView;
+
+const FLAG: &str = "has-aborted-transactions";
+/// An entry is shorter than the marker that it stands for, so no index is as large as a segment.
+const FILE_BYTES_MAX: u64 = 1 << 31;
+
+fn is_flagged(home: &Home) -> io::Result<bool> {
+    match home.fs.open(&home.dir.join(FLAG), OpenMode::Read) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        opened => opened.map(|_| true),
+    }
+}
+
+fn read(home: &Home, base: Offset) -> io::Result<Option<Vec<u8>>> {
+    let path = home.path(base, FileKind::TransactionIndex);
+    match read_all(&*home.fs, &path, FILE_BYTES_MAX) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        bytes => bytes.map(Some),
+    }
+}
+
+/// The offsets of each segment that holds any below `end`.
+fn segments_below(view: &LogView, end: Offset) -> impl Iterator<Item = (Offset, Offset)> {
+    let all = view.segments.iter().enumerate();
+    let all = all.map(move |(at, segment)| (segment.base(), view.end_of(at).min(end)));
+    all.filter(|(base, end)| base < end)
+}
+
+/// Makes the files in `home` say what `view` does, durably.
+pub(crate) fn save(home: &Home, view: &LogView) -> Result<(), Fault> {
+    let aborted = &view.transactions.aborted;
+    let flag = home.dir.join(FLAG);
+    if aborted.is_empty() {
+        return ignore_missing(home.fs.remove(&flag)).map_err(Fault::of_call);
+    }
+    for (base, end) in segments_below(view, view.log_end) {
+        let bytes = AbortedTransaction::encode_all(aborted.ending_in(base, end));
+        if read(home, base).map_err(Fault::of_call)?.as_ref() != Some(&bytes) {
+            write_file(home, base, FileKind::TransactionIndex, &bytes)?;
+        }
+    }
+    if !is_flagged(home).map_err(Fault::of_call)? {
+        replace_file(&*home.fs, &flag, &[])?;
+    }
+    home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)
+}
+
+/// Gives a cleaned segment its index, which is empty: the cleaner leaves no records of aborted transactions.
+pub(crate) fn save_cleaned(home: &Home, base: Offset) -> Result<(), Fault> {
+    if is_flagged(home).map_err(Fault::of_call)? {
+        write_file(home, base, FileKind::TransactionIndex, &[])?;
+    }
+    Ok(())
+}
+
+/// The aborted transactions whose markers are below a snapshot at `end`; `None` if a file is missing or damaged.
+pub(super) fn load(home: &Home, view: &LogView, end: Offset) -> io::Result<Option<AbortedIndex>> {
+    let mut aborted = AbortedIndex::default();
+    if !is_flagged(home)? {
+        return Ok(Some(aborted));
+    }
+    for (base, end) in segments_below(view, end) {
+        let bytes = read(home, base)?;
+        let Some(entries) = bytes.and_then(|bytes| AbortedTransaction::decode_all(&bytes)) else {
+            return Ok(None);
+        };
+        // The file of a segment that was truncated lists more.
+        let own = |entry: &AbortedTransaction| (base..end).contains(&entry.last_offset);
+        entries
+            .into_iter()
+            .filter(own)
+            .for_each(|entry| aborted.push(entry));
+    }
+    Ok(Some(aborted))
+}

@@ -1,0 +1,165 @@
+//! What a log knows of its transactions besides the producers' state: which were aborted, and how far it is stable.
+//!
+//! - R7: the last stable offset is below every transaction that is open, or whose marker is not committed.
+//! - A view lists every aborted transaction that has records in it, and none whose marker is gone: a consumer skips a
+//!   producer's batches until it meets the marker.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use crate::batch::{BatchHeader, BatchView};
+use crate::ids::{Offset, ProducerEpoch, ProducerId};
+use crate::index::{AbortedIndex, AbortedSnapshot, AbortedTransaction};
+use crate::producer_state::{CompletedTxn, ProducerStates, ReplayError};
+
+/// Producers with an open transaction and its epoch, ascending. `None` if there are none.
+type Open = Option<Arc<[(ProducerId, ProducerEpoch)]>>;
+
+/// The transactions of a log as readers see them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct VisibleTransactions {
+    pub(crate) aborted: AbortedSnapshot,
+    pub(crate) first_unstable: Option<Offset>,
+    open: Open,
+}
+
+impl VisibleTransactions {
+    pub(crate) fn is_open(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
+        let open = self.open.as_deref().unwrap_or_default();
+        open.binary_search(&(id, epoch)).is_ok()
+    }
+}
+
+/// The writer's knowledge.
+#[derive(Debug, Default)]
+pub(crate) struct Transactions {
+    aborted: AbortedIndex,
+    /// Those whose markers the high watermark has not passed, in the order of the markers.
+    ending: VecDeque<CompletedTxn>,
+    first_unstable: Option<Offset>,
+    open: Open,
+    /// Where the log ended when the producers were read back. A verification that began before can't be trusted.
+    known_from: Offset,
+}
+
+impl Transactions {
+    /// Of a log that was just read back.
+    pub(crate) fn new(aborted: AbortedIndex, producers: &ProducerStates) -> Self {
+        let mut transactions = Self {
+            aborted,
+            known_from: producers.end(),
+            ..Self::default()
+        };
+        transactions.refresh(producers);
+        transactions
+    }
+
+    /// Takes a batch of the log into `producers`, and into `aborted` if it aborts a transaction.
+    pub(crate) fn replay_into(
+        aborted: &mut AbortedIndex,
+        producers: &mut ProducerStates,
+        batch: &BatchView<'_>,
+    ) -> Result<Option<CompletedTxn>, ReplayError> {
+        let completed = producers.replay(batch)?;
+        if let Some(txn) = completed.filter(|txn| !txn.is_commit) {
+            let next_open = producers.first_open_transaction();
+            aborted.push(AbortedTransaction {
+                producer_id: txn.producer_id,
+                first_offset: txn.first_offset,
+                last_offset: txn.last_offset,
+                last_stable_offset: next_open.unwrap_or_else(|| txn.last_offset.next()),
+            });
+        }
+        Ok(completed)
+    }
+
+    /// Takes over a batch that was appended. [`Self::appended`] follows the last one.
+    pub(super) fn replay(
+        &mut self,
+        producers: &mut ProducerStates,
+        batch: &BatchView<'_>,
+    ) -> Result<(), ReplayError> {
+        let completed = Self::replay_into(&mut self.aborted, producers, batch)?;
+        self.ending.extend(completed);
+        Ok(())
+    }
+
+    /// `producers` have taken these batches over.
+    pub(super) fn appended<'a>(
+        &mut self,
+        producers: &ProducerStates,
+        mut headers: impl Iterator<Item = &'a BatchHeader>,
+    ) {
+        let continues = |header: &BatchHeader| {
+            let open = self.open.as_deref().unwrap_or_default();
+            let producer = header.producer_id().zip(header.producer_epoch());
+            !header.attributes().is_control()
+                && producer.is_some_and(|it| open.binary_search(&it).is_ok())
+        };
+        if headers.any(|header| header.attributes().is_transactional() && !continues(header)) {
+            self.refresh(producers);
+        }
+    }
+
+    fn refresh(&mut self, producers: &ProducerStates) {
+        let mut open: Vec<_> = producers.open_transactions().collect();
+        open.sort_unstable();
+        self.open = (!open.is_empty()).then(|| open.into());
+        self.find_first_unstable(producers);
+    }
+
+    fn find_first_unstable(&mut self, producers: &ProducerStates) {
+        let ending = self.ending.iter().map(|txn| txn.first_offset);
+        self.first_unstable = ending.chain(producers.first_open_transaction()).min();
+    }
+
+    /// Everything below `high_watermark` is committed; whether that has made more of the log stable.
+    pub(super) fn committed(&mut self, producers: &ProducerStates, high_watermark: Offset) -> bool {
+        let count = self
+            .ending
+            .partition_point(|txn| txn.last_offset < high_watermark);
+        let before = self.first_unstable;
+        if count > 0 {
+            self.ending.drain(..count);
+            self.find_first_unstable(producers);
+        }
+        self.first_unstable != before
+    }
+
+    /// What is known of the log once it is cut at `end`, until it is read back: a transaction that loses its marker is open again.
+    pub(super) fn truncated(&self, end: Offset) -> Self {
+        let all = self.aborted.snapshot();
+        let reopened = all.ending_from(end).map(|txn| txn.first_offset);
+        let first_unstable = reopened.chain(self.first_unstable).min();
+        let mut aborted = AbortedIndex::default();
+        all.ending_in(Offset::ZERO, end)
+            .for_each(|txn| aborted.push(txn));
+        Self {
+            aborted,
+            first_unstable: first_unstable.filter(|first| *first < end),
+            known_from: end,
+            ..Self::default()
+        }
+    }
+
+    /// Forgets the aborted transactions whose markers are in `from..to`: retention or the cleaner has taken their records.
+    pub(super) fn forget_aborted(&mut self, from: Offset, to: Offset) {
+        self.aborted.remove(from, to);
+    }
+
+    pub(super) fn first_unstable(&self) -> Option<Offset> {
+        self.first_unstable
+    }
+
+    pub(super) fn known_from(&self) -> Offset {
+        self.known_from
+    }
+
+    pub(crate) fn visible(&self) -> VisibleTransactions {
+        VisibleTransactions {
+            aborted: self.aborted.snapshot(),
+            first_unstable: self.first_unstable,
+            open: self.open.clone(),
+        }
+    }
+}

@@ -1,0 +1,331 @@
+//! Transactions in a log: what a leader refuses, and what `read_committed` consumers are told.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_jepsen::disk::SimDisk;
+use ottla_jepsen::rng::Rng;
+use ottla_storage::batch::{BatchBuilder, BatchView, Batches, EndTxnMarker, ProducerStamp};
+use ottla_storage::compact::CleanTools;
+use ottla_storage::log::{PartitionLog, PrepareError, Prepared};
+use ottla_storage::producer_state::TxnVersion::{self, V1, V2};
+use ottla_storage::producer_state::{AppendOrigin, ProducerError, TxnContext};
+use ottla_storage::{Offset, ProducerEpoch, ProducerId, ReadLimits, Sequence};
+
+use crate::compaction::support::{DATA, clean_with, config, file, keyed, open, settle, tools};
+use crate::support::*;
+
+/// What is appended for one producer.
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    /// A transactional batch of an epoch and a sequence, and where the log ended before it was verified.
+    Data(i16, i32, TxnVersion, Option<u32>),
+    /// An idempotent batch.
+    Plain(i16, i32),
+    /// A marker of a producer epoch and a coordinator epoch.
+    Marker(i16, i32, TxnVersion, bool),
+}
+
+fn take(log: &mut PartitionLog, id: i64, step: Step, key: &str) -> Result<Prepared, PrepareError> {
+    let stamp = |epoch, sequence| ProducerStamp {
+        id: ProducerId::from_wire(id).unwrap(),
+        epoch: ProducerEpoch::from_wire(epoch).unwrap(),
+        base_sequence: Sequence::from_wire(sequence),
+    };
+    let records = |builder| keyed(builder, &[(key, Some("value"))], 1_000_000);
+    let (bytes, origin, version, verified_from) = match step {
+        Step::Data(epoch, sequence, version, from) => {
+            let builder = BatchBuilder::new()
+                .producer(stamp(epoch, sequence))
+                .transactional(true);
+            (
+                records(builder),
+                AppendOrigin::Client,
+                version,
+                from.map(offset),
+            )
+        }
+        Step::Plain(epoch, sequence) => (
+            records(BatchBuilder::new().producer(stamp(epoch, sequence))),
+            AppendOrigin::Client,
+            V1,
+            None,
+        ),
+        Step::Marker(epoch, coordinator_epoch, version, is_commit) => {
+            let marker = EndTxnMarker {
+                is_commit,
+                coordinator_epoch,
+            };
+            let batch = BatchBuilder::end_txn(stamp(epoch, -1), marker, arrival().now).unwrap();
+            (
+                batch.build().unwrap(),
+                AppendOrigin::Coordinator,
+                version,
+                None,
+            )
+        }
+    };
+    let txn = TxnContext {
+        version,
+        verified_from,
+    };
+    append_as(log, epoch(1), bytes, (origin, txn)).map(|(prepared, _)| prepared)
+}
+
+#[test]
+fn c4_what_a_leader_takes_of_a_transaction() {
+    use Step::{Data, Marker, Plain};
+    let begun = Data(5, 0, V1, Some(0));
+    // All steps but the last are taken.
+    #[rustfmt::skip]
+    let table: &[(&[Step], &str)] = &[
+        (&[begun], "appended"),
+        (&[Data(5, 0, V1, None)], "not verified"),
+        (&[Data(5, 3, V1, Some(0))], "appended"),
+        (&[Data(5, 3, V2, Some(0))], "out of order"),
+        (&[begun, Data(5, 1, V1, None)], "appended"),
+        (&[begun, Data(5, 0, V1, None)], "duplicate"),
+        (&[begun, Data(5, 2, V1, None)], "out of order"),
+        (&[begun, Data(4, 1, V1, Some(1))], "old epoch"),
+        (&[begun, Data(6, 0, V1, None)], "not verified"),
+        (&[begun, Data(6, 1, V1, Some(1))], "out of order"),
+        (&[begun, Plain(5, 1)], "outside of its transaction"),
+        (&[Data(5, i32::MAX, V1, Some(0)), Data(5, 0, V1, None)], "appended"),
+        // A batch that was verified before the marker came, and one that was verified after it.
+        (&[Marker(5, 0, V1, false), Data(5, 0, V1, Some(0))], "not verified"),
+        (&[Marker(5, 0, V1, false), Data(5, 0, V1, Some(1))], "appended"),
+        (&[begun, Marker(5, 0, V1, false), Data(5, 1, V1, None)], "not verified"),
+        (&[begun, Marker(5, 0, V1, false), Data(5, 0, V1, None)], "duplicate"),
+        (&[begun, Marker(5, 0, V1, true), Plain(5, 1)], "appended"),
+        // In version 2 the epoch fences, and the next transaction may be verified while the marker is on its way.
+        (&[begun, Marker(6, 0, V2, false), Data(5, 1, V2, Some(2))], "old epoch"),
+        (&[begun, Marker(6, 0, V2, true), Data(6, 0, V2, Some(1))], "appended"),
+        (&[begun, Marker(6, 0, V2, true), Data(6, 1, V2, Some(2))], "out of order"),
+        (&[begun, Marker(4, 0, V1, true)], "old epoch"),
+        (&[begun, Marker(5, 0, V2, true)], "old epoch"),
+        (&[begun, Marker(6, 0, V2, true), Marker(6, 0, V2, true)], "appended"),
+        (&[begun, Marker(6, 0, V2, true), Data(6, 0, V2, Some(2)), Marker(6, 0, V2, true)], "old epoch"),
+        (&[Marker(5, 3, V1, true), Marker(5, 2, V1, true)], "old coordinator"),
+        (&[Marker(5, 3, V1, true), Marker(5, 3, V1, true)], "appended"),
+    ];
+    for (steps, expected) in table {
+        let (_disk, _bench, mut log) = open(&small_config());
+        let (last, before) = steps.split_last().unwrap();
+        for step in before {
+            take(&mut log, 1, *step, "k").unwrap();
+        }
+        let end = log.log_end();
+        let found = match take(&mut log, 1, *last, "k") {
+            Ok(Prepared::Append { .. }) => "appended",
+            Ok(Prepared::Duplicate { .. }) => "duplicate",
+            Err(PrepareError::Producer(error)) => match error {
+                ProducerError::InvalidEpoch { .. } => "old epoch",
+                ProducerError::OutOfOrderSequence { .. } => "out of order",
+                ProducerError::InvalidTxnState { .. } => "outside of its transaction",
+                ProducerError::NotVerified { .. } => "not verified",
+                ProducerError::CoordinatorFenced { .. } => "old coordinator",
+            },
+            Err(error) => panic!("{steps:?}: {error}"),
+        };
+        assert_eq!(found, *expected, "{steps:?}");
+        assert_eq!(log.log_end() > end, found == "appended", "{steps:?}");
+    }
+}
+
+/// The log forgets its markers' places when it is closed, as it is to move to another directory.
+#[test]
+fn a_verification_does_not_outlast_a_reopening() {
+    let (_disk, bench, mut log) = open(&small_config());
+    take(&mut log, 1, Step::Marker(5, 0, V1, false), "k").unwrap();
+    bench.close(log);
+    let mut log = bench.create(key(0), &small_config()).unwrap();
+    assert!(take(&mut log, 1, Step::Data(5, 0, V1, Some(0)), "k").is_err());
+    assert!(take(&mut log, 1, Step::Data(5, 0, V1, Some(1)), "k").is_ok());
+}
+
+#[test]
+fn r7_a_transaction_is_stable_once_its_marker_is_committed() {
+    let (_disk, _bench, mut log) = open(&small_config());
+    take(&mut log, 3, Step::Plain(0, 0), "k").unwrap();
+    take(&mut log, 1, Step::Data(0, 0, V1, Some(1)), "k").unwrap();
+    take(&mut log, 2, Step::Data(0, 0, V1, Some(2)), "k").unwrap();
+    take(&mut log, 1, Step::Marker(0, 0, V1, true), "k").unwrap();
+    take(&mut log, 2, Step::Marker(0, 0, V1, false), "k").unwrap();
+    let stable = [0, 1, 2, 3, 4, 5].map(|high_watermark| {
+        log.note_high_watermark(offset(high_watermark));
+        log.view().last_stable_offset(offset(high_watermark)).get()
+    });
+    assert_eq!(stable, [0, 1, 1, 1, 2, 5]);
+}
+
+fn is_abort(batch: &BatchView<'_>) -> Option<bool> {
+    let records = batch.records(1 << 20).unwrap();
+    let record = records.iter().next()?.unwrap();
+    EndTxnMarker::decode(record.key, record.value).map(|marker| !marker.is_commit)
+}
+
+/// The offsets of the records that a consumer hands to its application, which fetches so many bytes at a time.
+fn read_committed(log: &PartitionLog, bytes_max: u64) -> Vec<Offset> {
+    let view = log.view();
+    let upper_bound = view.last_stable_offset(view.log_end());
+    let (mut at, mut seen) = (view.log_start(), Vec::new());
+    while at < upper_bound {
+        let range = view
+            .read(
+                at,
+                ReadLimits {
+                    upper_bound,
+                    ..limits(bytes_max)
+                },
+            )
+            .unwrap();
+        let mut coming = view.aborted_in(at, &range).unwrap();
+        let mut skipped = BTreeSet::new();
+        assert!(!range.is_empty(), "nothing at {at}");
+        for batch in Batches::new(&range.read_to_vec().unwrap()).map(Result::unwrap) {
+            let (header, producer) = (batch.header(), batch.header().producer_id().unwrap());
+            let begun = coming.extract_if(.., |txn| txn.first_offset <= header.last_offset());
+            skipped.extend(begun.map(|txn| txn.producer_id));
+            if header.attributes().is_control() {
+                if is_abort(&batch) == Some(true) {
+                    skipped.remove(&producer);
+                }
+            } else if header.record_count() > 0 && !skipped.contains(&producer) {
+                seen.push(header.base_offset());
+            }
+            at = header.next_offset();
+        }
+    }
+    seen
+}
+
+/// The same, found by reading all batches; and where the first open transaction begins.
+fn by_markers(log: &PartitionLog) -> (Vec<Offset>, Offset) {
+    let (view, mut open, mut committed) = (log.view(), BTreeMap::<_, Vec<_>>::new(), Vec::new());
+    let mut at = view.log_start();
+    while at < view.log_end() {
+        let bytes = view
+            .read(at, limits(1 << 20))
+            .unwrap()
+            .read_to_vec()
+            .unwrap();
+        for batch in Batches::new(&bytes).map(Result::unwrap) {
+            let (header, producer) = (batch.header(), batch.header().producer_id().unwrap());
+            if !header.attributes().is_control() {
+                open.entry(producer)
+                    .or_default()
+                    .push((header.base_offset(), header.record_count() > 0));
+            } else if let Some(is_abort) = is_abort(&batch) {
+                let ended = open.remove(&producer).into_iter().flatten();
+                committed.extend(
+                    ended
+                        .filter(|(_, has_record)| *has_record && !is_abort)
+                        .map(|(at, _)| at),
+                );
+            }
+            at = header.next_offset();
+        }
+    }
+    let stable = open.values().map(|all| all[0].0).min().unwrap_or(at);
+    committed.retain(|at| *at < stable);
+    committed.sort_unstable();
+    (committed, stable)
+}
+
+fn append_any(log: &mut PartitionLog, rng: &mut Rng) {
+    let id = rng.below(3) as i64;
+    let known = log.producers().get(ProducerId::from_wire(id).unwrap());
+    let sequence = known
+        .and_then(ottla_storage::producer_state::ProducerEntry::last_sequence)
+        .map_or(0, |last| last.get() + 1);
+    let step = if rng.chance(60) {
+        Step::Data(0, sequence, V1, Some(u32::MAX))
+    } else {
+        Step::Marker(0, 0, V1, rng.chance(50))
+    };
+    take(log, id, step, &rng.below(30).to_string()).unwrap();
+}
+
+fn history(seed: u64) -> usize {
+    let (mut rng, disk, config) = (Rng::new(seed), SimDisk::new(), config());
+    let mut cleaned = 0;
+    for _ in 0..4 {
+        let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+        bench.recover(&config);
+        let mut log = bench.create(key(0), &config).unwrap();
+        // Neither a truncation nor a crash takes what the cleaner was told is committed.
+        let mut committed = log.log_end();
+        for _ in 0..40 {
+            log.note_high_watermark(log.log_end());
+            let (expected, stable) = by_markers(&log);
+            let told = log.view().last_stable_offset(log.log_end());
+            // The log knows of a transaction whose first records were deleted.
+            assert!(
+                told == stable || told == log.log_start(),
+                "seed {seed}: {told} for {stable}"
+            );
+            let expected: Vec<_> = expected.into_iter().filter(|at| *at < told).collect();
+            assert_eq!(
+                read_committed(&log, 100 + rng.below(600)),
+                expected,
+                "seed {seed}"
+            );
+            match rng.below(14) {
+                0 => bench.settle(),
+                1 => {
+                    let to = log.log_end().saturating_sub(rng.below(12));
+                    log.truncate_to(to.max(committed).max(log.log_start()), arrival().now)
+                        .unwrap();
+                    bench.dir.run_pending();
+                    assert!(log.is_ready());
+                }
+                2 => {
+                    log.advance_log_start(
+                        log.log_start().saturating_add(rng.below(10)).min(committed),
+                    );
+                    log.apply_retention(arrival().now, log.log_end());
+                }
+                3 => {
+                    bench.close(log);
+                    // S8: they are made again.
+                    let files = bench.files().into_iter();
+                    for name in files.filter(|name| name.ends_with(".txnindex") && rng.chance(10)) {
+                        bench.fs.remove(&file(&name)).unwrap();
+                    }
+                    log = bench.create(key(0), &config).unwrap();
+                }
+                4 => {
+                    settle(&mut log, &bench);
+                    committed = log.log_end();
+                    // A small map ends a round in the middle of a segment.
+                    let map_bytes = if rng.chance(50) { 256 } else { 1 << 16 };
+                    let report = clean_with(
+                        &mut log,
+                        &bench,
+                        &CleanTools {
+                            map_bytes,
+                            ..tools()
+                        },
+                        |_, _, _| {},
+                    );
+                    cleaned += usize::from(report.is_ok());
+                }
+                5 => bench.dir.run_pending(),
+                _ => (0..=rng.below(6)).for_each(|_| append_any(&mut log, &mut rng)),
+            }
+        }
+        disk.crash(rng.next_u64());
+    }
+    cleaned
+}
+
+/// Whatever is rolled, truncated, deleted, compacted or lost in a crash, the index of aborted transactions says what the markers do.
+#[test]
+fn r7_s8_consumers_see_the_committed_records_and_no_others() {
+    let seeds = std::env::var("OTTLA_SEEDS")
+        .ok()
+        .and_then(|seeds| seeds.parse().ok());
+    let cleaned: usize = (0..seeds.unwrap_or(100)).map(history).sum();
+    assert!(cleaned > 0);
+}
