@@ -26,21 +26,23 @@ pub mod lifecycle;
 pub mod metrics;
 mod partitions;
 pub mod pauses;
+pub mod peers;
 pub mod purgatory;
 pub mod quota;
 mod recently_live;
 pub mod reply;
 mod timer;
+pub mod transactions;
 pub mod vouch;
 mod wait;
 mod workers;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use tokio::sync::{Semaphore, watch};
 
 use crate::config::{LiveConfig, NodeConfig};
-use crate::coordinator::Coordinators;
+use crate::coordinator::{Coordinators, GroupMachine, TransactionMachine};
 use crate::metadata::{BrokerEpoch, BrokerId, ImageVersion, Publisher};
 use crate::replica::Replicas;
 use crate::security::Security;
@@ -51,6 +53,7 @@ use contact::Contact;
 use fetch_session::SessionCache;
 use metrics::Metrics;
 use pauses::Pauses;
+use peers::Peers;
 use purgatory::Purgatory;
 use quota::Quotas;
 use recently_live::RecentlyLive;
@@ -76,7 +79,11 @@ pub struct Broker {
     /// The partitions that this broker holds.
     pub replicas: Arc<Replicas>,
     /// The coordinators of the groups whose partitions of `__consumer_offsets` this broker leads.
-    pub coordinators: Coordinators,
+    pub coordinators: Coordinators<GroupMachine>,
+    /// The coordinators of the transactional ids whose partitions of `__transaction_state` this broker leads.
+    pub transactions: Coordinators<TransactionMachine>,
+    /// The way to other brokers, once the node has one.
+    pub peers: OnceLock<Box<dyn Peers>>,
     /// What followers that are not in sync get from here.
     pub leader_throttle: Arc<Throttle>,
     /// What this broker fetches for replicas that are not in sync.
@@ -121,6 +128,8 @@ impl Broker {
         let contact = Contact::new(config.controller.session_timeout);
         let coordinators =
             Coordinators::new(config.node_id, config.group.clone(), replicas.clone());
+        let transactions =
+            Coordinators::new(config.node_id, config.transaction.clone(), replicas.clone());
         let session_count = usize::try_from(config.broker.fetch_sessions_max).unwrap_or(0);
         let throttle = |rate| {
             let throttle = Throttle::default();
@@ -143,6 +152,8 @@ impl Broker {
             admin,
             replicas,
             coordinators,
+            transactions,
+            peers: OnceLock::new(),
             purgatory: Purgatory::new(PARKED_FETCHES_MAX),
             pulses: Pulses::default(),
             pauses,

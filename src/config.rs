@@ -29,6 +29,7 @@ mod suggest;
 pub mod tls;
 mod topic;
 pub mod topic_keys;
+pub mod transaction;
 mod units;
 mod unused_keys;
 
@@ -49,3 +50,4 @@ pub use topic::{
     Cleanup, Compression, MinInsyncReplicas, TimestampType, TopicConfig, TopicConfigError,
     ValidateRecords,
 };
+pub use transaction::TransactionConfig;

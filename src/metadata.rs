@@ -28,12 +28,13 @@ pub use image::{
 };
 pub use publisher::Publisher;
 
+/// The topic that holds what coordinators know of groups.
+pub const GROUP_TOPIC: &str = "__consumer_offsets";
+/// The topic that holds what coordinators know of transactions.
+pub const TRANSACTION_TOPIC: &str = "__transaction_state";
+
 /// Topics that only coordinators write.
-const INTERNAL_TOPICS: [&str; 3] = [
-    "__consumer_offsets",
-    "__transaction_state",
-    "__share_group_state",
-];
+const INTERNAL_TOPICS: [&str; 3] = [GROUP_TOPIC, TRANSACTION_TOPIC, "__share_group_state"];
 
 /// Whether only coordinators write the topic.
 pub fn is_internal(topic: &str) -> bool {

@@ -15,6 +15,7 @@ mod low_water;
 mod output;
 mod pace;
 pub mod peer;
+pub mod peers;
 mod sendfile;
 mod session;
 mod stopwatch;

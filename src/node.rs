@@ -41,6 +41,7 @@ mod directories;
 mod first_administrator;
 mod http;
 mod log_sizes;
+mod marker_sender;
 mod memory;
 mod names;
 mod probe;

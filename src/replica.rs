@@ -25,7 +25,9 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use ottla_storage::ProducerId;
 use ottla_storage::log::PartitionLog;
+use ottla_storage::producer_state::ProducerEntry;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::validate::Policy;
 use ottla_storage::{Clock, DirectoryId, LogEvent, Offset};
@@ -344,6 +346,13 @@ impl Replica {
         }
     }
 
+    /// What the log knows of its producers; `None` if it is not open.
+    pub async fn producers(&self) -> Option<Producers> {
+        let (to, producers) = tokio::sync::oneshot::channel();
+        self.post(Event::Producers(to));
+        producers.await.ok()
+    }
+
     /// The directory is lost.
     pub(crate) fn offline(&self) {
         self.post(Event::Offline);
@@ -386,6 +395,9 @@ impl Replica {
         }
     }
 }
+
+/// The producers of a partition, lowest id first.
+pub type Producers = Vec<(ProducerId, ProducerEntry)>;
 
 /// A registration of a watcher.
 #[derive(Debug)]

@@ -125,6 +125,14 @@ foreign_recode! {
         UnregisterBroker UnregisterBrokerRequest UnregisterBrokerResponse,
         ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse,
         ConsumerGroupDescribe ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse,
+        AddPartitionsToTxn AddPartitionsToTxnRequest AddPartitionsToTxnResponse,
+        AddOffsetsToTxn AddOffsetsToTxnRequest AddOffsetsToTxnResponse,
+        EndTxn EndTxnRequest EndTxnResponse,
+        WriteTxnMarkers WriteTxnMarkersRequest WriteTxnMarkersResponse,
+        TxnOffsetCommit TxnOffsetCommitRequest TxnOffsetCommitResponse,
+        DescribeProducers DescribeProducersRequest DescribeProducersResponse,
+        DescribeTransactions DescribeTransactionsRequest DescribeTransactionsResponse,
+        ListTransactions ListTransactionsRequest ListTransactionsResponse,
     }
     Controller ControllerApi {
         AlterPartition AlterPartitionRequest AlterPartitionResponse,
@@ -161,6 +169,8 @@ fn only_what_kafka_4_1_lacks_is_left_out() {
         (Key::Client(ApiKey::OffsetFetch), 10),
         (Key::Client(ApiKey::ApiVersions), 5),
         (Key::Client(ApiKey::InitProducerId), 6),
+        (Key::Client(ApiKey::WriteTxnMarkers), 2),
+        (Key::Client(ApiKey::TxnOffsetCommit), 6),
         (Key::Client(ApiKey::DescribeLogDirs), 5),
         (Key::Client(ApiKey::DeleteGroups), 3),
         (Key::Controller(ControllerApi::BrokerHeartbeat), 2),

@@ -99,9 +99,13 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
         if was_first {
             broker.replicas.resume_directory_moves();
         }
-        let assignment_interval = broker.live.borrow().assignment_interval;
-        let coordinators = &broker.coordinators;
-        coordinators.metadata_changed(&delta, &image, assignment_interval);
+        let mut groups = broker.config.group.clone();
+        groups.consumer.assignment_interval = broker.live.borrow().assignment_interval;
+        broker.coordinators.metadata_changed(&delta, &image, groups);
+        let transactions = broker.config.transaction.clone();
+        broker
+            .transactions
+            .metadata_changed(&delta, &image, transactions);
         broker.applied.send_replace(image.version());
     }
 }

@@ -3,13 +3,15 @@
 //! A context is made for each request and is cheap to clone. It stays on its core, so a handler's
 //! future need not be `Send`.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use ottla_storage::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
 
 use super::Broker;
 use super::admin::NoAnswer;
@@ -18,6 +20,7 @@ use super::quota::Allowance;
 use super::reply::{CloseReason, FileSlice, Holding, Reply, Response};
 use crate::controller::ControllerError;
 use crate::metadata::quota::QuotaKey;
+use crate::replica::ReplicaKey;
 use crate::wire::api::ApiKey;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::frame;
@@ -71,6 +74,16 @@ pub struct Learned {
     pub(crate) is_follower: Cell<bool>,
     /// How many more of its fetches are expected to need the disk.
     pub(crate) cold_fetches: Cell<u8>,
+    /// For each partition, the first batch of a transaction that the client was told to send again.
+    pub(crate) first_unsent: RefCell<BTreeMap<ReplicaKey, Unsent>>,
+}
+
+/// A batch that could not be verified.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Unsent {
+    /// In another leader epoch it may have been sent again to another broker.
+    pub(crate) writer: (ProducerId, ProducerEpoch, LeaderEpoch),
+    pub(crate) sequence: Sequence,
 }
 
 /// What a handler knows besides its request.

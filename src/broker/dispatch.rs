@@ -198,6 +198,9 @@ fn is_long(cx: &Context, body: &Body) -> bool {
         | ApiKey::DescribeAcls
         | ApiKey::DescribeClientQuotas
         | ApiKey::DescribeUserScramCredentials
+        | ApiKey::DescribeProducers
+        | ApiKey::DescribeTransactions
+        | ApiKey::ListTransactions
         | ApiKey::ListGroups => true,
         _ if body.frame.len() >= LONG_REQUEST_SIZE => true,
         ApiKey::Metadata => handler::metadata::is_long(cx, body),
@@ -288,7 +291,10 @@ fn passed_back(cx: &Context, answer: &[u8]) -> Reply {
 /// Bytes behind the message are ignored, as Kafka does: librdkafka's Metadata requests have some.
 macro_rules! handle {
     ($cx:ident, $body:ident, $module:ident :: $request:ident) => {
-        Reply::held(async move {
+        handle!(held, $cx, $body, $module::$request)
+    };
+    ($reply:ident, $cx:ident, $body:ident, $module:ident :: $request:ident) => {
+        Reply::$reply(async move {
             let mut reader = $body.reader();
             let request = match messages::$module::$request::decode(&mut reader, $cx.version) {
                 Ok(request) => request,
@@ -417,6 +423,33 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             body,
             alter_user_scram_credentials::AlterUserScramCredentialsRequest
         ),
+        ApiKey::AddOffsetsToTxn => handle!(cx, body, add_offsets_to_txn::AddOffsetsToTxnRequest),
+        ApiKey::EndTxn => handle!(cx, body, end_txn::EndTxnRequest),
+        ApiKey::TxnOffsetCommit => handle!(cx, body, txn_offset_commit::TxnOffsetCommitRequest),
+        ApiKey::DescribeProducers => {
+            handle!(cx, body, describe_producers::DescribeProducersRequest)
+        }
+        ApiKey::DescribeTransactions => {
+            handle!(cx, body, describe_transactions::DescribeTransactionsRequest)
+        }
+        ApiKey::ListTransactions => handle!(cx, body, list_transactions::ListTransactionsRequest),
+        // Another broker sends the requests of many transactions over one connection.
+        ApiKey::AddPartitionsToTxn
+            if cx.version >= handler::add_partitions_to_txn::OF_BROKERS_SINCE =>
+        {
+            handle!(
+                waiting,
+                cx,
+                body,
+                add_partitions_to_txn::AddPartitionsToTxnRequest
+            )
+        }
+        ApiKey::AddPartitionsToTxn => {
+            handle!(cx, body, add_partitions_to_txn::AddPartitionsToTxnRequest)
+        }
+        ApiKey::WriteTxnMarkers => {
+            handle!(waiting, cx, body, write_txn_markers::WriteTxnMarkersRequest)
+        }
         ApiKey::DescribeLogDirs => handle!(cx, body, describe_log_dirs::DescribeLogDirsRequest),
     }
 }

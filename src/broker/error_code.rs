@@ -8,7 +8,9 @@ use ottla_storage::producer_state::ProducerError;
 use ottla_storage::validate::ValidateError;
 
 use super::fetch_session::SessionError;
+use crate::coordinator::core::Unserved;
 use crate::coordinator::group::error::GroupError;
+use crate::coordinator::transaction::request::TxnError;
 use crate::replica::request::{Refusal, RequestError};
 use crate::wire::error_code::ErrorCode;
 
@@ -53,6 +55,32 @@ impl From<&GroupError> for ErrorCode {
             GroupError::NonEmptyGroup => Self::NonEmptyGroup,
             GroupError::GroupSubscribedToTopic => Self::GroupSubscribedToTopic,
             GroupError::UnsupportedVersion(_) => Self::UnsupportedVersion,
+            // Producers send offsets again after this one, and they are verified again.
+            GroupError::Producer(ProducerError::NotVerified { .. }) => {
+                Self::CoordinatorLoadInProgress
+            }
+            GroupError::Producer(error) => error.into(),
+        }
+    }
+}
+
+impl From<TxnError> for ErrorCode {
+    fn from(error: TxnError) -> Self {
+        match error {
+            TxnError::Unserved(Unserved::NotCoordinator) => Self::NotCoordinator,
+            TxnError::Unserved(Unserved::NotAvailable) => Self::CoordinatorNotAvailable,
+            TxnError::Unserved(Unserved::LoadInProgress) | TxnError::NeedsProducerId => {
+                Self::CoordinatorLoadInProgress
+            }
+            TxnError::EmptyId => Self::InvalidRequest,
+            TxnError::NotFound => Self::TransactionalIdNotFound,
+            TxnError::InvalidTimeout => Self::InvalidTransactionTimeout,
+            TxnError::WrongProducerId => Self::InvalidProducerIdMapping,
+            TxnError::Fenced => Self::ProducerFenced,
+            TxnError::InvalidState => Self::InvalidTxnState,
+            TxnError::Concurrent => Self::ConcurrentTransactions,
+            // Kafka has no code for it.
+            TxnError::TooLarge => Self::UnknownServerError,
         }
     }
 }
@@ -137,6 +165,9 @@ impl From<&ProducerError> for ErrorCode {
             ProducerError::InvalidEpoch { .. } => Self::InvalidProducerEpoch,
             ProducerError::OutOfOrderSequence { .. } => Self::OutOfOrderSequenceNumber,
             ProducerError::InvalidTxnState { .. } => Self::InvalidTxnState,
+            // Producers send the batch again after this one, without looking for another leader.
+            ProducerError::NotVerified { .. } => Self::NotEnoughReplicas,
+            ProducerError::CoordinatorFenced { .. } => Self::TransactionCoordinatorFenced,
         }
     }
 }

@@ -91,6 +91,19 @@ impl Wait {
             .for_each(|replica| replica.tick());
     }
 
+    /// Waits until all parts are decided, however long that takes.
+    pub(crate) async fn all_decided(&self) {
+        std::future::poll_fn(|task| {
+            self.waker.set(task.waker());
+            if self.is_decided() {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
+    }
+
     async fn is_decided_until(&self, cx: &Context, deadline: MonoMillis) -> bool {
         let mut timer = None;
         std::future::poll_fn(|task| {

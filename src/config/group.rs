@@ -27,17 +27,17 @@ pub struct GroupConfig {
     /// The new consumer protocol (KIP-848).
     pub consumer: ConsumerGroupConfig,
     /// How the topic of the groups is made.
-    pub topic: GroupTopicConfig,
+    pub topic: CoordinatorTopicConfig,
 }
 
-/// `offsets.topic.*`.
+/// How a coordinator's topic is made: `offsets.topic.*`, or `transaction.state.log.*`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct GroupTopicConfig {
-    /// `offsets.topic.num.partitions`.
+pub struct CoordinatorTopicConfig {
+    /// `*.num.partitions`.
     pub partitions: i32,
-    /// `offsets.topic.replication.factor`; `None` is min(3, brokers).
+    /// `*.replication.factor`; `None` is min(3, brokers).
     pub replication_factor: Option<i16>,
-    /// `offsets.topic.segment.bytes`.
+    /// `*.segment.bytes`.
     pub segment_bytes: u32,
 }
 
@@ -156,13 +156,13 @@ pub enum MigrationPolicy {
     Disabled,
 }
 
-/// More than any group needs, and little enough to be held a few times over.
+/// More than any group or transaction needs, and little enough to be held a few times over.
 const EVENT_BYTES_MAX: usize = 16 << 20;
 
-impl GroupConfig {
+impl CoordinatorTopicConfig {
     /// What one event may have the log take: it is one batch, and must fit a segment.
     pub fn event_bytes_max(&self) -> usize {
-        let segment = usize::try_from(self.topic.segment_bytes).unwrap_or(usize::MAX);
+        let segment = usize::try_from(self.segment_bytes).unwrap_or(usize::MAX);
         EVENT_BYTES_MAX.min(segment / 4)
     }
 }
@@ -192,7 +192,7 @@ impl Default for GroupConfig {
                 heartbeat_interval_bounds: Duration::from_secs(5)..=Duration::from_secs(15),
                 assignment_interval_bounds: Duration::ZERO..=Duration::from_secs(15),
             },
-            topic: GroupTopicConfig {
+            topic: CoordinatorTopicConfig {
                 partitions: 50,
                 replication_factor: None,
                 segment_bytes: 104_857_600,

@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::config::group::{
-    Assignor, ConsumerGroupConfig, GroupConfig, GroupTopicConfig, MigrationPolicy,
+    Assignor, ConsumerGroupConfig, CoordinatorTopicConfig, GroupConfig, MigrationPolicy,
 };
 use crate::config::key::NOT_ZERO;
 use crate::config::listener::{conflict, parse_listeners, parse_peers, parse_servers, protocol_of};
 use crate::config::security::Listeners;
+use crate::config::transaction::TransactionConfig;
 use crate::config::{
     ConfigError, Endpoint, HttpConfig, Layers, Listener, LiveConfig, Peer, SecurityConfig, Sources,
     StaticConfig, broker_keys, topic_keys,
@@ -57,6 +58,8 @@ pub struct NodeConfig {
     pub controller: ControllerConfig,
     /// Consumer groups.
     pub group: GroupConfig,
+    /// Transactions.
+    pub transaction: TransactionConfig,
     /// TLS, logins and access rules.
     pub security: SecurityConfig,
     /// For how long unused quota is saved up.
@@ -240,6 +243,7 @@ impl NodeConfig {
             broker: typed.broker(),
             controller: typed.controller(),
             group: typed.group(),
+            transaction: TransactionConfig::of(&typed),
             live: LiveConfig::resolve(&typed.0).check()?,
             listeners,
             advertised,
@@ -623,7 +627,7 @@ impl Typed<'_> {
             offsets_retention_check_interval: self.millis("offsets.retention.check.interval.ms"),
             commit_timeout: self.millis("offsets.commit.timeout.ms"),
             consumer: self.consumer_group(),
-            topic: GroupTopicConfig {
+            topic: CoordinatorTopicConfig {
                 partitions: self.number("offsets.topic.num.partitions").unwrap_or(1),
                 replication_factor: self.number("offsets.topic.replication.factor"),
                 segment_bytes: self
@@ -710,6 +714,7 @@ mod tests {
         assert_eq!(config.broker.replication_factor_default, None);
         assert!(config.broker.auto_create_topics && config.broker.delete_topics);
         assert_eq!(config.group, GroupConfig::default());
+        assert_eq!(config.transaction, TransactionConfig::default());
     }
 
     #[test]

@@ -1,16 +1,45 @@
 //! What a coordinator decided together, as one batch of its log.
 
+use bytes::Bytes;
 use ottla_storage::batch::{
-    BatchBuilder, BatchView, BuildError, NewRecord, RecordError, RecordsError,
+    BatchBuilder, BatchView, BuildError, EndTxnMarker, NewRecord, ProducerStamp, RecordError,
+    RecordsError,
 };
+use ottla_storage::producer_state::MarkerAppend;
 use ottla_storage::time::WallMillis;
 
-use super::codec::{self, CodecError};
-use super::group::record::Record;
+use crate::wire::reader::DecodeError;
+use crate::wire::versioned::VersionedError;
 use crate::wire::writer::EncodeError;
 
 /// A batch of ours is not compressed, and no larger than a segment.
 const BATCH_BYTES_MAX: usize = 1 << 30;
+
+/// Why a record of the log is none of ours.
+#[derive(Debug, thiserror::Error)]
+pub enum CodecError {
+    /// Its key does not decode.
+    #[error("its key: {0}")]
+    Key(#[from] DecodeError),
+    /// Its value does not decode.
+    #[error("its value: {0}")]
+    Value(#[from] VersionedError),
+}
+
+/// What a coordinator writes, as a key and a value.
+pub trait LogRecord: Sized {
+    /// A tombstone has no value.
+    ///
+    /// # Errors
+    /// A name or a list is too long.
+    fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError>;
+
+    /// `None` for a kind of record that this release does not know.
+    ///
+    /// # Errors
+    /// The bytes are not what their type says.
+    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, CodecError>;
+}
 
 /// Why records make no batch: a name or a list of them is longer than the formats have room for.
 #[derive(Debug, thiserror::Error)]
@@ -41,10 +70,18 @@ pub enum UnreadableError {
 ///
 /// # Errors
 /// They are too long.
-pub fn encode(records: &[Record], now: WallMillis) -> Result<Vec<u8>, UnwritableError> {
-    let mut batch = BatchBuilder::new();
+pub fn encode(records: &[impl LogRecord], now: WallMillis) -> Result<Vec<u8>, UnwritableError> {
+    encode_into(BatchBuilder::new(), records, now)
+}
+
+/// The same, with the producer that `batch` has.
+pub(super) fn encode_into(
+    mut batch: BatchBuilder,
+    records: &[impl LogRecord],
+    now: WallMillis,
+) -> Result<Vec<u8>, UnwritableError> {
     for record in records {
-        let (key, value) = codec::encode(record)?;
+        let (key, value) = record.encode()?;
         batch.append(&NewRecord {
             timestamp: now,
             key: Some(&key),
@@ -55,13 +92,33 @@ pub fn encode(records: &[Record], now: WallMillis) -> Result<Vec<u8>, Unwritable
     Ok(batch.build()?)
 }
 
+/// The batch that ends a transaction in one partition.
+///
+/// # Errors
+/// None that a marker could have: it is a few bytes.
+pub fn encode_marker(end: &MarkerAppend, now: WallMillis) -> Result<Vec<u8>, UnwritableError> {
+    let producer = ProducerStamp {
+        id: end.id,
+        epoch: end.epoch,
+        base_sequence: None,
+    };
+    Ok(BatchBuilder::end_txn(producer, end.marker, now)?.build()?)
+}
+
+/// The marker of a control batch; `None` if compaction has emptied it, or it is of another kind.
+pub(super) fn marker(batch: &BatchView<'_>) -> Result<Option<EndTxnMarker>, UnreadableError> {
+    let records = batch.records(BATCH_BYTES_MAX)?;
+    let first = records.iter().next().transpose()?;
+    Ok(first.and_then(|record| EndTxnMarker::decode(record.key, record.value)))
+}
+
 /// Hands out the records of a batch, in their order.
 ///
 /// # Errors
 /// It is none of ours; some of its records may have been handed out.
-pub fn replay(
+pub fn replay<R: LogRecord>(
     batch: &BatchView<'_>,
-    replay: &mut impl FnMut(Record),
+    replay: &mut impl FnMut(R),
 ) -> Result<(), UnreadableError> {
     if batch.header().attributes().is_control() {
         return Ok(());
@@ -70,7 +127,7 @@ pub fn replay(
     for record in &records {
         let record = record?;
         let Some(key) = record.key else { continue };
-        if let Some(record) = codec::decode(key, record.value)? {
+        if let Some(record) = R::decode(key, record.value)? {
             replay(record);
         }
     }
@@ -82,7 +139,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::coordinator::group::record::{ConsumerCurrentValue, Fact};
+    use crate::coordinator::group::record::{ConsumerCurrentValue, Fact, Record};
     use crate::metadata::{PartitionIndex, TopicId};
 
     /// Told to give a partition up, a member may commit for it with the epoch since which it has had it (KIP-1251), until it
@@ -109,7 +166,7 @@ mod tests {
         };
         let bytes = encode(std::slice::from_ref(&written), WallMillis::ZERO).unwrap();
         let mut read = Vec::new();
-        replay(&BatchView::parse(&bytes).unwrap(), &mut |record| {
+        replay(&BatchView::parse(&bytes).unwrap(), &mut |record: Record| {
             read.push(record);
         })
         .unwrap();

@@ -6,7 +6,6 @@
 
 pub mod classic;
 pub mod consumer;
-pub mod deadlines;
 pub mod effects;
 pub mod error;
 pub mod groups;

@@ -25,13 +25,15 @@ pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this build works with.
 pub const FEATURE_MIN: u16 = 1;
 /// The highest: the format versions of entries and snapshots are levels of this feature.
-pub const FEATURE_MAX: u16 = 4;
+pub const FEATURE_MAX: u16 = 5;
 /// The level from which on consumer groups can have configs.
 pub const GROUP_CONFIGS_SINCE: u16 = 2;
 /// The level from which on partitions can move to other brokers: every controller and every leader counts their replicas alike.
 pub const REASSIGNMENTS_SINCE: u16 = 3;
 /// The level from which on there are users, ACLs and quotas, and an authorizer is enforced.
 pub const SECURITY_SINCE: u16 = 4;
+/// The level from which on there are transactions: every broker keeps aborted records from `read_committed` consumers.
+pub const TRANSACTIONS_SINCE: u16 = 5;
 
 /// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]

@@ -17,6 +17,7 @@ use tokio::sync::{oneshot, watch};
 use super::StartError;
 use super::cleaner::Cleaner;
 use super::connection_rules;
+use super::marker_sender::MarkerSender;
 use super::memory::usable_bytes;
 use crate::broker::context::ConnectionContext;
 use crate::broker::core::Core;
@@ -41,6 +42,7 @@ const MEMORY_PART: u64 = 8;
 pub(super) struct DataPlane {
     broker: Arc<Broker>,
     cleaner: Arc<Cleaner>,
+    markers: MarkerSender,
     quota: Arc<ConnectionQuota>,
     servers: Vec<Server>,
     stop_applying: oneshot::Sender<()>,
@@ -57,6 +59,8 @@ impl DataPlane {
         apply::set_strays_aside(broker.here(), &broker.metadata.image());
         broker.replicas.recover().map_err(StartError::Thread)?;
         broker.coordinators.start().map_err(StartError::Thread)?;
+        broker.transactions.start().map_err(StartError::Thread)?;
+        let markers = MarkerSender::start(broker).map_err(StartError::Thread)?;
         let mut settings = broker.live.subscribe();
         let now = settings.borrow_and_update().clone();
         let cleaner = Cleaner::start(broker, &now, cleaned).map_err(StartError::Thread)?;
@@ -79,6 +83,7 @@ impl DataPlane {
         Ok(Self {
             broker: broker.clone(),
             cleaner,
+            markers,
             quota,
             servers: Vec::new(),
             stop_applying,
@@ -117,6 +122,8 @@ impl DataPlane {
         self.broker.purgatory.close();
         // Members may wait for minutes; they find the next coordinator.
         self.broker.coordinators.stop();
+        self.broker.transactions.stop();
+        self.markers.stop();
         Server::stop_all(self.servers);
         // Logs are closed next: a round under way would only be in the way.
         self.cleaner.stop();

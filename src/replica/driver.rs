@@ -10,6 +10,7 @@ use std::sync::{Arc, Weak};
 use ottla_storage::log::PartitionLog;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::{Clock, LogEvent, Offset};
+use tokio::sync::oneshot;
 
 use super::combining;
 use super::core::effect::{
@@ -24,7 +25,7 @@ use super::replicas::Outbound;
 use super::request::{AskedBy, Batch, DeleteRecords, Done, Produce, Request, RequestError, Writer};
 use super::settings::PartitionConfig;
 use super::view::Published;
-use super::{OpenFailure, OpenedLog, Replica};
+use super::{OpenFailure, OpenedLog, Producers, Replica};
 use crate::metadata::{BrokerId, ImageVersion, PartitionEpoch};
 use crate::telemetry::counters::Counters;
 use crate::telemetry::traffic::TopicTraffic;
@@ -78,6 +79,8 @@ pub(crate) enum Event {
     Retain,
     /// It is time to forget producers that are gone.
     ExpireProducers,
+    /// Someone wants to know the producers. There is no answer unless the log is open, or was never written.
+    Producers(oneshot::Sender<Producers>),
     /// The directory is lost.
     Offline,
     /// The partition is not this broker's any more: its log goes.
@@ -129,6 +132,8 @@ pub(crate) struct Driver {
     shown: Option<Standing>,
     /// Where the last view's log started and ended.
     shown_bounds: (Offset, Offset),
+    /// The last view's last stable offset.
+    shown_stable: Offset,
 }
 
 /// What a turn collects, kept for its allocations.
@@ -190,6 +195,7 @@ impl Driver {
             turn: Turn::default(),
             shown: None,
             shown_bounds: (Offset::ZERO, Offset::ZERO),
+            shown_stable: Offset::ZERO,
         }
     }
 
@@ -255,6 +261,20 @@ impl Driver {
                 self.with_log(|log| {
                     log.expire_producers(wall);
                 });
+            }
+            Event::Producers(to) => {
+                let producers = match &mut self.log {
+                    Log::Open(log) => log.is_ready().then(|| {
+                        let all = log.producers().iter();
+                        all.map(|(id, entry)| (id, entry.clone())).collect()
+                    }),
+                    Log::Unwritten(_) | Log::Making => Some(Vec::new()),
+                    _ => None,
+                };
+                if let Some(producers) = producers {
+                    // Who does not wait any more needs no answer.
+                    let _ = to.send(producers);
+                }
             }
             Event::Offline => self.end(now, effect::Event::Offline, Disposal::Keep),
             Event::Delete(refusal) => {
@@ -326,12 +346,15 @@ impl Driver {
         }
     }
 
-    /// What a coordinator decided in one leader epoch is not written in another.
+    /// What was decided or verified in one leader epoch is not written in another.
     fn may_write(&self, writer: Writer) -> bool {
         match (writer, self.core.standing()) {
-            (Writer::Coordinator(epoch), Standing::Leads(state)) => state.leader_epoch == epoch,
+            (
+                Writer::Coordinator(epoch, _) | Writer::Verified(epoch, _),
+                Standing::Leads(state),
+            ) => state.leader_epoch == epoch,
             // A broker that does not lead refuses every write later, with the reason.
-            (Writer::Client | Writer::Coordinator(_), _) => true,
+            _ => true,
         }
     }
 

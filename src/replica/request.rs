@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use ottla_storage::log::{PrepareError, WriteError};
+use ottla_storage::producer_state::{TxnContext, TxnVersion};
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::validate::Checked;
 use ottla_storage::{LeaderEpoch, Offset};
@@ -57,9 +58,13 @@ pub struct Batch {
 pub enum Writer {
     /// A producer, whose batches are checked.
     Client,
+    /// A producer whose batch begins a transaction here, which was verified in this leader epoch and holds in no other.
+    Verified(LeaderEpoch, TxnContext),
+    /// A transaction coordinator, of any broker: the batch is a marker.
+    Marker(TxnVersion),
     /// A coordinator of this broker, whose decisions hold in this leader epoch and no other. Its batch may be as large as a
     /// segment, because the records of one decision are not divided.
-    Coordinator(LeaderEpoch),
+    Coordinator(LeaderEpoch, TxnContext),
 }
 
 /// A batch for one partition.

@@ -70,10 +70,9 @@ impl Led {
         self.state.high_watermark
     }
 
-    /// R7: `read_committed` consumers see what is below. No transaction is ever open until there
-    /// are transactions.
+    /// R7: `read_committed` consumers see what is below.
     pub fn last_stable_offset(&self) -> Offset {
-        self.state.high_watermark
+        self.log.last_stable_offset(self.state.high_watermark)
     }
 }
 

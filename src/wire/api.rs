@@ -110,6 +110,11 @@ apis! {
         DeleteRecords 21 0..=2 flexible 2,
         InitProducerId 22 0..=5 flexible 2,
         OffsetForLeaderEpoch 23 2..=4 flexible 4,
+        AddPartitionsToTxn 24 0..=5 flexible 3,
+        AddOffsetsToTxn 25 0..=4 flexible 3,
+        EndTxn 26 0..=5 flexible 3,
+        WriteTxnMarkers 27 1..=2 flexible 1,
+        TxnOffsetCommit 28 0..=6 flexible 3,
         DescribeAcls 29 1..=3 flexible 2,
         CreateAcls 30 1..=3 flexible 2,
         DeleteAcls 31 1..=3 flexible 2,
@@ -132,7 +137,10 @@ apis! {
         DescribeQuorum 55 0..=2 flexible 0,
         UpdateFeatures 57 0..=2 flexible 0,
         DescribeCluster 60 0..=2 flexible 0,
+        DescribeProducers 61 0..=0 flexible 0,
         UnregisterBroker 64 0..=0 flexible 0,
+        DescribeTransactions 65 0..=0 flexible 0,
+        ListTransactions 66 0..=2 flexible 0,
         ConsumerGroupHeartbeat 68 0..=1 flexible 0,
         ConsumerGroupDescribe 69 0..=1 flexible 0,
         ListConfigResources 74 0..=1 flexible 0,
@@ -209,7 +217,5 @@ mod tests {
             assert_eq!(ControllerApi::from_code(api.code()), Some(*api));
             assert_eq!(ApiKey::from_code(api.code()), None, "{api}");
         }
-        // The transaction APIs wait for transactions.
-        assert_eq!(ApiKey::from_code(24), None);
     }
 }

@@ -95,7 +95,10 @@ pub fn encode<'a>(message: &impl Versioned<'a>, version: i16) -> Result<Bytes, E
 }
 
 /// What `write` writes, in one buffer.
-pub(super) fn written(write: impl FnOnce(&mut Writer)) -> Result<Bytes, EncodeError> {
+///
+/// # Errors
+/// A string or an array that is longer than the protocol has room for.
+pub fn written(write: impl FnOnce(&mut Writer)) -> Result<Bytes, EncodeError> {
     let mut writer = Writer::new();
     write(&mut writer);
     // Only records can be external, and no message of this kind has them.

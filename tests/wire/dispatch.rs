@@ -233,6 +233,22 @@ dispatch! {
             ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse,
         ConsumerGroupDescribe consumer_group_describe
             ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse,
+        AddPartitionsToTxn add_partitions_to_txn
+            AddPartitionsToTxnRequest AddPartitionsToTxnResponse,
+        AddOffsetsToTxn add_offsets_to_txn
+            AddOffsetsToTxnRequest AddOffsetsToTxnResponse,
+        EndTxn end_txn
+            EndTxnRequest EndTxnResponse,
+        WriteTxnMarkers write_txn_markers
+            WriteTxnMarkersRequest WriteTxnMarkersResponse,
+        TxnOffsetCommit txn_offset_commit
+            TxnOffsetCommitRequest TxnOffsetCommitResponse,
+        DescribeProducers describe_producers
+            DescribeProducersRequest DescribeProducersResponse,
+        DescribeTransactions describe_transactions
+            DescribeTransactionsRequest DescribeTransactionsResponse,
+        ListTransactions list_transactions
+            ListTransactionsRequest ListTransactionsResponse,
     }
     Controller ControllerApi {
         AlterPartition alter_partition AlterPartitionRequest AlterPartitionResponse,
@@ -263,5 +279,6 @@ dispatch! {
             ConsumerGroupRegularExpressionKey ConsumerGroupRegularExpressionValue,
         consumer_protocol_subscription ConsumerProtocolSubscription,
         consumer_protocol_assignment ConsumerProtocolAssignment,
+        transaction_log TransactionLogKey TransactionLogValue,
     }
 }

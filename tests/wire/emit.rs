@@ -393,7 +393,9 @@ impl Emitter<'_> {
     }
 
     fn tagged(&self) -> impl Iterator<Item = &Field> {
-        self.own.fields.iter().filter(|f| f.tag.is_some())
+        let mut tagged: Vec<_> = self.own.fields.iter().filter(|f| f.tag.is_some()).collect();
+        tagged.sort_by_key(|field| field.tag);
+        tagged.into_iter()
     }
 
     /// Tags are read in flexible versions only, so a guard for the first of those says nothing.

@@ -2,6 +2,7 @@
 
 use crate::broker::context::Context;
 use crate::broker::reply::Reply;
+use crate::broker::transactions;
 use crate::metadata::record::{FEATURE, FEATURE_MAX, FEATURE_MIN};
 use crate::wire::api::ApiKey;
 use crate::wire::error_code::ErrorCode;
@@ -11,6 +12,10 @@ use crate::wire::messages::api_versions::{
 
 /// The first version that names the client's software.
 const SOFTWARE_NAME_SINCE: i16 = 3;
+/// Kafka's feature by which clients learn that each transaction may have an epoch of its own (KIP-890). It comes with transactions,
+/// and is not set apart from them.
+const TRANSACTION_FEATURE: &str = "transaction.version";
+const TRANSACTION_VERSION: i16 = 2;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(
@@ -46,7 +51,7 @@ pub(crate) async fn handle<'r>(
     }
     let api_keys = ApiKey::ALL.iter().copied().map(advertised).collect();
     let level = level(image.feature_level());
-    ApiVersionsResponse {
+    let mut response = ApiVersionsResponse {
         api_keys,
         supported_features: vec![SupportedFeatureKey {
             name: FEATURE.into(),
@@ -64,7 +69,20 @@ pub(crate) async fn handle<'r>(
             .into_iter()
             .collect(),
         ..ApiVersionsResponse::default()
+    };
+    if transactions::are_enabled(&image) {
+        response.supported_features.push(SupportedFeatureKey {
+            name: TRANSACTION_FEATURE.into(),
+            min_version: TRANSACTION_VERSION,
+            max_version: TRANSACTION_VERSION,
+        });
+        response.finalized_features.push(FinalizedFeatureKey {
+            name: TRANSACTION_FEATURE.into(),
+            max_version_level: TRANSACTION_VERSION,
+            min_version_level: TRANSACTION_VERSION,
+        });
     }
+    response
 }
 
 fn level(level: u16) -> i16 {

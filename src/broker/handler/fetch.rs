@@ -47,8 +47,8 @@ use crate::throttle::{Side, Throttle};
 use crate::wire::Uuid;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::fetch::{
-    FetchRequest, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
-    PartitionData,
+    AbortedTransaction, FetchRequest, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch,
+    NodeEndpoint, PartitionData,
 };
 use crate::wire::reader::DecodeError;
 use crate::wire::records::{ExternalRange, Records};
@@ -559,6 +559,10 @@ fn partition_data(
             Records::External(ExternalRange { token, len })
         }
     };
+    let aborted = read.aborted.iter().map(|txn| AbortedTransaction {
+        producer_id: txn.producer_id.get(),
+        first_offset: txn.first_offset.get(),
+    });
     PartitionData {
         partition_index: target.key.partition,
         error_code: read.error_code,
@@ -567,7 +571,7 @@ fn partition_data(
         log_start_offset: read.log_start_offset,
         diverging_epoch: read.diverging_epoch,
         preferred_read_replica: read.nearby.map_or(-1, BrokerId::get),
-        aborted_transactions: is_read_committed.then(Vec::new),
+        aborted_transactions: is_read_committed.then(|| aborted.collect()),
         records: Some(records),
         ..PartitionData::default()
     }

@@ -1,17 +1,17 @@
-//! `FindCoordinator`: which broker coordinates a group.
+//! `FindCoordinator`: which broker coordinates a group or a transactional id.
 //!
-//! The first question that is allowed makes the topic that holds the groups. There are no transactions yet: a client that asks
-//! for their coordinator is told that it is not authorized, because every client gives up at that. After other errors they try
-//! again until their timeout.
+//! The first question that is allowed makes the coordinators' topic. In a cluster whose level has no transactions a client that
+//! asks for their coordinator is told that it is not authorized, because every client gives up at that. After other errors they
+//! try again until their timeout.
 
 use std::borrow::Cow;
 
-use super::group;
+use super::{coordinator_topic, group, transaction};
 use crate::broker::authorize::{Operation, Resource, permits};
 use crate::broker::context::Context;
 use crate::broker::partitions::endpoint;
-use crate::coordinator::{GROUP_TOPIC, partition_of};
-use crate::metadata::{BrokerId, MetadataImage};
+use crate::broker::transactions;
+use crate::metadata::MetadataImage;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
@@ -32,9 +32,20 @@ pub(crate) async fn handle<'r>(
     } else {
         std::slice::from_ref(&request.key)
     };
-    let may_ask = |key: &Cow<'r, str>| permits(cx, Operation::Describe, Resource::Group(key));
-    if request.key_type == GROUP && keys.iter().any(may_ask) {
-        group::make_topic(cx).await;
+    let may_ask = |resource| permits(cx, Operation::Describe, resource);
+    match request.key_type {
+        GROUP if keys.iter().any(|key| may_ask(Resource::Group(key))) => {
+            coordinator_topic::make_for_groups(cx).await;
+        }
+        TRANSACTION
+            if transactions::are_enabled(&cx.broker.metadata.load())
+                && keys
+                    .iter()
+                    .any(|key| may_ask(Resource::TransactionalId(key))) =>
+        {
+            coordinator_topic::make_for_transactions(cx).await;
+        }
+        _ => {}
     }
     let image = cx.broker.metadata.image();
     if cx.version >= KEYS_SINCE {
@@ -62,13 +73,21 @@ fn find<'r>(
     key_type: i8,
     key: Cow<'r, str>,
 ) -> Coordinator<'r> {
-    let found = match key_type {
-        GROUP => coordinator_of(cx, image, &key),
-        TRANSACTION => Err(ErrorCode::TransactionalIdAuthorizationFailed),
+    // A new cluster has no level until all of its first nodes are there.
+    let is_level_too_low =
+        key_type == TRANSACTION && image.feature_level() > 0 && !transactions::are_enabled(image);
+    let located = match key_type {
+        _ if is_level_too_low => Err(ErrorCode::TransactionalIdAuthorizationFailed),
+        GROUP => group::check(cx, Operation::Describe, &key)
+            .map(|()| cx.broker.coordinators.locate(image, &key)),
+        TRANSACTION => transaction::check(cx, Operation::Describe, &key)
+            .map(|()| cx.broker.transactions.locate(image, &key)),
         _ => Err(ErrorCode::InvalidRequest),
     };
-    let found = found.and_then(|(id, listener)| {
-        let (host, port, _) = listener.ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    let found = located.and_then(|located| {
+        let leader = located.and_then(|(_, leader)| leader);
+        let found = leader.and_then(|id| Some((id, endpoint(cx, image, id)?)));
+        let (id, (host, port, _)) = found.ok_or(ErrorCode::CoordinatorNotAvailable)?;
         Ok((id, host, port))
     });
     match found {
@@ -85,27 +104,12 @@ fn find<'r>(
             node_id: -1,
             port: -1,
             error_code,
-            error_message: Some(match key_type {
-                TRANSACTION => "ottla has no transactions yet: leave transactional.id out.".into(),
-                _ => error_code.message().into(),
+            error_message: Some(if is_level_too_low {
+                "This cluster's level has no transactions: run `ottla cluster upgrade`.".into()
+            } else {
+                error_code.message().into()
             }),
             ..Coordinator::default()
         },
     }
-}
-
-type Endpoint = Option<(String, i32, Option<String>)>;
-
-fn coordinator_of(
-    cx: &Context,
-    image: &MetadataImage,
-    group: &str,
-) -> Result<(BrokerId, Endpoint), ErrorCode> {
-    group::check(cx, Operation::Describe, group)?;
-    let none = ErrorCode::CoordinatorNotAvailable;
-    let topic = image.topics().by_name(GROUP_TOPIC).ok_or(none)?;
-    let partition = partition_of(group, topic.partitions().count()).ok_or(none)?;
-    let leader = topic.partition(partition).and_then(|found| found.leader);
-    let leader = leader.ok_or(none)?;
-    Ok((leader, endpoint(cx, image, leader)))
 }

@@ -4,14 +4,12 @@ use std::sync::Arc;
 
 use crate::broker::authorize::{Operation, Resource, authorize};
 use crate::broker::context::Context;
-use crate::broker::handler::create_topics::{create_needed, with_defaults};
+use crate::coordinator::Pending;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::names::{GroupId, InstanceId};
 use crate::coordinator::group::request::{Client, Identity, Question};
-use crate::coordinator::{GROUP_TOPIC, Pending, partition_of};
 use crate::metadata::PartitionIndex;
 use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 
 /// Asks the coordinator of a group. The caller has seen to it that the client may.
 pub(super) async fn ask<Q: Question>(
@@ -26,15 +24,17 @@ pub(super) async fn ask<Q: Question>(
 pub(super) fn begin<Q: Question>(cx: &Context, group: &str, question: Q) -> Pending<Q> {
     match partition(cx, group) {
         Some(partition) => cx.broker.coordinators.ask(partition, question),
-        None => Pending::refused(GroupError::NotCoordinator),
+        None => Pending::not_coordinator(),
     }
 }
 
 /// The partition that holds the group, once there are any.
-fn partition(cx: &Context, group: &str) -> Option<PartitionIndex> {
-    let image = cx.broker.metadata.load();
-    let topic = image.topics().by_name(GROUP_TOPIC)?;
-    partition_of(group, topic.partitions().count())
+pub(super) fn partition(cx: &Context, group: &str) -> Option<PartitionIndex> {
+    let (partition, _) = cx
+        .broker
+        .coordinators
+        .locate(&cx.broker.metadata.load(), group)?;
+    Some(partition)
 }
 
 /// The group as a name, if the client may do that to it. Members of a group need one that is not empty.
@@ -82,37 +82,4 @@ pub(super) fn code(result: &Result<(), GroupError>) -> ErrorCode {
 /// A text of the request that is kept.
 pub(super) fn kept(text: &str) -> Arc<str> {
     Arc::from(text)
-}
-
-/// Makes the topic that holds the groups, if there is none.
-pub(super) async fn make_topic(cx: &Context) {
-    if cx
-        .broker
-        .metadata
-        .load()
-        .topics()
-        .by_name(GROUP_TOPIC)
-        .is_some()
-    {
-        return;
-    }
-    let wanted = cx.broker.coordinators.config().topic;
-    let config = |name: &'static str, value: String| CreatableTopicConfig {
-        name: name.into(),
-        value: Some(value.into()),
-    };
-    let topic = CreatableTopic {
-        num_partitions: wanted.partitions,
-        replication_factor: wanted.replication_factor.unwrap_or(-1),
-        configs: vec![
-            config("cleanup.policy", "compact".to_owned()),
-            config("compression.type", "producer".to_owned()),
-            config("segment.bytes", wanted.segment_bytes.to_string()),
-        ],
-        ..with_defaults(GROUP_TOPIC)
-    };
-    let refusals = create_needed(cx, vec![topic]).await;
-    for (topic, code) in refusals {
-        tracing::warn!(topic, %code, "the topic of the consumer groups was not created");
-    }
 }

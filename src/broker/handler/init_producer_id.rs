@@ -1,7 +1,11 @@
-//! `InitProducerId`: an id for an idempotent producer, out of this broker's block.
+//! `InitProducerId`: an id for an idempotent producer out of this broker's block, or the next epoch of a transactional id.
 
+use super::transaction;
 use crate::broker::authorize::{Operation, Resource, authorize, may_write_any_topic};
 use crate::broker::context::Context;
+use crate::broker::transactions;
+use crate::coordinator::transaction::request::{self, Answer, Init};
+use crate::coordinator::transaction::state::Producer;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 
@@ -9,43 +13,53 @@ pub(crate) async fn handle(
     cx: &Context,
     request: InitProducerIdRequest<'_>,
 ) -> InitProducerIdResponse {
-    if let Some(id) = &request.transactional_id {
-        return refused(transactional(cx, id));
-    }
-    if !may_write_any_topic(cx) && !authorize(cx, Operation::IdempotentWrite, Resource::Cluster) {
-        return refused(ErrorCode::ClusterAuthorizationFailed);
-    }
-    // KIP-360: a producer to continue is named by both, or by neither.
-    if (request.producer_id == -1) != (request.producer_epoch == -1) {
-        return refused(ErrorCode::InvalidRequest);
-    }
-    // Without a transactional id there is nothing to continue: an id and an epoch that the client
-    // names (KIP-360) are forgotten, and it begins anew.
-    match cx.broker.next_producer_id().await {
-        Ok(producer_id) => InitProducerIdResponse {
-            producer_id,
-            producer_epoch: 0,
+    match producer(cx, &request).await {
+        Ok(producer) => InitProducerIdResponse {
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
             ..InitProducerIdResponse::default()
         },
-        Err(error) => {
+        Err(code) => refused(code),
+    }
+}
+
+async fn producer(
+    cx: &Context,
+    request: &InitProducerIdRequest<'_>,
+) -> Result<Producer, ErrorCode> {
+    if let Some(id) = &request.transactional_id {
+        transaction::check(cx, Operation::Write, id)?;
+    } else if !may_write_any_topic(cx)
+        && !authorize(cx, Operation::IdempotentWrite, Resource::Cluster)
+    {
+        return Err(ErrorCode::ClusterAuthorizationFailed);
+    }
+    // KIP-360: a producer to continue is named by both, or by neither.
+    let continues = match (request.producer_id, request.producer_epoch) {
+        (-1, -1) => None,
+        (-1, _) | (_, -1) => return Err(ErrorCode::InvalidRequest),
+        (id, epoch) => Some(Producer { id, epoch }),
+    };
+    let Some(id) = &request.transactional_id else {
+        // There is nothing to continue: the producer begins anew.
+        let id = cx.broker.next_producer_id().await.map_err(|error| {
             tracing::warn!(
                 message = error.message,
                 "no producer ids from the controller"
             );
-            refused(retriable(error.code))
-        }
-    }
-}
-
-/// Transactions have no coordinator yet: said in a way that ends the producer instead of making it
-/// wait for one.
-fn transactional(cx: &Context, id: &str) -> ErrorCode {
-    if !authorize(cx, Operation::Write, Resource::TransactionalId(id)) {
-        ErrorCode::TransactionalIdAuthorizationFailed
-    } else if id.is_empty() {
-        ErrorCode::InvalidRequest
-    } else {
-        ErrorCode::UnsupportedVersion
+            retriable(error.code)
+        })?;
+        return Ok(Producer { id, epoch: 0 });
+    };
+    let init = request::Operation::Init(Init {
+        timeout_ms: request.transaction_timeout_ms,
+        continues,
+        spare_id: None,
+    });
+    match transactions::ask(&cx.broker, id, init).await {
+        Ok(Answer::Producer(producer)) => Ok(producer),
+        Ok(other) => unreachable!("an answer to another question: {other:?}"),
+        Err(error) => Err(transaction::code(cx, error)),
     }
 }
 

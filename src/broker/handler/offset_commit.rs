@@ -12,7 +12,7 @@ use crate::broker::authorize::{Operation, find_allowed_topic};
 use crate::broker::context::Context;
 use crate::broker::partitions::{self, Named};
 use crate::coordinator::group::request::{CommitOffsets, NewOffset, TopicPartition};
-use crate::metadata::MetadataImage;
+use crate::metadata::{MetadataImage, TopicImage};
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -71,18 +71,14 @@ fn check_topic<'r>(
             .map_err(|missing| missing.error_code())
     });
     let check = |partition: &OffsetCommitRequestPartition<'_>| {
-        let known = found?;
-        partitions::find_partition(known, partition.partition_index)
-            .map_err(|missing| missing.error_code())?;
-        offsets.push(NewOffset {
-            of: TopicPartition {
-                topic: known.name().clone(),
-                partition: partition.partition_index,
-            },
-            offset: partition.committed_offset,
-            leader_epoch: partition.committed_leader_epoch,
-            metadata: group::kept(partition.committed_metadata.as_deref().unwrap_or_default()),
-        });
+        let position = (partition.committed_offset, partition.committed_leader_epoch);
+        let metadata = partition.committed_metadata.as_deref();
+        offsets.push(new_offset(
+            found?,
+            partition.partition_index,
+            position,
+            metadata,
+        )?);
         Ok(())
     };
     let mut check = check;
@@ -99,6 +95,25 @@ fn check_topic<'r>(
         topic_id: topic.topic_id,
         partitions,
     }
+}
+
+/// An offset with its leader epoch, if the topic has that partition.
+pub(super) fn new_offset(
+    topic: &TopicImage,
+    partition: i32,
+    (offset, leader_epoch): (i64, i32),
+    metadata: Option<&str>,
+) -> Result<NewOffset, ErrorCode> {
+    partitions::find_partition(topic, partition).map_err(|missing| missing.error_code())?;
+    Ok(NewOffset {
+        of: TopicPartition {
+            topic: topic.name().clone(),
+            partition,
+        },
+        offset,
+        leader_epoch,
+        metadata: group::kept(metadata.unwrap_or_default()),
+    })
 }
 
 fn named<'n>(cx: &Context, name: &'n str, id: Uuid) -> Named<'n> {
@@ -127,6 +142,7 @@ async fn commit(
         knows_unknown_group: cx.version >= UNKNOWN_GROUP_SINCE,
         retention: retention.map(Duration::from_millis),
         offsets,
+        transaction: None,
     };
     match group::ask(cx, &request.group_id, commit).await {
         Ok(results) => results.iter().map(group::code).collect(),

@@ -198,6 +198,9 @@ fn topics(cx: &Context, offsets: Vec<FetchedOffset>) -> Vec<OffsetFetchResponseT
 }
 
 fn shown(offset: FetchedOffset) -> OffsetFetchResponsePartitions<'static> {
+    if offset.is_unstable {
+        return none(offset.of.partition, ErrorCode::UnstableOffsetCommit);
+    }
     let Some(committed) = offset.committed else {
         return none(offset.of.partition, ErrorCode::None);
     };

@@ -12,6 +12,7 @@
 //!   would make the client look for the leader again.
 
 mod checks;
+mod transaction;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -21,7 +22,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use ottla_storage::batch::BatchView;
+use ottla_storage::Sequence;
 use ottla_storage::log::PrepareError;
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::validate::{Arrival, RejectedRecord, ValidateError};
@@ -30,6 +31,7 @@ use crate::broker::authorize::{Operation, Resource, authorize, find_allowed_topi
 use crate::broker::context::{Body, Context};
 use crate::broker::partitions::{self, Missing, Named};
 use crate::broker::reply::{CloseReason, Reply};
+use crate::broker::transactions::Claim;
 use crate::broker::wait::{Outcome, Wait, outcome_or_timeout};
 use crate::clock;
 use crate::metadata::{MetadataImage, is_internal};
@@ -67,6 +69,8 @@ struct Plan {
     topics: Vec<Topic>,
     parts: Vec<Part>,
     is_behind: bool,
+    /// The transaction that batches of it belong to.
+    claim: Option<Claim>,
 }
 
 #[derive(Debug)]
@@ -82,6 +86,9 @@ struct Part {
     /// Where its batch lies in the frame; parts ascend.
     range: Range<usize>,
     target: Result<Arc<Replica>, ErrorCode>,
+    /// The first sequence of its batch, if that belongs to a transaction.
+    sequence_in_transaction: Option<Sequence>,
+    writer: Writer,
 }
 
 impl Plan {
@@ -173,9 +180,10 @@ fn plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
         topics: Vec::with_capacity(request.topic_data.len()),
         parts: Vec::new(),
         is_behind: false,
+        claim: None,
     };
     let is_acks_valid = (-1..=1).contains(&request.acks);
-    let mut has_transaction = false;
+    let mut transactional = Vec::new();
     for asked in &request.topic_data {
         let named = if cx.version >= TOPIC_IDS_SINCE {
             Named::Id(asked.topic_id)
@@ -198,12 +206,11 @@ fn plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
         for data in &asked.partition_data {
             let batch = data.records.as_ref().and_then(Records::as_slice);
             let batch = batch.unwrap_or_default();
-            let is_transactional = is_transactional(batch);
-            has_transaction |= is_transactional;
+            let in_transaction = transaction::header_of(batch);
+            transactional.extend(in_transaction);
             let target = match (refusal, &found) {
                 (_, Err(missing)) => Err(missing.error_code()),
                 (Some(code), _) => Err(code),
-                (None, Ok(_)) if is_transactional => Err(ErrorCode::InvalidTxnState),
                 (None, Ok(topic)) => {
                     let leader = partitions::find_leader(&cx.broker, topic, data.index);
                     plan.is_behind |= matches!(leader, Err(Missing::NotApplied));
@@ -222,14 +229,24 @@ fn plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
                 partition: data.index,
                 range: range_within(&body.frame, batch).unwrap_or(0..0),
                 target,
+                sequence_in_transaction: in_transaction.and_then(|header| header.base_sequence()),
+                writer: Writer::Client,
             });
         }
         plan.topics.push(Topic { name, id });
     }
-    let may_write = |id| authorize(cx, Operation::Write, Resource::TransactionalId(id));
-    if has_transaction && !request.transactional_id.as_deref().is_some_and(may_write) {
-        for part in &mut plan.parts {
-            part.target = Err(ErrorCode::TransactionalIdAuthorizationFailed);
+    if !transactional.is_empty() {
+        let may_write = |id: &&str| authorize(cx, Operation::Write, Resource::TransactionalId(id));
+        match request.transactional_id.as_deref().filter(may_write) {
+            Some(id) => match transaction::claim(cx, id, &transactional) {
+                Ok(claim) => plan.claim = claim,
+                Err(code) => plan = plan.refused(code),
+            },
+            None => {
+                for part in &mut plan.parts {
+                    part.target = Err(ErrorCode::TransactionalIdAuthorizationFailed);
+                }
+            }
         }
     }
     plan.is_behind &= !partitions::is_caught_up(&cx.broker, &image);
@@ -250,13 +267,8 @@ fn topic_refusal(cx: &Context, name: &str) -> Option<ErrorCode> {
     is_closed.then_some(ErrorCode::InvalidTopicException)
 }
 
-/// There are no transactions yet, so none that a batch could belong to.
-fn is_transactional(batch: &[u8]) -> bool {
-    BatchView::parse(batch).is_ok_and(|batch| batch.header().attributes().is_transactional())
-}
-
 /// Cuts the frame into its batches, and checks them.
-fn begin(cx: Context, frame: BytesMut, plan: Plan) -> Reply {
+fn begin(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
     let mut checks = Checks::new(cx.holding.clone());
     let arrival = Arrival {
         now: clock::wall(),
@@ -288,7 +300,7 @@ fn begin(cx: Context, frame: BytesMut, plan: Plan) -> Reply {
         }
     }
     let must_pause = pause >= PAUSE_MIN;
-    if checks.begin() && !must_pause {
+    if checks.begin() && !must_pause && transaction::is_verified(&plan) {
         return append(cx, plan, checks);
     }
     Reply::held(async move {
@@ -297,6 +309,7 @@ fn begin(cx: Context, frame: BytesMut, plan: Plan) -> Reply {
         if must_pause {
             tokio::time::sleep(pause).await;
         }
+        transaction::verify(&cx, &mut plan).await;
         // The client's time is for acknowledgements.
         let deadline = plan.deadline.saturating_add(clock::mono().since(start));
         let plan = Plan { deadline, ..plan };
@@ -314,8 +327,14 @@ fn append(cx: Context, plan: Plan, checks: Checks) -> Reply {
     let mut left = Vec::new();
     for batch in checks.into_batches() {
         let part = batch.part;
-        let target = plan.parts.get(part).map(|part| &part.target);
-        let Some(Ok(replica)) = target else { continue };
+        let Some(Part {
+            target: Ok(replica),
+            writer,
+            ..
+        }) = plan.parts.get(part)
+        else {
+            continue;
+        };
         let checked = match batch.result.transpose() {
             Ok(checked) => checked,
             Err(error) => {
@@ -326,7 +345,7 @@ fn append(cx: Context, plan: Plan, checks: Checks) -> Reply {
         };
         let produce = Produce {
             batch: Batch {
-                writer: Writer::Client,
+                writer: *writer,
                 bytes: batch.bytes,
                 accepts_zstd: batch.arrival.accepts_zstd,
                 checked,

@@ -149,6 +149,8 @@ pub(super) fn with_world<F: Future<Output = ()>>(
             security,
         ));
         broker.coordinators.start().unwrap();
+        broker.transactions.start().unwrap();
+        tokio::task::spawn_local(crate::broker::transactions::send_markers(broker.clone()));
         tokio::task::spawn_local(apply::run(broker.clone(), publisher.subscribe()));
         test(World {
             disk,

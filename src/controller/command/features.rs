@@ -90,6 +90,11 @@ pub enum FeatureErrorKind {
         "Users, ACLs and quotas would be deleted, and nobody would be denied anything: remove them first, or ask for an unsafe downgrade."
     )]
     LosesSecurity,
+    /// Transactions were used, and a release that works at the lower level takes their records for plain ones.
+    #[error(
+        "Transactions were used, and an older release would show aborted records to every consumer: ask for an unsafe downgrade if that does no harm."
+    )]
+    LosesTransactions,
     /// A release that works at the lower level would give them replicas, or let them in again.
     #[error(
         "{count} brokers are drained or decommissioned: `ottla broker recommission` takes that back."

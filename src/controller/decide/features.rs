@@ -13,9 +13,9 @@ use crate::controller::decide::{Decision, Settings};
 use crate::metadata::image::{Assignments, FeatureRange};
 use crate::metadata::record::{
     FEATURE, FEATURE_MAX, FEATURE_MIN, GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE, Record,
-    SECURITY_SINCE,
+    SECURITY_SINCE, TRANSACTIONS_SINCE,
 };
-use crate::metadata::{ConfigResource, MetadataImage};
+use crate::metadata::{ConfigResource, MetadataImage, TRANSACTION_TOPIC};
 
 /// The level that a new cluster begins with, once this registration makes its first nodes complete.
 pub(super) fn first_level(
@@ -100,6 +100,13 @@ fn update_one(
         FeatureChange::Upgrade => {}
         _ if wanted > current => return Err(FeatureErrorKind::Higher),
         change => {
+            let has_transactions = image.topics().by_name(TRANSACTION_TOPIC).is_some();
+            if has_transactions
+                && wanted < TRANSACTIONS_SINCE
+                && change == FeatureChange::SafeDowngrade
+            {
+                return Err(FeatureErrorKind::LosesTransactions);
+            }
             let count = moving(image);
             if count > 0 && wanted < REASSIGNMENTS_SINCE {
                 return Err(FeatureErrorKind::Moving { count });

@@ -18,11 +18,11 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 use self::member::Member;
 use self::members::Members;
 use self::state::State;
-use super::deadlines::Deadlines;
 use super::effects::{Cx, Effects};
 use super::names::{GroupId, MemberId};
 use super::record::{ClassicValue, Fact, Record};
 use super::request::{Described, DescribedMember, Listed};
+use crate::coordinator::core::deadlines::Deadlines;
 
 mod commit;
 mod handover;

@@ -18,7 +18,6 @@ mod facts;
 mod fence;
 mod heartbeat;
 mod offsets;
-mod pattern;
 mod place;
 mod reconcile;
 mod subscription;
@@ -26,11 +25,11 @@ mod target;
 
 use ottla_storage::time::MonoMillis;
 
-use super::deadlines::Deadlines;
 use super::effects::{Cx, Effects};
 use super::error::GroupError;
 use super::names::{GroupId, MemberId};
 use super::record::{Fact, Record};
+use crate::coordinator::core::deadlines::Deadlines;
 
 pub use convert::check_upgrade;
 pub use heartbeat::check;

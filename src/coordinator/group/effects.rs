@@ -2,27 +2,14 @@
 
 use std::fmt::{self, Write as _};
 
-use ottla_storage::time::{MonoMillis, WallMillis};
-
 use super::names::GroupId;
 use super::record::Record;
 use super::request::{AskId, Response};
 use crate::config::GroupConfig;
 use crate::config::group::Timing;
-use crate::metadata::MetadataImage;
 
 /// What a decision may look at besides the group.
-#[derive(Clone, Copy, Debug)]
-pub struct Cx<'a> {
-    /// For sessions and deadlines.
-    pub now: MonoMillis,
-    /// For what is written.
-    pub wall: WallMillis,
-    /// What the cluster has agreed on.
-    pub image: &'a MetadataImage,
-    /// What the broker was told.
-    pub settings: &'a GroupConfig,
-}
+pub type Cx<'a> = crate::coordinator::core::Cx<'a, GroupConfig>;
 
 impl Cx<'_> {
     /// What a group of the new consumer protocol keeps to: its own configs, then the broker's.

@@ -1,5 +1,10 @@
 //! Why a coordinator refuses.
 
+use ottla_storage::producer_state::ProducerError;
+
+use crate::coordinator::core::Unserved;
+use crate::coordinator::core::pattern::InvalidPattern;
+
 /// Why a request on a group is refused; each is an error code of the protocol.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
@@ -75,4 +80,23 @@ pub enum GroupError {
     /// The request's version lacks what the group needs.
     #[error("{0}")]
     UnsupportedVersion(&'static str),
+    /// The log has refused a transaction's offsets or its marker.
+    #[error(transparent)]
+    Producer(ProducerError),
+}
+
+impl From<Unserved> for GroupError {
+    fn from(unserved: Unserved) -> Self {
+        match unserved {
+            Unserved::NotCoordinator => Self::NotCoordinator,
+            Unserved::LoadInProgress => Self::LoadInProgress,
+            Unserved::NotAvailable => Self::NotAvailable,
+        }
+    }
+}
+
+impl From<InvalidPattern> for GroupError {
+    fn from(InvalidPattern(reason): InvalidPattern) -> Self {
+        Self::InvalidRegularExpression(reason)
+    }
 }

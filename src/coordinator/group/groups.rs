@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use ottla_storage::ProducerId;
 use ottla_storage::time::MonoMillis;
 
 use super::classic::{ClassicGroup, Subscribed};
 use super::consumer::{self, ConsumerGroup, MayCommit};
-use super::deadlines::Deadlines;
 use super::effects::{Cx, Effects};
 use super::error::GroupError;
 use super::names::GroupId;
@@ -22,6 +22,7 @@ use super::request::{
     AskId, CommitOffsets, ConsumerHeartbeat, DeleteOffsets, FetchOffsets, FetchedOffsets,
     Heartbeat, Join, Leave, ListFilter, Listed, Request, Response, Surveyed, Sync, TopicPartition,
 };
+use crate::coordinator::core::deadlines::Deadlines;
 
 /// Groups whose offsets are looked through before something else may have its turn.
 const SWEEP_COUNT: usize = 256;
@@ -164,6 +165,8 @@ pub struct Groups {
     all: BTreeMap<GroupId, Group>,
     deadlines: Deadlines<GroupId>,
     sweep: Sweep,
+    /// The groups in which each open transaction has offsets.
+    transactions: BTreeMap<ProducerId, BTreeSet<GroupId>>,
 }
 
 /// When the offsets are looked through for what has aged too long.
@@ -214,6 +217,34 @@ impl Groups {
         }
         if group.is_nothing() {
             self.all.remove(&id);
+        }
+    }
+
+    /// A committed record of a producer's transaction: of the log, or one that was written.
+    pub fn add_pending(&mut self, producer: ProducerId, record: Record) {
+        let Record {
+            group: id,
+            fact: Fact::Offset(of, Some(value)),
+        } = record
+        else {
+            return;
+        };
+        let group = self
+            .all
+            .entry(id.clone())
+            .or_insert_with(|| Group::new(&id));
+        group.offsets.arrived(&of);
+        group.offsets.set_pending(of, producer, value);
+        self.transactions.entry(producer).or_default().insert(id);
+    }
+
+    /// A committed marker.
+    pub fn end_transaction(&mut self, producer: ProducerId, is_commit: bool) {
+        for id in self.transactions.remove(&producer).into_iter().flatten() {
+            if let Some(group) = self.all.get_mut(&id) {
+                group.offsets.end_transaction(producer, is_commit);
+                self.looked_at(&id);
+            }
         }
     }
 
@@ -297,6 +328,7 @@ impl Groups {
                 fx.answer(ask, Response::Survey(Ok(all.collect())));
                 GroupId::from("")
             }
+            Request::EndTransaction(_) => unreachable!("the shard writes markers"),
         };
         self.noted(vec![(id, fx)])
     }
@@ -340,11 +372,22 @@ impl Groups {
         self.noted(outcomes)
     }
 
-    /// A record about offsets that was written is committed.
-    pub fn committed(&mut self, group: &GroupId, of: &TopicPartition, value: Option<OffsetValue>) {
-        if let Some(found) = self.all.get_mut(group) {
-            found.offsets.committed(of, value);
-            self.looked_at(group);
+    /// A record about an offset that was written outside of a transaction is committed.
+    pub fn committed(&mut self, record: Record) {
+        let Record { group: id, fact } = record;
+        if let (Fact::Offset(of, value), Some(group)) = (fact, self.all.get_mut(&id)) {
+            group.offsets.arrived(&of);
+            group.offsets.set(&of, value);
+            self.looked_at(&id);
+        }
+    }
+
+    /// A record about an offset that was written will never be in the log.
+    pub fn refused(&mut self, record: &Record) {
+        if let (Fact::Offset(of, _), Some(group)) = (&record.fact, self.all.get_mut(&record.group))
+        {
+            group.offsets.arrived(of);
+            self.looked_at(&record.group);
         }
     }
 
@@ -533,13 +576,21 @@ impl Groups {
             .all
             .entry(id.clone())
             .or_insert_with(|| Group::new(&id));
+        let is_in_transaction = commit.transaction.is_some();
         let may_commit = match &mut group.kind {
+            // Producers from before KIP-447 name no member. Their epoch alone fences them.
+            _ if is_in_transaction && commit.by.is_anonymous() => MayCommit::All,
+            Kind::Classic(classic) if is_in_transaction => {
+                classic.check_generation(&commit.by)?;
+                MayCommit::All
+            }
             Kind::Classic(classic) => {
                 classic.check_commit(cx, &commit.by)?;
                 MayCommit::All
             }
             Kind::Consumer(consumer) => {
-                consumer.check_commit(&commit.by, commit.knows_unknown_group)?
+                let knows_epochs = commit.knows_unknown_group || is_in_transaction;
+                consumer.check_commit(&commit.by, knows_epochs)?
             }
         };
         let expires_at = commit.retention.map(|wait| cx.wall.saturating_add(wait));
@@ -568,13 +619,15 @@ impl Groups {
 
     fn fetch(&self, fetch: &FetchOffsets) -> Result<FetchedOffsets, GroupError> {
         let Some(group) = self.all.get(&fetch.group) else {
-            let offsets = Offsets::default().fetch(fetch.of.as_deref());
+            let offsets = Offsets::default().fetch(fetch.of.as_deref(), false);
             return Ok(FetchedOffsets { offsets });
         };
         if let (Some(by), Kind::Consumer(consumer)) = (&fetch.by, &group.kind) {
             consumer.check_fetch(by)?;
         }
-        let offsets = group.offsets.fetch(fetch.of.as_deref());
+        let offsets = group
+            .offsets
+            .fetch(fetch.of.as_deref(), fetch.require_stable);
         Ok(FetchedOffsets { offsets })
     }
 

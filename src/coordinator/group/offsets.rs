@@ -1,6 +1,8 @@
 //! How far one group has come: what is committed, and what is on its way to be.
 //!
 //! - Only what is committed is told (C2): a value is taken over when its record is.
+//! - C3: an offset of a transaction is pending until the marker is committed. Of two that count, the later one in the log wins,
+//!   as it does in compaction.
 //! - An offset goes when its group, its topic or an admin lets it go, or when it has not been renewed for
 //!   `offsets.retention.minutes` while nobody could (KIP-211).
 
@@ -8,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_storage::ProducerId;
 use ottla_storage::time::WallMillis;
 
 use super::record::OffsetValue;
@@ -31,11 +34,13 @@ pub(super) struct Offsets {
     committed: BTreeMap<Arc<str>, BTreeMap<i32, OffsetValue>>,
     /// What was written and is not committed yet: how many records of each.
     on_the_way: BTreeMap<TopicPartition, usize>,
+    /// What open transactions have committed, in the order of the log. `None`: a later offset counts already.
+    pending: BTreeMap<TopicPartition, Vec<(ProducerId, Option<OffsetValue>)>>,
 }
 
 impl Offsets {
     pub(super) fn is_empty(&self) -> bool {
-        self.committed.is_empty() && self.on_the_way.is_empty()
+        self.committed.is_empty() && self.undecided().next().is_none()
     }
 
     /// Whether something is on its way.
@@ -48,19 +53,70 @@ impl Offsets {
         *self.on_the_way.entry(of.clone()).or_default() += 1;
     }
 
-    /// A record that was written is committed.
-    pub(super) fn committed(&mut self, of: &TopicPartition, value: Option<OffsetValue>) {
+    /// A record that was written is committed, or was refused.
+    pub(super) fn arrived(&mut self, of: &TopicPartition) {
         if let Some(count) = self.on_the_way.get_mut(of) {
             *count -= 1;
             if *count == 0 {
                 self.on_the_way.remove(of);
             }
         }
-        self.set(of, value);
     }
 
-    /// A record was read from the log.
+    /// Where something is on its way, or pending.
+    fn undecided(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.on_the_way.keys().chain(self.pending.keys())
+    }
+
+    fn is_undecided(&self, of: &TopicPartition) -> bool {
+        self.on_the_way.contains_key(of) || self.pending.contains_key(of)
+    }
+
+    /// A committed record of a transaction.
+    pub(super) fn set_pending(
+        &mut self,
+        of: TopicPartition,
+        producer: ProducerId,
+        value: OffsetValue,
+    ) {
+        let pending = self.pending.entry(of).or_default();
+        pending.retain(|(other, _)| *other != producer);
+        pending.push((producer, Some(value)));
+    }
+
+    /// A committed marker.
+    pub(super) fn end_transaction(&mut self, producer: ProducerId, is_commit: bool) {
+        let mut counting = Vec::new();
+        self.pending.retain(|of, pending| {
+            if let Some(at) = pending.iter().position(|(other, _)| *other == producer)
+                && let (_, Some(value)) = pending.remove(at)
+                && is_commit
+            {
+                pending
+                    .iter_mut()
+                    .take(at)
+                    .for_each(|(_, earlier)| *earlier = None);
+                counting.push((of.clone(), value));
+            }
+            !pending.is_empty()
+        });
+        for (of, value) in counting {
+            self.store(&of, Some(value));
+        }
+    }
+
+    /// A committed record outside of a transaction.
     pub(super) fn set(&mut self, of: &TopicPartition, value: Option<OffsetValue>) {
+        if value.is_none() {
+            self.pending.remove(of);
+        }
+        for (_, earlier) in self.pending.get_mut(of).into_iter().flatten() {
+            *earlier = None;
+        }
+        self.store(of, value);
+    }
+
+    fn store(&mut self, of: &TopicPartition, value: Option<OffsetValue>) {
         if let Some(value) = value {
             let topic = self.committed.entry(of.topic.clone()).or_default();
             topic.insert(of.partition, value);
@@ -73,26 +129,29 @@ impl Offsets {
     }
 
     /// What is committed in `of`, or everywhere.
-    pub(super) fn fetch(&self, of: Option<&[TopicPartition]>) -> Vec<FetchedOffset> {
+    pub(super) fn fetch(
+        &self,
+        of: Option<&[TopicPartition]>,
+        require_stable: bool,
+    ) -> Vec<FetchedOffset> {
         let told = |value: &OffsetValue| CommittedOffset {
             offset: value.offset,
             leader_epoch: value.leader_epoch,
             metadata: value.metadata.clone(),
         };
+        let fetched = |of: TopicPartition, value: Option<&OffsetValue>| FetchedOffset {
+            committed: value.map(told),
+            is_unstable: require_stable && self.pending.contains_key(&of),
+            of,
+        };
         match of {
             Some(of) => of
                 .iter()
-                .map(|of| FetchedOffset {
-                    of: of.clone(),
-                    committed: self.find(of).map(told),
-                })
+                .map(|of| fetched(of.clone(), self.find(of)))
                 .collect(),
             None => self
                 .iter()
-                .map(|(of, value)| FetchedOffset {
-                    of,
-                    committed: Some(told(value)),
-                })
+                .map(|(of, value)| fetched(of, Some(value)))
                 .collect(),
         }
     }
@@ -116,7 +175,7 @@ impl Offsets {
     /// All of them, and those that are on their way.
     pub(super) fn all(&self) -> BTreeSet<TopicPartition> {
         let committed = self.iter().map(|(of, _)| of);
-        committed.chain(self.on_the_way.keys().cloned()).collect()
+        committed.chain(self.undecided().cloned()).collect()
     }
 
     /// Those of a topic, and those that are on their way.
@@ -128,19 +187,19 @@ impl Offsets {
                 partition: *partition,
             })
         });
-        let on_the_way = self.on_the_way.keys().filter(|of| &*of.topic == topic);
-        committed.chain(on_the_way.cloned()).collect()
+        let undecided = self.undecided().filter(|of| &*of.topic == topic);
+        committed.chain(undecided.cloned()).collect()
     }
 
     /// Whether there is one, or one is on its way.
     pub(super) fn knows(&self, of: &TopicPartition) -> bool {
-        self.find(of).is_some() || self.on_the_way.contains_key(of)
+        self.find(of).is_some() || self.is_undecided(of)
     }
 
     /// Whether there are no others than these, which are committed, and none on its way.
     pub(super) fn are_all(&self, these: &[TopicPartition]) -> bool {
         let count: usize = self.committed.values().map(BTreeMap::len).sum();
-        self.on_the_way.is_empty() && count == these.len()
+        self.undecided().next().is_none() && count == these.len()
     }
 
     /// Those whose topic is no more: it was deleted when nobody here could take notice.
@@ -170,7 +229,7 @@ impl Offsets {
             (None, _) => value.committed_at.saturating_add(retention),
         };
         let is_expired = |(of, value): &(TopicPartition, &OffsetValue)| {
-            expiry != Expiry::Never && expires(value) <= now && !self.on_the_way.contains_key(of)
+            expiry != Expiry::Never && expires(value) <= now && !self.is_undecided(of)
         };
         self.iter().filter(is_expired).map(|(of, _)| of).collect()
     }

@@ -7,19 +7,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_storage::producer_state::{MarkerAppend, TxnContext};
+use ottla_storage::{ProducerEpoch, ProducerId};
 
 use super::error::GroupError;
 use super::names::{GroupId, InstanceId, MemberId};
+pub use crate::coordinator::core::{AskId, TopicPartition};
 use crate::metadata::{PartitionIndex, TopicId};
 
 /// What a record takes besides its texts, at most.
 pub(super) const RECORD_BYTES: usize = 96;
 /// What a field of a record takes besides its text, at most.
 pub(super) const FIELD_BYTES: usize = 32;
-
-/// Who waits for an answer; never used twice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct AskId(pub u64);
 
 /// Partitions by topic.
 pub type Partitions = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
@@ -53,6 +52,8 @@ pub enum Request {
     List(ListFilter),
     /// Every group with its committed offsets, for the metrics.
     Survey(Survey),
+    /// A transaction that may have committed offsets here ends.
+    EndTransaction(MarkerAppend),
 }
 
 /// The answer to the request of the same name.
@@ -84,6 +85,8 @@ pub enum Response {
     List(Result<Vec<Listed>, GroupError>),
     /// To [`Request::Survey`].
     Survey(Result<Vec<Surveyed>, GroupError>),
+    /// To [`Request::EndTransaction`].
+    EndTransaction(Result<(), GroupError>),
 }
 
 macro_rules! refusals {
@@ -123,7 +126,8 @@ refusals!(
     Describe,
     DescribeConsumer,
     List,
-    Survey
+    Survey,
+    EndTransaction
 );
 
 /// A protocol that a member can speak (an assignor, for consumers), and what it says about itself in it.
@@ -212,6 +216,13 @@ pub struct Identity {
     pub instance: Option<InstanceId>,
     /// Its generation or member epoch; -1 if it has none.
     pub generation: i32,
+}
+
+impl Identity {
+    /// Whether it claims to be no member.
+    pub fn is_anonymous(&self) -> bool {
+        self.member.is_empty() && self.instance.is_none() && self.generation < 0
+    }
 }
 
 /// A member waits for its assignment; the leader brings everybody's.
@@ -331,15 +342,6 @@ pub struct ConsumerHeard {
     pub assignment: Option<Partitions>,
 }
 
-/// A partition by name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TopicPartition {
-    /// The topic's name.
-    pub topic: Arc<str>,
-    /// Which of its partitions, as the client wrote it.
-    pub partition: i32,
-}
-
 /// An offset that a client commits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewOffset {
@@ -366,6 +368,19 @@ pub struct CommitOffsets {
     pub retention: Option<Duration>,
     /// The offsets, one for each partition.
     pub offsets: Vec<NewOffset>,
+    /// The transaction that decides whether they count.
+    pub transaction: Option<InTransaction>,
+}
+
+/// A transaction that offsets are committed in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct InTransaction {
+    /// The producer that it belongs to.
+    pub producer: ProducerId,
+    /// The epoch that the producer claims; the log checks it.
+    pub epoch: ProducerEpoch,
+    /// Whether the transaction's coordinator has confirmed this partition.
+    pub context: TxnContext,
 }
 
 /// How far has the group come?
@@ -377,7 +392,7 @@ pub struct FetchOffsets {
     pub by: Option<Identity>,
     /// Of which partitions; `None`: of all.
     pub of: Option<Vec<TopicPartition>>,
-    /// Wait for what is not decided yet (KIP-447).
+    /// Wait for commits that are on their way, and tell which partitions an open transaction has committed for (KIP-447).
     pub require_stable: bool,
 }
 
@@ -395,6 +410,8 @@ pub struct FetchedOffset {
     pub of: TopicPartition,
     /// The offset; `None`: none was committed.
     pub committed: Option<CommittedOffset>,
+    /// Whether an open transaction has an offset for it, and the request asks for stable ones.
+    pub is_unstable: bool,
 }
 
 /// An offset that was committed, as it is told.
@@ -529,6 +546,7 @@ impl Request {
             | Self::Leave(_)
             | Self::CommitOffsets(_)
             | Self::DeleteOffsets(_)
+            | Self::EndTransaction(_)
             | Self::DeleteGroup(_) => true,
             Self::Heartbeat(_)
             | Self::FetchOffsets(_)
@@ -561,6 +579,7 @@ impl Request {
             | Self::Describe(_)
             | Self::DescribeConsumer(_)
             | Self::List(_)
+            | Self::EndTransaction(_)
             | Self::Survey(_) => 0,
         }
     }
@@ -672,4 +691,5 @@ questions! {
     DescribeConsumer: DescribeConsumer(|it| it.0) -> ConsumerDescribed;
     ListFilter: List(|it| it) -> Vec<Listed>;
     Survey: Survey(|it| it) -> Vec<Surveyed>;
+    MarkerAppend: EndTransaction(|it| it) -> ();
 }

@@ -8,45 +8,36 @@
 //!   memory: then the whole shard is thrown away and read from the log again. One whose fate is not known stays: this
 //!   leader's log has it or this leader is none any more.
 //! - What is decided while a batch is on its way shares the next one (group commit).
+//! - The offsets of a transaction, and its marker, have a batch each. The log decides whether their producer is fenced, and
+//!   nothing rests on them before they are committed: if it refuses one, only that request fails.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
-use ottla_storage::ids::Offset;
+use ottla_storage::ids::{Offset, ProducerId};
+use ottla_storage::producer_state::{MarkerAppend, ProducerError};
 use ottla_storage::time::MonoMillis;
 
 use super::effects::{Cx, Effects};
 use super::error::GroupError;
 use super::groups::{Groups, Outcomes};
 use super::names::GroupId;
-use super::record::{Fact, OffsetValue, Record};
-use super::request::{AskId, Request, Response, TopicPartition};
+use super::record::Record;
+use super::request::{AskId, InTransaction, Request, Response};
+pub use crate::coordinator::core::BatchId;
+use crate::coordinator::core::uncommitted::Uncommitted;
 
-/// A batch on its way into the log; they ascend.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct BatchId(u64);
-
-/// What happens to a shard.
-#[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "nearly every event is a request")]
-pub enum Event {
-    /// Somebody asks.
-    Ask(AskId, Request),
-    /// Time passed.
-    Tick,
-    /// The cluster's metadata have changed; these topics are no more.
-    Metadata(Vec<Arc<str>>),
-    /// The batch is in this leader's log, and ends (exclusive) there.
-    Appended(BatchId, Offset),
-    /// Everything below is committed.
-    Committed(Offset),
-}
+/// What happens to a shard of groups.
+pub type Event = crate::coordinator::core::Event<Request>;
 
 /// What a shard wants.
 #[derive(Clone, Debug)]
 pub enum Action {
     /// The records at the end of the log, in one batch.
     Append(BatchId, Vec<Record>),
+    /// The same, as a part of a transaction.
+    AppendInTransaction(BatchId, InTransaction, Vec<Record>),
+    /// A marker at the end of the log.
+    AppendMarker(BatchId, MarkerAppend),
     /// The answer to who asked.
     Answer(AskId, Response),
     /// What the operator may want to know of a group.
@@ -59,15 +50,12 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Records that may be on their way; who would write more is told to come again.
 const RECORDS_MAX: usize = 20_000;
 
-/// A batch that is not committed.
+/// What counts once a batch is committed.
 #[derive(Clone, Debug)]
-struct Batch {
-    id: BatchId,
-    /// What counts once it is committed.
-    offsets: Vec<(GroupId, TopicPartition, Option<OffsetValue>)>,
-    record_count: usize,
-    /// Where it ends, once it is appended.
-    end: Option<Offset>,
+enum Contents {
+    Offsets(Vec<Record>),
+    PendingOffsets(ProducerId, Vec<Record>),
+    Marker(MarkerAppend),
 }
 
 /// An answer that waits.
@@ -85,16 +73,11 @@ pub struct Shard {
     /// What the next batch holds.
     open: Vec<Record>,
     open_bytes: usize,
-    /// In the order of their numbers.
-    batches: VecDeque<Batch>,
-    /// The number of the open batch.
-    next: BatchId,
-    record_count: usize,
+    /// The transaction that they belong to.
+    open_in: Option<InTransaction>,
+    uncommitted: Uncommitted<Contents, (AskId, Held)>,
     /// The last batch that says something about the members of a group.
     about_members: BTreeMap<GroupId, BatchId>,
-    held: BTreeMap<BatchId, Vec<(AskId, Held)>>,
-    /// In the order of the moments, because everybody waits equally long.
-    patience: VecDeque<(MonoMillis, BatchId)>,
 }
 
 impl Shard {
@@ -106,6 +89,16 @@ impl Shard {
     /// A record of the log, in its order, before [`Shard::start`].
     pub fn replay(&mut self, record: Record) {
         self.groups.replay(record);
+    }
+
+    /// The same for a record of a producer's transaction.
+    pub fn replay_pending(&mut self, producer: ProducerId, record: Record) {
+        self.groups.add_pending(producer, record);
+    }
+
+    /// The same for a marker.
+    pub fn replay_marker(&mut self, producer: ProducerId, is_commit: bool) {
+        self.groups.end_transaction(producer, is_commit);
     }
 
     /// Everything in the log was replayed, and is committed.
@@ -124,11 +117,8 @@ impl Shard {
                 let outcomes = self.groups.metadata_changed(&deleted);
                 self.settle(cx, outcomes, actions);
             }
-            Event::Appended(id, end) => {
-                if let Some(batch) = self.batches.iter_mut().find(|batch| batch.id == id) {
-                    batch.end = Some(end);
-                }
-            }
+            Event::Appended(id, end) => self.uncommitted.appended(id, end),
+            Event::Refused(id, error) => self.refused(id, error),
             Event::Committed(high_watermark) => self.committed(cx, high_watermark, actions),
         }
     }
@@ -140,50 +130,63 @@ impl Shard {
         }
         let records = std::mem::take(&mut self.open);
         self.open_bytes = 0;
-        let id = self.next;
-        self.next = BatchId(id.0 + 1);
-        self.record_count += records.len();
-        let offsets = records.iter().filter_map(|record| match &record.fact {
-            Fact::Offset(of, value) => Some((record.group.clone(), of.clone(), value.clone())),
-            _ => None,
+        let offsets = records.iter().filter(|record| !record.is_about_members());
+        let offsets = offsets.cloned().collect();
+        let contents = match self.open_in {
+            Some(transaction) => Contents::PendingOffsets(transaction.producer, offsets),
+            None => Contents::Offsets(offsets),
+        };
+        let id = self.uncommitted.push(contents, records.len());
+        actions.push(match self.open_in {
+            Some(transaction) => Action::AppendInTransaction(id, transaction, records),
+            None => Action::Append(id, records),
         });
-        self.batches.push_back(Batch {
-            id,
-            offsets: offsets.collect(),
-            record_count: records.len(),
-            end: None,
-        });
-        actions.push(Action::Append(id, records));
     }
 
     /// When [`Event::Tick`] has something to do.
     pub fn next_deadline(&self) -> Option<MonoMillis> {
-        let patience = self.patience.front().map(|(at, _)| *at);
-        [self.groups.next_deadline(), patience]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.groups.next_deadline(),
+            self.uncommitted.next_deadline(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     fn ask(&mut self, cx: &Cx<'_>, ask: AskId, request: Request, actions: &mut Vec<Action>) {
-        let is_full = self.record_count + self.open.len() >= RECORDS_MAX;
+        let is_full = self.uncommitted.record_count() + self.open.len() >= RECORDS_MAX;
         if is_full && request.writes() {
             let refused = request.refused(GroupError::NotAvailable);
             return actions.push(Action::Answer(ask, refused));
         }
         // Afterwards would be too late: a batch that the log can't take costs all groups here their memory.
-        if request.bytes() > cx.settings.event_bytes_max() {
+        if request.bytes() > cx.settings.topic.event_bytes_max() {
             let refused = request.refused(GroupError::TooLarge);
             return actions.push(Action::Answer(ask, refused));
         }
-        if let Request::FetchOffsets(fetch) = &request
-            && fetch.require_stable
-            && self.groups.is_committing(&fetch.group)
-        {
-            let last = self.last_batch();
-            return self.hold(cx, last, ask, Held::Question(request));
+        match &request {
+            Request::FetchOffsets(fetch)
+                if fetch.require_stable && self.groups.is_committing(&fetch.group) =>
+            {
+                let last = self.last_batch();
+                self.hold(cx, last, ask, Held::Question(request));
+            }
+            Request::CommitOffsets(commit) if commit.transaction.is_some() => {
+                self.flush(actions);
+                self.open_in = commit.transaction;
+                self.decide(cx, ask, request, actions);
+                self.flush(actions);
+                self.open_in = None;
+            }
+            Request::EndTransaction(marker) => {
+                self.flush(actions);
+                let id = self.uncommitted.push(Contents::Marker(*marker), 1);
+                actions.push(Action::AppendMarker(id, *marker));
+                self.hold(cx, id, ask, Held::Answer(Response::EndTransaction(Ok(()))));
+            }
+            _ => self.decide(cx, ask, request, actions),
         }
-        self.decide(cx, ask, request, actions);
     }
 
     fn decide(&mut self, cx: &Cx<'_>, ask: AskId, request: Request, actions: &mut Vec<Action>) {
@@ -192,17 +195,12 @@ impl Shard {
     }
 
     fn tick(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
-        while let Some((at, id)) = self.patience.front().copied()
-            && at <= cx.now
-        {
-            self.patience.pop_front();
-            for (ask, held) in self.held.remove(&id).into_iter().flatten() {
-                let refused = match held {
-                    Held::Answer(response) => response.refused(GroupError::NotAvailable),
-                    Held::Question(request) => request.refused(GroupError::NotAvailable),
-                };
-                actions.push(Action::Answer(ask, refused));
-            }
+        for (ask, held) in self.uncommitted.overdue(cx.now) {
+            let refused = match held {
+                Held::Answer(response) => response.refused(GroupError::NotAvailable),
+                Held::Question(request) => request.refused(GroupError::NotAvailable),
+            };
+            actions.push(Action::Answer(ask, refused));
         }
         while let Some(outcome) = self.groups.tick(cx) {
             self.settle(cx, vec![outcome], actions);
@@ -212,22 +210,41 @@ impl Shard {
         self.settle(cx, outcomes, actions);
     }
 
-    fn committed(&mut self, cx: &Cx<'_>, high_watermark: Offset, actions: &mut Vec<Action>) {
-        let is_committed = |batch: &Batch| batch.end.is_some_and(|end| end <= high_watermark);
-        let mut reached = None;
-        while let Some(batch) = self.batches.pop_front_if(|batch| is_committed(batch)) {
-            for (group, of, value) in batch.offsets {
-                self.groups.committed(&group, &of, value);
+    fn refused(&mut self, id: BatchId, error: ProducerError) {
+        if let Some(Contents::PendingOffsets(_, records)) = self.uncommitted.refused(id) {
+            for record in &records {
+                self.groups.refused(record);
             }
-            self.record_count -= batch.record_count;
-            reached = Some(batch.id);
         }
-        let Some(reached) = reached else { return };
-        self.about_members.retain(|_, last| *last > reached);
-        let later = self.held.split_off(&BatchId(reached.0 + 1));
-        let due = std::mem::replace(&mut self.held, later);
-        self.patience.retain(|(_, id)| *id > reached);
-        for (ask, held) in due.into_values().flatten() {
+        for (_, held) in self.uncommitted.waiters_mut(id) {
+            if let Held::Answer(response) = held {
+                *response = response.refused(GroupError::Producer(error));
+            }
+        }
+    }
+
+    fn committed(&mut self, cx: &Cx<'_>, high_watermark: Offset, actions: &mut Vec<Action>) {
+        let Some(reached) = self.uncommitted.committed(high_watermark) else {
+            return;
+        };
+        let groups = &mut self.groups;
+        for contents in reached.contents {
+            match contents {
+                Contents::Offsets(records) => {
+                    for record in records {
+                        groups.committed(record);
+                    }
+                }
+                Contents::PendingOffsets(producer, records) => {
+                    for record in records {
+                        groups.add_pending(producer, record);
+                    }
+                }
+                Contents::Marker(end) => groups.end_transaction(end.id, end.marker.is_commit),
+            }
+        }
+        self.about_members.retain(|_, last| *last > reached.last);
+        for (ask, held) in reached.waiters {
             match held {
                 Held::Answer(response) => actions.push(Action::Answer(ask, response)),
                 // Not held again by what others have committed meanwhile: in a busy group it would never be told.
@@ -248,15 +265,16 @@ impl Shard {
             actions.extend(notes.map(|note| Action::Note(group.clone(), note)));
             let is_writing = !records.is_empty();
             let bytes: usize = records.iter().map(Record::bytes).sum();
-            if self.open_bytes + bytes > BATCH_BYTES_MAX.min(cx.settings.event_bytes_max()) {
+            if self.open_bytes + bytes > BATCH_BYTES_MAX.min(cx.settings.topic.event_bytes_max()) {
                 self.flush(actions);
             }
             self.open_bytes += bytes;
             if records.iter().any(Record::is_about_members) {
-                self.about_members.insert(group.clone(), self.next);
+                self.about_members
+                    .insert(group.clone(), self.uncommitted.next());
             }
             self.open.extend(records);
-            let own = is_writing.then_some(self.next);
+            let own = is_writing.then_some(self.uncommitted.next());
             let rests_on = own.max(self.about_members.get(&group).copied());
             for (ask, response) in answers {
                 match rests_on {
@@ -272,19 +290,13 @@ impl Shard {
 
     fn hold(&mut self, cx: &Cx<'_>, id: BatchId, ask: AskId, held: Held) {
         let until = cx.now.saturating_add(cx.settings.commit_timeout);
-        let waiting = self.held.entry(id).or_default();
-        if waiting.is_empty() {
-            self.patience.push_back((until, id));
-        }
-        waiting.push((ask, held));
+        self.uncommitted.wait(id, until, (ask, held));
     }
 
     /// The last batch that has anything in it, or will have.
     fn last_batch(&self) -> BatchId {
-        match self.batches.back() {
-            Some(last) if self.open.is_empty() => last.id,
-            _ => self.next,
-        }
+        let last = self.uncommitted.last().filter(|_| self.open.is_empty());
+        last.unwrap_or_else(|| self.uncommitted.next())
     }
 }
 

@@ -107,6 +107,7 @@ const GOLDEN_V1: &[u8] = include_bytes!("golden-v1.bin");
 const GOLDEN_V2: &[u8] = include_bytes!("golden-v2.bin");
 const GOLDEN_V3: &[u8] = include_bytes!("golden-v3.bin");
 const GOLDEN_V4: &[u8] = include_bytes!("golden-v4.bin");
+const GOLDEN_V5: &[u8] = include_bytes!("golden-v5.bin");
 
 /// One of each fact that version 4 has added.
 pub(crate) fn security_records() -> Vec<Record> {
@@ -161,7 +162,9 @@ fn version_4_has_users_acls_and_quotas_and_no_older_one_takes_them() {
     };
     let newest = entry([every_record(), vec![group_config()], security_records()].concat());
     assert_eq!(Entry::decode(GOLDEN_V4).unwrap(), newest);
-    assert_eq!(newest.encode(4).unwrap(), GOLDEN_V4);
+    assert_eq!(newest.clone().encode(4).unwrap(), GOLDEN_V4);
+    assert_eq!(Entry::decode(GOLDEN_V5).unwrap(), newest);
+    assert_eq!(newest.encode(5).unwrap(), GOLDEN_V5);
     for record in security_records() {
         for level in 0..SECURITY_SINCE {
             assert_eq!(entry(vec![record.clone()]).encode(level), Err(NO_SECURITY));

@@ -4,7 +4,7 @@
 //!   success.
 
 use ottla_storage::log::{LeaderAppend, PartitionLog, PrepareError, Prepared};
-use ottla_storage::producer_state::AppendOrigin;
+use ottla_storage::producer_state::{AppendOrigin, TxnContext};
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::validate::{Arrival, Policy};
 use ottla_storage::{LeaderEpoch, Offset};
@@ -106,9 +106,21 @@ fn append_one_group(
         ..*policy
     };
     for append in appends.iter_mut() {
-        let (policy, origin) = match append.batch.writer {
-            Writer::Client => (policy, AppendOrigin::Client),
-            Writer::Coordinator(_) => (&own, AppendOrigin::Coordinator),
+        let (policy, origin, txn) = match append.batch.writer {
+            Writer::Client => (policy, AppendOrigin::Client, TxnContext::default()),
+            Writer::Verified(_, txn) => (policy, AppendOrigin::Client, txn),
+            Writer::Marker(version) => {
+                let verified_from = None;
+                (
+                    &own,
+                    AppendOrigin::Coordinator,
+                    TxnContext {
+                        version,
+                        verified_from,
+                    },
+                )
+            }
+            Writer::Coordinator(_, txn) => (&own, AppendOrigin::Coordinator, txn),
         };
         let leader_append = LeaderAppend {
             batch: &mut append.batch.bytes,
@@ -120,6 +132,7 @@ fn append_one_group(
             },
             leader_epoch: append.leader_epoch,
             origin,
+            txn,
         };
         match log.prepare(&mut group, leader_append) {
             Err(PrepareError::GroupFull) if count > 0 => break,

@@ -116,9 +116,14 @@ impl Driver {
         };
         let bounds = (led.log.log_start(), led.log.log_end());
         let was = std::mem::replace(&mut self.shown_bounds, bounds);
+        let was_stable = std::mem::replace(&mut self.shown_stable, led.last_stable_offset());
         let (Some(Standing::Leads(before)), after) = (self.shown, led.state) else {
             return other;
         };
+        // The end of a transaction shows `read_committed` consumers more than its marker's bytes.
+        if was_stable < before.high_watermark && was_stable != self.shown_stable {
+            return other;
+        }
         // With the high watermark at the log's end, before and after, all that was appended became
         // visible and nothing else did.
         let was_level = before.high_watermark == was.1;

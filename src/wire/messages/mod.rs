@@ -19,6 +19,10 @@ use crate::wire::{
 };
 
 #[rustfmt::skip]
+pub mod add_offsets_to_txn;
+#[rustfmt::skip]
+pub mod add_partitions_to_txn;
+#[rustfmt::skip]
 pub mod allocate_producer_ids;
 #[rustfmt::skip]
 pub mod alter_client_quotas;
@@ -72,13 +76,19 @@ pub mod describe_groups;
 #[rustfmt::skip]
 pub mod describe_log_dirs;
 #[rustfmt::skip]
+pub mod describe_producers;
+#[rustfmt::skip]
 pub mod describe_quorum;
 #[rustfmt::skip]
 pub mod describe_topic_partitions;
 #[rustfmt::skip]
+pub mod describe_transactions;
+#[rustfmt::skip]
 pub mod describe_user_scram_credentials;
 #[rustfmt::skip]
 pub mod elect_leaders;
+#[rustfmt::skip]
+pub mod end_txn;
 #[rustfmt::skip]
 pub mod fetch;
 #[rustfmt::skip]
@@ -102,6 +112,8 @@ pub mod list_offsets;
 #[rustfmt::skip]
 pub mod list_partition_reassignments;
 #[rustfmt::skip]
+pub mod list_transactions;
+#[rustfmt::skip]
 pub mod metadata;
 #[rustfmt::skip]
 pub mod offset_commit;
@@ -120,9 +132,13 @@ pub mod sasl_handshake;
 #[rustfmt::skip]
 pub mod sync_group;
 #[rustfmt::skip]
+pub mod txn_offset_commit;
+#[rustfmt::skip]
 pub mod unregister_broker;
 #[rustfmt::skip]
 pub mod update_features;
+#[rustfmt::skip]
+pub mod write_txn_markers;
 
 /// A request together with its API and its response, for clients.
 pub trait Request {

@@ -411,6 +411,7 @@ pub(super) fn commit(
     retention: Option<Duration>,
 ) -> Request {
     Request::CommitOffsets(CommitOffsets {
+        transaction: None,
         group: group.clone(),
         by,
         knows_unknown_group: true,

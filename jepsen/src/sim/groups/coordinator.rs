@@ -205,6 +205,12 @@ impl Coordinator {
                     self.decided.push(batch.clone());
                     self.queue.push_back((id, batch));
                 }
+                Action::AppendInTransaction(..) | Action::AppendMarker(..) => {
+                    return Err(Violation::new(
+                        "answers",
+                        format!("{action:?} without a transaction"),
+                    ));
+                }
                 Action::Note(..) => {}
                 Action::Answer(ask, response) => {
                     if self.asked.remove(&ask).is_none() {

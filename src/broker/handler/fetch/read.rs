@@ -1,5 +1,6 @@
 //! One look at a fetch's partitions: what each has for this reader, from one view each.
 
+use ottla_storage::index::AbortedTransaction;
 use ottla_storage::{FileRange, LeaderEpoch, LogView, Offset, ReadLimits};
 
 use super::{Admitted, Fetch, Follower, Target};
@@ -21,6 +22,8 @@ pub struct PartitionRead {
     pub log_start_offset: i64,
     pub diverging_epoch: EpochEndOffset,
     pub range: Option<FileRange>,
+    /// The transactions in the range that a `read_committed` consumer skips.
+    pub aborted: Vec<AbortedTransaction>,
     /// Another replica that the consumer should read from.
     pub nearby: Option<BrokerId>,
     /// The follower has to hear of the log start, also if its fetch session has told it before.
@@ -52,7 +55,7 @@ impl<'v> From<&'v Followed> for Moment<'v> {
         Self {
             leader_epoch: followed.leader_epoch,
             high_watermark: followed.high_watermark,
-            last_stable_offset: followed.high_watermark,
+            last_stable_offset: followed.log.last_stable_offset(followed.high_watermark),
             log: &followed.log,
         }
     }
@@ -122,6 +125,7 @@ impl PartitionRead {
             log_start_offset: -1,
             diverging_epoch: EpochEndOffset::default(),
             range: None,
+            aborted: Vec::new(),
             nearby: None,
             must_tell_start: false,
         }
@@ -135,6 +139,7 @@ impl PartitionRead {
             log_start_offset: moment.log.log_start().get(),
             diverging_epoch: EpochEndOffset::default(),
             range: None,
+            aborted: Vec::new(),
             nearby: None,
             must_tell_start: false,
         }
@@ -257,7 +262,13 @@ fn read_moment(
         },
         is_one_batch_due: reader.is_one_batch_due,
     };
-    let range = log.read(offset, limits).map_err(|error| {
+    let found = log.read(offset, limits).and_then(|range| {
+        if reader.is_read_committed && !reader.is_follower {
+            read.aborted = log.aborted_in(offset, &range)?;
+        }
+        Ok(range)
+    });
+    let range = found.map_err(|error| {
         let code = ErrorCode::from(&error);
         if code != ErrorCode::OffsetOutOfRange {
             let error = &error as &dyn std::error::Error;

@@ -14,22 +14,32 @@ impl ClassicGroup {
     /// `UnknownMemberId`, `FencedInstanceId`, `IllegalGeneration`; `RebalanceInProgress` for a member that has joined
     /// and does not know yet what it reads.
     pub fn check_commit(&mut self, cx: &Cx<'_>, by: &Identity) -> Result<(), GroupError> {
-        let is_anonymous = by.member.is_empty() && by.instance.is_none() && by.generation < 0;
+        self.check_generation(by)?;
+        if self.state == State::Completing {
+            return Err(GroupError::RebalanceInProgress);
+        }
+        if !self.is_empty() {
+            self.refresh_session(cx, &by.member);
+        }
+        Ok(())
+    }
+
+    /// Whether `by` is a member of this generation. That is all that is asked of a commit in a transaction (KIP-447).
+    ///
+    /// # Errors
+    /// `UnknownMemberId`, `FencedInstanceId`, `IllegalGeneration`.
+    pub fn check_generation(&self, by: &Identity) -> Result<(), GroupError> {
         if self.is_empty() && by.generation < 0 {
             // Whoever assigns itself its partitions, or an operator; and nobody it could be in the way of.
             return Ok(());
         }
-        if is_anonymous {
+        if by.is_anonymous() {
             return Err(GroupError::UnknownMemberId);
         }
         self.members.check(&by.member, by.instance.as_ref())?;
         if by.generation != self.generation {
             return Err(GroupError::IllegalGeneration);
         }
-        if self.state == State::Completing {
-            return Err(GroupError::RebalanceInProgress);
-        }
-        self.refresh_session(cx, &by.member);
         Ok(())
     }
 

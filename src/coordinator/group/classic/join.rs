@@ -48,7 +48,7 @@ impl ClassicGroup {
         };
         let own = own.and_then(|id| self.members.get(id));
         let size_max = cx.settings.size_max;
-        if self.members.bytes() + join.bytes() > cx.settings.event_bytes_max() {
+        if self.members.bytes() + join.bytes() > cx.settings.topic.event_bytes_max() {
             return false;
         }
         match self.state {

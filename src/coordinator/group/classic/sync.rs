@@ -49,7 +49,7 @@ impl ClassicGroup {
         {
             return Err(GroupError::InconsistentGroupProtocol);
         }
-        if self.members.bytes() + sync.bytes() > cx.settings.event_bytes_max() {
+        if self.members.bytes() + sync.bytes() > cx.settings.topic.event_bytes_max() {
             return Err(GroupError::TooLarge);
         }
         match self.state {

@@ -11,9 +11,9 @@ use bytes::Bytes;
 
 use super::ConsumerGroup;
 use super::embedded;
-use super::pattern::Pattern;
 use super::reconcile::STABLE;
 use crate::config::group::{GroupConfig, MigrationPolicy};
+use crate::coordinator::core::pattern::Pattern;
 use crate::coordinator::group::classic::{CONSUMER, ClassicGroup, ClassicMember};
 use crate::coordinator::group::effects::{Cx, Effects};
 use crate::coordinator::group::error::GroupError;
@@ -50,7 +50,8 @@ pub fn check_upgrade(
     }
     let pattern = heartbeat.topics_regex.as_deref();
     let pattern = pattern.filter(|text| !text.is_empty());
-    pattern.map_or(Ok(()), |text| Pattern::new(text).map(drop))
+    pattern.map(Pattern::new).transpose()?;
+    Ok(())
 }
 
 /// Whether the members can go on in a consumer group.

@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use super::pattern::Pattern;
 use super::place::Place;
 use super::reconcile::{Goal, is_reconciled, step};
 use super::subscription::Brought;
 use super::{ConsumerGroup, JOIN, LEAVE, LEAVE_FOR_A_WHILE, Timer};
 use crate::config::group::GroupConfig;
+use crate::coordinator::core::pattern::Pattern;
 use crate::coordinator::group::effects::{Cx, Effects};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::names::MemberId;

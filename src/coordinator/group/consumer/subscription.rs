@@ -16,7 +16,7 @@ use std::time::Duration;
 use ottla_storage::time::MonoMillis;
 
 use super::ConsumerGroup;
-use super::pattern::Pattern;
+use crate::coordinator::core::pattern::Pattern;
 use crate::coordinator::group::effects::{Cx, Effects};
 use crate::coordinator::group::record::{
     ConsumerEpochValue, ConsumerMemberValue, ConsumerRegexValue, Fact,
@@ -94,7 +94,7 @@ impl ConsumerGroup {
             return;
         };
         if self.resolving.new_count < NEW_PATTERNS_MAX {
-            self.resolve(cx, text, pattern.topics(cx.image, sight), fx);
+            self.resolve(cx, text, topics_matching(pattern, cx.image, sight), fx);
             self.resolving.new_count += 1;
             self.resolving.last.get_or_insert(cx.now);
         } else {
@@ -153,7 +153,8 @@ impl ConsumerGroup {
         for text in texts {
             // What does not compile came with the log, from a version that knew more: it means what it meant.
             if let Ok(pattern) = Pattern::new(&text) {
-                has_changed |= self.resolve(cx, &text, pattern.topics(cx.image, sight), fx);
+                has_changed |=
+                    self.resolve(cx, &text, topics_matching(&pattern, cx.image, sight), fx);
             }
         }
         has_changed
@@ -218,4 +219,18 @@ impl Fnv {
             self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
         }
     }
+}
+
+/// The names of all topics in sight that a pattern matches. Internal topics are among them, as in Kafka.
+fn topics_matching(
+    pattern: &Pattern,
+    image: &MetadataImage,
+    sight: Option<&Sight>,
+) -> BTreeSet<Arc<str>> {
+    let names = image.topics().iter_by_name().map(|topic| topic.name());
+    names
+        .filter(|name| pattern.matches(name))
+        .filter(|name| sight.is_none_or(|sight| sight.sees(name)))
+        .cloned()
+        .collect()
 }

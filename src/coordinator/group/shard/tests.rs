@@ -10,11 +10,12 @@ use super::*;
 use crate::config::GroupConfig;
 use crate::coordinator::group::request::{
     Client, CommitOffsets, DeleteOffsets, FetchOffsets, FetchedOffsets, Heartbeat, Identity, Join,
-    NewOffset, Protocol,
+    NewOffset, Protocol, TopicPartition,
 };
 use crate::metadata::MetadataImage;
 
 mod conversion;
+mod transactions;
 
 /// A shard, its log, and what was asked of it.
 struct World {
@@ -25,6 +26,8 @@ struct World {
     actions: Vec<Action>,
     /// Batches that the shard wanted to append, in order.
     wanted: Vec<(BatchId, Vec<Record>)>,
+    /// Those that belong to transactions, which `log` has no form for.
+    of_producers: Vec<BatchId>,
     answers: BTreeMap<AskId, Response>,
     notes: Vec<String>,
     asked: u64,
@@ -40,6 +43,7 @@ impl World {
             image: MetadataImage::default(),
             actions: Vec::new(),
             wanted: Vec::new(),
+            of_producers: Vec::new(),
             answers: BTreeMap::new(),
             notes: Vec::new(),
             asked: 0,
@@ -60,6 +64,9 @@ impl World {
         for action in self.actions.drain(..) {
             match action {
                 Action::Append(id, records) => self.wanted.push((id, records)),
+                Action::AppendInTransaction(id, ..) | Action::AppendMarker(id, _) => {
+                    self.of_producers.push(id);
+                }
                 Action::Note(_, note) => self.notes.push(note),
                 Action::Answer(ask, response) => {
                     assert!(
@@ -154,6 +161,7 @@ fn nobody() -> Identity {
 
 fn commit(group: &str, offset: i64) -> Request {
     Request::CommitOffsets(CommitOffsets {
+        transaction: None,
         group: group.into(),
         by: nobody(),
         knows_unknown_group: true,
@@ -448,7 +456,7 @@ fn who_asks_for_more_than_a_batch_is_refused_alone() {
     let Request::CommitOffsets(mut large) = commit(&long, 7) else {
         unreachable!()
     };
-    let times = world.settings.event_bytes_max() / long.len() + 1;
+    let times = world.settings.topic.event_bytes_max() / long.len() + 1;
     large.offsets = vec![large.offsets[0].clone(); times];
     let too_large = world.ask(Request::CommitOffsets(large));
     assert!(matches!(
@@ -464,7 +472,7 @@ fn who_asks_for_more_than_a_batch_is_refused_alone() {
         Some(Response::DeleteOffsets(Err(GroupError::TooLarge)))
     ));
     let mut large = join("j");
-    large.protocols[0].metadata = Bytes::from(vec![0; world.settings.event_bytes_max()]);
+    large.protocols[0].metadata = Bytes::from(vec![0; world.settings.topic.event_bytes_max()]);
     let too_large = world.ask(Request::Join(large));
     assert!(matches!(
         world.answers.get(&too_large),

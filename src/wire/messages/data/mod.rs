@@ -30,3 +30,5 @@ pub mod group_metadata;
 pub mod legacy_offset_commit;
 #[rustfmt::skip]
 pub mod offset_commit;
+#[rustfmt::skip]
+pub mod transaction_log;

@@ -83,7 +83,7 @@ fn only_the_leader_is_told_who_is_in_the_generation() {
 #[test]
 fn a_group_is_no_larger_than_a_batch() {
     let mut world = World::stable(&["a"]);
-    let half = Bytes::from(vec![0; world.settings.event_bytes_max() / 2]);
+    let half = Bytes::from(vec![0; world.settings.topic.event_bytes_max() / 2]);
     let large = |name| {
         let mut join = join_as(name);
         join.protocols[0].metadata = half.clone();

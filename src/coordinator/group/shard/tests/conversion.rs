@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::config::group::MigrationPolicy;
-use crate::coordinator::group::record::{ClassicMemberValue, ClassicValue};
+use crate::coordinator::group::record::{ClassicMemberValue, ClassicValue, Fact};
 use crate::coordinator::group::request::ConsumerHeartbeat;
 use crate::wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use crate::wire::versioned;

@@ -5,38 +5,44 @@
 //! - Whoever tells never waits: a partition's writer tells under its lock.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use ottla_storage::Offset;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
-use super::group::error::GroupError;
-use super::group::request::{Request, Response};
-use super::group::shard::BatchId;
+use super::{Job, Machine};
+use crate::coordinator::core::{BatchId, Unserved};
 use crate::metadata::{MetadataImage, PartitionIndex};
 use crate::replica::request::RequestError;
 
 /// Requests that may wait for the thread.
 const ASKS_MAX: usize = 10_000;
 
-/// Which life of a shard: what was begun in an earlier one means nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Life(pub(super) u64);
+/// Where the answer to a request goes.
+pub(super) type ReplyTo<M> = oneshot::Sender<Result<<M as Machine>::Response, Unserved>>;
 
 /// A client's request.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct Asked<M: Machine> {
     pub(super) partition: PartitionIndex,
-    pub(super) request: Request,
-    pub(super) to: oneshot::Sender<Response>,
+    pub(super) request: M::Request,
+    pub(super) to: ReplyTo<M>,
+}
+
+impl<M: Machine> Asked<M> {
+    pub(super) fn refuse(self, why: Unserved) {
+        // Who does not wait any more needs no answer.
+        let _ = self.to.send(Err(why));
+    }
 }
 
 /// A batch is appended, or was refused.
 #[derive(Debug)]
 pub(super) struct Appended {
     pub(super) partition: PartitionIndex,
-    pub(super) life: Life,
+    /// Of the shard that wrote it: what an earlier one began means nothing.
+    pub(super) life: Weak<()>,
     pub(super) batch: BatchId,
     /// Where it ends in the log.
     pub(super) end: Result<Offset, RequestError>,
@@ -44,30 +50,31 @@ pub(super) struct Appended {
 
 /// The cluster's metadata, and which topics are no more since the last time.
 #[derive(Debug)]
-pub(super) struct News {
+pub(super) struct News<M: Machine> {
     pub(super) image: Arc<MetadataImage>,
     pub(super) deleted: Vec<Arc<str>>,
     /// Whether topics came, went or grew.
     pub(super) is_about_topics: bool,
-    /// `group.consumer.assignment.interval.ms` as it is now.
-    pub(super) assignment_interval: Duration,
+    pub(super) settings: M::Settings,
 }
 
 /// Everything there was to see to.
 #[derive(Debug, Default)]
-pub(super) struct Mail {
-    pub(super) asked: VecDeque<Asked>,
+pub(super) struct Mail<M: Machine> {
+    pub(super) asked: VecDeque<Asked<M>>,
     pub(super) appended: Vec<Appended>,
+    pub(super) done: Vec<Job<M>>,
     /// Partitions to look at.
     pub(super) changed: BTreeSet<PartitionIndex>,
-    pub(super) news: Option<News>,
+    pub(super) news: Option<News<M>>,
     pub(super) is_stopping: bool,
 }
 
-impl Mail {
+impl<M: Machine> Mail<M> {
     fn is_empty(&self) -> bool {
         self.asked.is_empty()
             && self.appended.is_empty()
+            && self.done.is_empty()
             && self.changed.is_empty()
             && self.news.is_none()
             && !self.is_stopping
@@ -75,31 +82,41 @@ impl Mail {
 }
 
 /// Where the thread's work comes in.
-#[derive(Debug, Default)]
-pub(super) struct Inbox {
-    mail: Mutex<Mail>,
+#[derive(Debug)]
+pub(super) struct Inbox<M: Machine> {
+    mail: Mutex<Mail<M>>,
     came: Condvar,
+    /// Where its shards' work goes out.
+    pub(super) jobs: mpsc::UnboundedSender<Job<M>>,
 }
 
-impl Inbox {
-    fn put(&self, put: impl FnOnce(&mut Mail)) {
+impl<M: Machine> Inbox<M> {
+    pub(super) fn new(jobs: mpsc::UnboundedSender<Job<M>>) -> Self {
+        Self {
+            mail: Mutex::default(),
+            came: Condvar::new(),
+            jobs,
+        }
+    }
+
+    fn put(&self, put: impl FnOnce(&mut Mail<M>)) {
         put(&mut self.mail());
         self.came.notify_one();
     }
 
-    fn mail(&self) -> MutexGuard<'_, Mail> {
+    fn mail(&self) -> MutexGuard<'_, Mail<M>> {
         self.mail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// # Errors
     /// There is no room for it, or the thread stops.
-    pub(super) fn ask(&self, asked: Asked) -> Result<(), GroupError> {
+    pub(super) fn ask(&self, asked: Asked<M>) -> Result<(), Unserved> {
         let mut mail = self.mail();
         if mail.is_stopping {
-            return Err(GroupError::NotCoordinator);
+            return Err(Unserved::NotCoordinator);
         }
         if mail.asked.len() >= ASKS_MAX {
-            return Err(GroupError::NotAvailable);
+            return Err(Unserved::NotAvailable);
         }
         mail.asked.push_back(asked);
         drop(mail);
@@ -111,19 +128,24 @@ impl Inbox {
         self.put(|mail| mail.appended.push(appended));
     }
 
+    pub(super) fn job_done(&self, job: Job<M>) {
+        // A job holds the inbox, so one that nobody takes out would keep it for ever.
+        self.put(|mail| mail.done.extend((!mail.is_stopping).then_some(job)));
+    }
+
     pub(super) fn changed(&self, partition: PartitionIndex) {
         self.put(|mail| {
             mail.changed.insert(partition);
         });
     }
 
-    pub(super) fn news(&self, news: News) {
+    pub(super) fn news(&self, news: News<M>) {
         self.put(|mail| match &mut mail.news {
             Some(waiting) => {
                 waiting.image = news.image;
                 waiting.deleted.extend(news.deleted);
                 waiting.is_about_topics |= news.is_about_topics;
-                waiting.assignment_interval = news.assignment_interval;
+                waiting.settings = news.settings;
             }
             None => mail.news = Some(news),
         });
@@ -134,7 +156,7 @@ impl Inbox {
     }
 
     /// Everything that came, as soon as something has or after `wait`.
-    pub(super) fn take(&self, wait: Duration) -> Mail {
+    pub(super) fn take(&self, wait: Duration) -> Mail<M> {
         let mail = self.mail();
         let waited = self
             .came

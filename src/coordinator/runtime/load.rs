@@ -5,8 +5,8 @@ use std::sync::Arc;
 use ottla_storage::batch::{BatchError, BatchView};
 use ottla_storage::{LogView, Offset, ReadError, ReadLimits};
 
-use super::batch::{self, UnreadableError};
-use super::group::record::Record;
+use super::Machine;
+use crate::coordinator::batch::UnreadableError;
 
 /// Bytes that are read before anybody else has a turn; one batch is read whatever its size.
 const CHUNK_BYTES: u64 = 1 << 20;
@@ -46,7 +46,7 @@ impl Load {
     }
 
     /// Reads on; whether that was all.
-    pub(super) fn read(&mut self, mut replay: impl FnMut(Record)) -> Result<bool, LoadError> {
+    pub(super) fn read(&mut self, shard: &mut impl Machine) -> Result<bool, LoadError> {
         let at = self.next;
         let limits = ReadLimits {
             upper_bound: self.end(),
@@ -66,7 +66,7 @@ impl Load {
                 Err(error) if error.is_truncation() && rest.len() < bytes.len() => break,
                 Err(source) => return Err(LoadError::Batch { at, source }),
             };
-            let replayed = batch::replay(&batch, &mut replay);
+            let replayed = shard.replay(&batch);
             replayed.map_err(|source| LoadError::Contents { at, source })?;
             self.next = batch.header().last_offset().next();
             rest = rest.get(batch.bytes().len()..).unwrap_or_default();

@@ -20,14 +20,16 @@ pub(super) struct Crowd<T> {
     next: MonoMillis,
 }
 
-impl<T> Crowd<T> {
-    pub(super) const fn new() -> Self {
+impl<T> Default for Crowd<T> {
+    fn default() -> Self {
         Self {
             waiting: VecDeque::new(),
             next: MonoMillis::ZERO,
         }
     }
+}
 
+impl<T> Crowd<T> {
     /// Takes answers that belong together, and gives those whose turn it is.
     pub(super) fn pass(&mut self, now: MonoMillis, mut together: Vec<T>) -> Vec<T> {
         if together.len() > AT_ONCE {
@@ -58,7 +60,7 @@ mod tests {
 
     #[test]
     fn a_crowd_goes_in_parts_and_holds_up_nobody() {
-        let mut crowd = Crowd::new();
+        let mut crowd = Crowd::default();
         let at = |millis| MonoMillis::ZERO.saturating_add(Duration::from_millis(millis));
         assert_eq!(crowd.pass(at(10), (0..120).collect()).len(), AT_ONCE);
         assert_eq!(crowd.next(), Some(at(14)));

@@ -4,36 +4,34 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::GROUP_TOPIC;
-use super::group::deadlines::Deadlines;
-use super::group::effects::Cx;
-use super::group::error::GroupError;
+use super::Machine;
 use super::inbox::{Asked, Inbox, Mail, News};
 use super::partition::Partition;
 use crate::clock;
-use crate::config::GroupConfig;
+use crate::coordinator::core::deadlines::Deadlines;
+use crate::coordinator::core::{Cx, Unserved};
 use crate::metadata::{BrokerId, MetadataImage, PartitionIndex};
 use crate::replica::Replicas;
 
 /// Without a deadline the thread still looks up from time to time: that costs nothing.
 const NAP_MAX: Duration = Duration::from_mins(1);
 
-pub(super) struct Worker {
+pub(super) struct Worker<M: Machine> {
     me: BrokerId,
-    settings: GroupConfig,
+    settings: M::Settings,
     replicas: Arc<Replicas>,
-    inbox: Arc<Inbox>,
+    inbox: Arc<Inbox<M>>,
     image: Arc<MetadataImage>,
-    partitions: BTreeMap<PartitionIndex, Partition>,
+    partitions: BTreeMap<PartitionIndex, Partition<M>>,
     deadlines: Deadlines<PartitionIndex>,
 }
 
-impl Worker {
+impl<M: Machine> Worker<M> {
     pub(super) fn new(
         me: BrokerId,
-        settings: GroupConfig,
+        settings: M::Settings,
         replicas: Arc<Replicas>,
-        inbox: Arc<Inbox>,
+        inbox: Arc<Inbox<M>>,
     ) -> Self {
         Self {
             me,
@@ -58,7 +56,7 @@ impl Worker {
         }
     }
 
-    fn see_to(&mut self, mail: Mail) {
+    fn see_to(&mut self, mail: Mail<M>) {
         let mut touched = mail.changed;
         if let Some(news) = mail.news {
             self.news(&news, &mut touched);
@@ -77,13 +75,19 @@ impl Worker {
                 partition.appended(&cx, appended);
             }
         }
+        for job in mail.done {
+            touched.insert(job.partition);
+            if let Some(partition) = self.partitions.get_mut(&job.partition) {
+                partition.job_done(&cx, job);
+            }
+        }
         for asked in mail.asked {
             match self.partitions.get_mut(&asked.partition) {
                 Some(partition) => {
                     touched.insert(asked.partition);
                     partition.ask(&cx, asked);
                 }
-                None => refuse(asked),
+                None => asked.refuse(Unserved::NotCoordinator),
             }
         }
         while let Some(due) = self.deadlines.pop_due(cx.now) {
@@ -98,10 +102,10 @@ impl Worker {
     }
 
     /// Takes up the partitions that this broker leads now, and gives up the others.
-    fn news(&mut self, news: &News, touched: &mut BTreeSet<PartitionIndex>) {
+    fn news(&mut self, news: &News<M>, touched: &mut BTreeSet<PartitionIndex>) {
         self.image = news.image.clone();
-        self.settings.consumer.assignment_interval = news.assignment_interval;
-        let topic = self.image.topics().by_name(GROUP_TOPIC);
+        self.settings = news.settings.clone();
+        let topic = self.image.topics().by_name(M::TOPIC);
         let all = topic.into_iter().flat_map(|topic| {
             let led = topic
                 .partitions()
@@ -134,21 +138,10 @@ impl Worker {
         }
     }
 
-    fn stop(mut self, asked: impl IntoIterator<Item = Asked>) {
-        asked.into_iter().for_each(refuse);
+    fn stop(mut self, asked: impl IntoIterator<Item = Asked<M>>) {
+        for asked in asked {
+            asked.refuse(Unserved::NotCoordinator);
+        }
         self.partitions.values_mut().for_each(Partition::end);
-    }
-}
-
-/// Nobody here coordinates that partition.
-fn refuse(asked: Asked) {
-    let refused = asked.request.refused(GroupError::NotCoordinator);
-    // Who does not wait any more needs no answer.
-    let _ = asked.to.send(refused);
-}
-
-impl std::fmt::Debug for Worker {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Worker").finish_non_exhaustive()
     }
 }

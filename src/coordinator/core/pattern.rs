@@ -1,4 +1,4 @@
-//! Subscriptions by regular expression: which topics a pattern means.
+//! Clients' regular expressions over names: of topics in a subscription, of transactional ids in a listing.
 //!
 //! - A pattern matches whole names. The syntax is RE2's as far as the `regex` crate has it: no look-around and no
 //!   back-references, so that matching takes time linear in the name.
@@ -6,14 +6,8 @@
 //! - A hostile pattern costs bounded memory: what is too long, or would compile to more than a limit, is refused.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use regex::bytes::{Regex, RegexBuilder};
-
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::request::Sight;
-use crate::metadata::MetadataImage;
 
 /// The longest text of a pattern. It is read before it is known what it compiles to.
 const TEXT_BYTES_MAX: usize = 1 << 15;
@@ -24,17 +18,21 @@ const CACHE_BYTES_MAX: usize = 1 << 20;
 /// How deep groups may nest.
 const NEST_MAX: u32 = 64;
 
+/// Why a text is no pattern, for whoever wrote it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InvalidPattern(pub String);
+
 /// A pattern that compiles.
-#[derive(Debug)]
-pub(super) struct Pattern(Regex);
+#[derive(Clone, Debug)]
+pub struct Pattern(Regex);
 
 impl Pattern {
     /// # Errors
-    /// [`GroupError::InvalidRegularExpression`] with the reason, for whoever wrote it.
-    pub(super) fn new(text: &str) -> Result<Self, GroupError> {
+    /// The text is no regular expression, or too large a one.
+    pub fn new(text: &str) -> Result<Self, InvalidPattern> {
         if text.len() > TEXT_BYTES_MAX {
             let reason = format!("it is longer than {TEXT_BYTES_MAX} bytes");
-            return Err(GroupError::InvalidRegularExpression(reason));
+            return Err(InvalidPattern(reason));
         }
         let text = without_quotes(text);
         // Alone first: a pattern that closes a group it did not open must not become one by what is put around it.
@@ -42,22 +40,13 @@ impl Pattern {
         compile(&format!(r"\A(?:{text})\z")).map(Self)
     }
 
-    /// The names of all topics in sight that it matches. Internal topics are among them, as in Kafka.
-    pub(super) fn topics(
-        &self,
-        image: &MetadataImage,
-        sight: Option<&Sight>,
-    ) -> BTreeSet<Arc<str>> {
-        let names = image.topics().iter_by_name().map(|topic| topic.name());
-        names
-            .filter(|name| self.0.is_match(name.as_bytes()))
-            .filter(|name| sight.is_none_or(|sight| sight.sees(name)))
-            .cloned()
-            .collect()
+    /// Whether it matches the whole name.
+    pub fn matches(&self, name: &str) -> bool {
+        self.0.is_match(name.as_bytes())
     }
 }
 
-fn compile(text: &str) -> Result<Regex, GroupError> {
+fn compile(text: &str) -> Result<Regex, InvalidPattern> {
     let build = |is_unicode| {
         RegexBuilder::new(text)
             .unicode(is_unicode)
@@ -71,7 +60,7 @@ fn compile(text: &str) -> Result<Regex, GroupError> {
         regex::Error::Syntax(_) => build(true).map_err(|_| error),
         _ => Err(error),
     });
-    built.map_err(|error| GroupError::InvalidRegularExpression(error.to_string()))
+    built.map_err(|error| InvalidPattern(error.to_string()))
 }
 
 /// The pattern with what stands between `\Q` and `\E`, or after `\Q`, as the text that it is: the `regex` crate does not
@@ -105,7 +94,7 @@ mod tests {
     use super::*;
 
     fn matches(pattern: &str, name: &str) -> bool {
-        Pattern::new(pattern).unwrap().0.is_match(name.as_bytes())
+        Pattern::new(pattern).unwrap().matches(name)
     }
 
     #[test]
@@ -127,10 +116,7 @@ mod tests {
             r"\Qa\E)",
         ] {
             let refused = Pattern::new(text);
-            assert!(matches!(
-                refused,
-                Err(GroupError::InvalidRegularExpression(_))
-            ));
+            assert!(matches!(refused, Err(InvalidPattern(_))));
         }
         let deep = format!("{}a{}", "(".repeat(500), ")".repeat(500));
         assert!(Pattern::new(&deep).is_err());

@@ -1,4 +1,4 @@
-//! Records of a coordinator as they stand in its log, byte for byte as Kafka's.
+//! Records of a group coordinator as they stand in its log, byte for byte as Kafka's.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,13 +9,14 @@ use bytes::Bytes;
 use ottla_storage::time::WallMillis;
 use uuid::Uuid;
 
-use super::group::names::{GroupId, InstanceId, MemberId};
-use super::group::record::{
+use crate::coordinator::batch::{CodecError, LogRecord};
+use crate::coordinator::group::names::{GroupId, InstanceId, MemberId};
+use crate::coordinator::group::record::{
     ClassicMemberValue, ClassicValue, ConsumerClassicValue, ConsumerCurrentValue,
     ConsumerEpochValue, ConsumerMemberValue, ConsumerRegexValue, ConsumerTargetEpochValue, Fact,
     OffsetValue, Record,
 };
-use super::group::request::{Client, Partitions, Protocol, TopicPartition};
+use crate::coordinator::group::request::{Client, Partitions, Protocol, TopicPartition};
 use crate::metadata::{PartitionIndex, TopicId};
 use crate::wire::consumer_offsets::{Key, encode_value};
 use crate::wire::messages::data::consumer_group_current_member_assignment::{
@@ -44,23 +45,21 @@ use crate::wire::messages::data::group_metadata::{
 };
 use crate::wire::messages::data::legacy_offset_commit::LegacyOffsetCommitValue;
 use crate::wire::messages::data::offset_commit::{OffsetCommitKey, OffsetCommitValue};
-use crate::wire::reader::DecodeError;
 use crate::wire::versioned::{self, Versioned, VersionedError};
 use crate::wire::writer::EncodeError;
 
-/// Why a record of the log is none of ours.
-#[derive(Debug, thiserror::Error)]
-pub enum CodecError {
-    /// Its key does not decode.
-    #[error("its key: {0}")]
-    Key(#[from] DecodeError),
-    /// Its value does not decode.
-    #[error("its value: {0}")]
-    Value(#[from] VersionedError),
+impl LogRecord for Record {
+    fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
+        encode(self)
+    }
+
+    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, CodecError> {
+        decode(key, value)
+    }
 }
 
 /// Key and value; a tombstone has no value.
-pub(super) fn encode(record: &Record) -> Result<(Bytes, Option<Bytes>), EncodeError> {
+fn encode(record: &Record) -> Result<(Bytes, Option<Bytes>), EncodeError> {
     let group = record.group.as_str();
     let key = key_of(group, &record.fact).encode()?;
     let value = match &record.fact {
@@ -212,7 +211,7 @@ fn encode_current(value: &ConsumerCurrentValue) -> Result<Bytes, EncodeError> {
 }
 
 /// Reads a record; `None` if it is of a kind that says nothing here: a newer node may have written it.
-pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError> {
+fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError> {
     let (group, fact) = match Key::decode(key)? {
         Key::OffsetCommit(key) => {
             let value = read(value, offset)?;

@@ -1,29 +1,25 @@
-//! One partition of `__consumer_offsets` that this broker leads: from the election over the load to the answers.
+//! One partition of a coordinator's topic that this broker leads: from the election over the load to the answers.
 //!
 //! - A shard lives in one leader epoch. It serves once everything that was in the log at the election is replayed and committed:
 //!   what it then tells nobody can take back.
 //! - What it decides is appended in the order of its decisions. A batch follows once the one before it is in the log: what
-//!   rests on a batch that was refused is never written.
+//!   rests on a batch that was refused is never written. Nothing rests on a producer's batch, so its refusal ends no shard.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use ottla_storage::log::PrepareError;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::{LeaderEpoch, Offset};
-use tokio::sync::oneshot;
 
-use super::batch;
-use super::crowd::Crowd;
-use super::group::effects::Cx;
-use super::group::error::GroupError;
-use super::group::request::{AskId, Response};
-use super::group::shard::{Action, BatchId, Event, Shard};
-use super::inbox::{Appended, Asked, Inbox, Life, News};
+use super::inbox::{Appended, Asked, Inbox, News, ReplyTo};
 use super::load::Load;
-use super::may_serve;
+use super::{Encoded, Job, Machine, Output};
+use crate::coordinator::core::{AskId, BatchId, Cx, Event, Unserved};
+use crate::coordinator::may_serve;
 use crate::metadata::PartitionIndex;
 use crate::replica::request::{
     Acks, AskedBy, Asker, Batch, Done, Produce, Request, RequestError, Submission, WriteFailure,
@@ -41,53 +37,42 @@ const APPEND_WITHIN: Duration = Duration::from_mins(1);
 
 /// A partition of the coordinator's topic.
 #[derive(Debug)]
-pub(super) struct Partition {
+pub(super) struct Partition<M: Machine> {
     index: PartitionIndex,
     replica: Arc<Replica>,
-    inbox: Arc<Inbox>,
+    inbox: Arc<Inbox<M>>,
     /// Told of every change until it is dropped.
     _watching: Watching,
     waker: Waker,
-    state: State,
-    life: Life,
-    actions: Vec<Action>,
+    state: State<M>,
 }
 
 #[derive(Debug)]
-enum State {
+enum State<M: Machine> {
     /// Another broker coordinates.
     Elsewhere,
     /// The log is being opened; when to ask again.
     Opening(MonoMillis),
     /// The log is being read.
-    Loading(LeaderEpoch, Load, Box<Shard>),
+    Loading(LeaderEpoch, Load, Box<M>),
     /// Everything is read and not everything is committed yet.
-    Settling(LeaderEpoch, Offset, Box<Shard>),
-    Serving(Box<Serving>),
+    Settling(LeaderEpoch, Offset, Box<M>),
+    Serving(Box<Serving<M>>),
     /// The log can't be read back in this leader epoch; when to try again.
     Broken(LeaderEpoch, MonoMillis),
 }
 
 #[derive(Debug)]
-struct Serving {
+struct Serving<M: Machine> {
     epoch: LeaderEpoch,
-    shard: Shard,
-    /// Who waits, with the refusal that the question would get.
-    asked: HashMap<AskId, (Response, oneshot::Sender<Response>)>,
+    shard: M,
+    /// Whatever the shard begins holds a weak reference.
+    life: Arc<()>,
+    asked: HashMap<AskId, ReplyTo<M>>,
     next_ask: u64,
-    /// Answers to members who joined or wait for their assignment.
-    crowd: Crowd<(Response, oneshot::Sender<Response>)>,
     /// Batches that are not in the log, in their order. The first one may be with the partition.
-    unsent: VecDeque<Unsent>,
+    unsent: VecDeque<Encoded>,
     sending: Sending,
-}
-
-/// A batch that is to be appended.
-#[derive(Debug)]
-struct Unsent {
-    id: BatchId,
-    bytes: Vec<u8>,
-    record_count: u64,
 }
 
 /// How far the first batch is.
@@ -106,18 +91,18 @@ enum Sending {
 
 /// Told when the partition changes, or has room for more.
 #[derive(Debug)]
-struct Watcher {
+struct Watcher<M: Machine> {
     index: PartitionIndex,
-    inbox: Arc<Inbox>,
+    inbox: Arc<Inbox<M>>,
 }
 
-impl Watch for Watcher {
+impl<M: Machine> Watch for Watcher<M> {
     fn changed(&self, _: Change) {
         self.inbox.changed(self.index);
     }
 }
 
-impl Wake for Watcher {
+impl<M: Machine> Wake for Watcher<M> {
     fn wake(self: Arc<Self>) {
         self.inbox.changed(self.index);
     }
@@ -125,28 +110,28 @@ impl Wake for Watcher {
 
 /// Told of one batch.
 #[derive(Debug)]
-struct Appending {
+struct Appending<M: Machine> {
     index: PartitionIndex,
-    inbox: Arc<Inbox>,
-    life: Life,
+    inbox: Arc<Inbox<M>>,
+    life: Weak<()>,
     batch: BatchId,
     record_count: u64,
 }
 
-impl Asker for Appending {
+impl<M: Machine> Asker for Appending<M> {
     fn decided(&self, _: usize, result: Result<Done, RequestError>) {
         let end_of = |done: Done| done.base_offset.saturating_add(self.record_count);
         self.inbox.appended(Appended {
             partition: self.index,
-            life: self.life,
+            life: self.life.clone(),
             batch: self.batch,
             end: result.map(end_of),
         });
     }
 }
 
-impl Partition {
-    pub(super) fn new(index: PartitionIndex, replica: Arc<Replica>, inbox: &Arc<Inbox>) -> Self {
+impl<M: Machine> Partition<M> {
+    pub(super) fn new(index: PartitionIndex, replica: Arc<Replica>, inbox: &Arc<Inbox<M>>) -> Self {
         let watcher = Arc::new(Watcher {
             index,
             inbox: inbox.clone(),
@@ -158,8 +143,6 @@ impl Partition {
             replica,
             waker: Waker::from(watcher),
             state: State::Elsewhere,
-            life: Life(0),
-            actions: Vec::new(),
         }
     }
 
@@ -168,66 +151,70 @@ impl Partition {
         Arc::ptr_eq(&self.replica, replica)
     }
 
-    pub(super) fn ask(&mut self, cx: &Cx<'_>, asked: Asked) {
-        let Asked { request, to, .. } = asked;
-        let error = match &mut self.state {
+    pub(super) fn ask(&mut self, cx: &Cx<'_, M::Settings>, asked: Asked<M>) {
+        let why = match &mut self.state {
             State::Serving(serving) => {
                 let ask = AskId(serving.next_ask);
                 serving.next_ask += 1;
-                let refused = request.refused(GroupError::NotCoordinator);
-                serving.asked.insert(ask, (refused, to));
-                let event = Event::Ask(ask, request);
-                serving.shard.handle(cx, event, &mut self.actions);
-                return;
+                serving.asked.insert(ask, asked.to);
+                return serving.shard.handle(cx, Event::Ask(ask, asked.request));
             }
-            State::Elsewhere => GroupError::NotCoordinator,
+            State::Elsewhere => Unserved::NotCoordinator,
             State::Opening(_) | State::Loading(..) | State::Settling(..) => {
-                GroupError::LoadInProgress
+                Unserved::LoadInProgress
             }
-            State::Broken(..) => GroupError::NotAvailable,
+            State::Broken(..) => Unserved::NotAvailable,
         };
-        // Who does not wait any more needs no answer.
-        let _ = to.send(request.refused(error));
+        asked.refuse(why);
     }
 
-    pub(super) fn news(&mut self, cx: &Cx<'_>, news: &News) {
+    pub(super) fn job_done(&mut self, cx: &Cx<'_, M::Settings>, job: Job<M>) {
+        if let State::Serving(serving) = &mut self.state
+            && job.is_wanted()
+        {
+            serving.shard.work_done(cx, job.work);
+        }
+    }
+
+    pub(super) fn news(&mut self, cx: &Cx<'_, M::Settings>, news: &News<M>) {
         if let State::Serving(serving) = &mut self.state
             && news.is_about_topics
         {
             let event = Event::Metadata(news.deleted.clone());
-            serving.shard.handle(cx, event, &mut self.actions);
+            serving.shard.handle(cx, event);
         }
     }
 
-    pub(super) fn appended(&mut self, cx: &Cx<'_>, appended: Appended) {
+    pub(super) fn appended(&mut self, cx: &Cx<'_, M::Settings>, appended: Appended) {
         let State::Serving(serving) = &mut self.state else {
             return;
         };
-        if appended.life != self.life {
+        if appended.life.strong_count() == 0 {
             return;
         }
-        match appended.end {
-            Ok(end) => {
-                serving.unsent.pop_front();
-                serving.sending = Sending::Not;
-                let event = Event::Appended(appended.batch, end);
-                serving.shard.handle(cx, event, &mut self.actions);
+        let event = match appended.end {
+            Ok(end) => Event::Appended(appended.batch, end),
+            Err(RequestError::Prepare(PrepareError::Producer(error))) => {
+                Event::Refused(appended.batch, error)
             }
             // Nothing was decided in vain. Who waits for too long is refused by the shard.
             Err(error) if may_pass(&error) => {
                 serving.sending = Sending::Again(cx.now.saturating_add(APPEND_PAUSE));
+                return;
             }
-            Err(error) => self.read_again(cx.now, &error),
-        }
+            Err(error) => return self.read_again(cx.now, &error),
+        };
+        serving.unsent.pop_front();
+        serving.sending = Sending::Not;
+        serving.shard.handle(cx, event);
     }
 
     /// Goes on as far as possible: follows the partition, reads some of its log, sees to what is due, and appends what was
     /// decided. When to come again, if nothing happens before.
-    pub(super) fn work(&mut self, cx: &Cx<'_>) -> Option<MonoMillis> {
+    pub(super) fn work(&mut self, cx: &Cx<'_, M::Settings>) -> Option<MonoMillis> {
         self.follow(cx);
         if let State::Serving(serving) = &mut self.state {
-            serving.shard.handle(cx, Event::Tick, &mut self.actions);
-            serving.shard.flush(&mut self.actions);
+            serving.shard.handle(cx, Event::Tick);
             self.act(cx);
         }
         match &self.state {
@@ -239,7 +226,7 @@ impl Partition {
                     Sending::Again(at) => Some(at),
                     Sending::Not | Sending::Queueing(_) | Sending::Appending => None,
                 };
-                let all = [serving.shard.next_deadline(), again, serving.crowd.next()];
+                let all = [serving.shard.next_deadline(), again];
                 all.into_iter().flatten().min()
             }
         }
@@ -247,18 +234,18 @@ impl Partition {
 
     /// This broker coordinates no more.
     pub(super) fn end(&mut self) {
-        self.unload(&GroupError::NotCoordinator);
+        self.unload(Unserved::NotCoordinator);
     }
 
     /// Sees what the partition shows now.
-    fn follow(&mut self, cx: &Cx<'_>) {
+    fn follow(&mut self, cx: &Cx<'_, M::Settings>) {
         let view = self.replica.view_owned();
         match &*view {
             View::Led(led) => self.led(cx, led),
             View::Closed => self.opening(cx.now),
             View::Refused(_) | View::Followed(_) => {
                 if !matches!(self.state, State::Elsewhere) {
-                    self.unload(&GroupError::NotCoordinator);
+                    self.unload(Unserved::NotCoordinator);
                 }
             }
         }
@@ -271,11 +258,11 @@ impl Partition {
                 self.replica.ask_open();
                 self.state = State::Opening(now.saturating_add(OPEN_PAUSE));
             }
-            _ => self.unload(&GroupError::NotCoordinator),
+            _ => self.unload(Unserved::NotCoordinator),
         }
     }
 
-    fn led(&mut self, cx: &Cx<'_>, led: &Led) {
+    fn led(&mut self, cx: &Cx<'_, M::Settings>, led: &Led) {
         let epoch = led.state.leader_epoch;
         let is_of_epoch = match &self.state {
             State::Elsewhere | State::Opening(_) => false,
@@ -284,18 +271,16 @@ impl Partition {
             State::Serving(serving) => serving.epoch == epoch,
         };
         if !is_of_epoch {
-            self.unload(&GroupError::NotCoordinator);
-            self.life.0 += 1;
+            self.unload(Unserved::NotCoordinator);
             self.state = State::Loading(epoch, Load::new(led.log.clone()), Box::default());
         }
         self.load(cx.now);
         let high_watermark = led.high_watermark();
         self.state = match std::mem::replace(&mut self.state, State::Elsewhere) {
             State::Settling(epoch, end, mut shard) if may_serve(end, high_watermark) => {
-                shard.start(cx, &mut self.actions);
-                let (partition, group_count) = (self.index.get(), shard.group_count());
-                if group_count > 0 {
-                    tracing::info!(partition, %epoch, group_count, "consumer groups: coordinating");
+                let (partition, count) = (self.index.get(), shard.start(cx));
+                if count > 0 {
+                    tracing::info!(partition, %epoch, count, "{}: coordinating", M::SUBJECT);
                 }
                 State::Serving(Box::new(Serving::new(epoch, *shard)))
             }
@@ -303,7 +288,7 @@ impl Partition {
         };
         if let State::Serving(serving) = &mut self.state {
             let event = Event::Committed(high_watermark);
-            serving.shard.handle(cx, event, &mut self.actions);
+            serving.shard.handle(cx, event);
         }
     }
 
@@ -312,7 +297,7 @@ impl Partition {
         let State::Loading(epoch, load, shard) = &mut self.state else {
             return;
         };
-        match load.read(|record| shard.replay(record)) {
+        match load.read(&mut **shard) {
             Ok(false) => {}
             Ok(true) => {
                 let (epoch, end) = (*epoch, load.end());
@@ -323,7 +308,7 @@ impl Partition {
                 let until = now.saturating_add(LOAD_PAUSE);
                 self.state = State::Broken(*epoch, until);
                 self.warn(
-                    "the log can't be read back, and its groups have no coordinator",
+                    "the log can't be read back, and the partition has no coordinator",
                     &error,
                 );
             }
@@ -331,56 +316,44 @@ impl Partition {
     }
 
     /// Forgets the shard; whoever waits for it is refused.
-    fn unload(&mut self, error: &GroupError) {
-        self.actions.clear();
+    fn unload(&mut self, why: Unserved) {
         let state = std::mem::replace(&mut self.state, State::Elsewhere);
         if let State::Serving(serving) = state {
-            serving.refuse_all(error);
+            serving.refuse_all(why);
         }
     }
 
     /// Carries out what the shard wants.
-    fn act(&mut self, cx: &Cx<'_>) {
+    fn act(&mut self, cx: &Cx<'_, M::Settings>) {
         let State::Serving(serving) = &mut self.state else {
             return;
         };
-        let mut unwritable = None;
-        let mut crowd = Vec::new();
-        for action in self.actions.drain(..) {
-            match action {
-                Action::Answer(ask, response) => {
-                    let Some((_, to)) = serving.asked.remove(&ask) else {
-                        continue;
-                    };
-                    if matches!(response, Response::Join(_) | Response::Sync(_)) {
-                        crowd.push((response, to));
-                    } else {
+        let outputs = match serving.shard.flush(cx) {
+            Ok(outputs) => outputs,
+            Err(error) => return self.read_again(cx.now, &error),
+        };
+        for output in outputs {
+            match output {
+                Output::Answer(ask, response) => {
+                    if let Some(to) = serving.asked.remove(&ask) {
                         // Who does not wait any more needs no answer.
-                        let _ = to.send(response);
+                        let _ = to.send(Ok(response));
                     }
                 }
-                Action::Note(group, note) => {
-                    // Names and reasons are clients' words.
-                    let (group, note) = (group.as_str(), note.escape_debug());
-                    tracing::info!(group, "consumer groups: {note}");
+                Output::Append(batch) => serving.unsent.push_back(batch),
+                Output::Work(work) => {
+                    // Nobody takes jobs while the node stops; the next coordinator gives them out again.
+                    let _ = self.inbox.jobs.send(Job {
+                        work,
+                        coordinator_epoch: serving.epoch,
+                        partition: self.index,
+                        life: Arc::downgrade(&serving.life),
+                        inbox: self.inbox.clone(),
+                    });
                 }
-                Action::Append(id, records) => match batch::encode(&records, cx.wall) {
-                    Ok(bytes) => serving.unsent.push_back(Unsent {
-                        id,
-                        bytes,
-                        record_count: records.len() as u64,
-                    }),
-                    Err(error) => unwritable = Some(error),
-                },
             }
         }
-        for (response, to) in serving.crowd.pass(cx.now, crowd) {
-            let _ = to.send(response);
-        }
         self.send(cx.now);
-        if let Some(error) = unwritable {
-            self.read_again(cx.now, &error);
-        }
     }
 
     /// Appends the next batch, if it is time.
@@ -397,11 +370,11 @@ impl Partition {
             let asker = Arc::new(Appending {
                 index: self.index,
                 inbox: self.inbox.clone(),
-                life: self.life,
+                life: Arc::downgrade(&serving.life),
                 batch: next.id,
-                record_count: next.record_count,
+                record_count: next.record_count as u64,
             });
-            let request = produce(&next.bytes, serving.epoch, now, asker);
+            let request = produce(next, serving.epoch, now, asker);
             serving.sending = Sending::Queueing(Submission::from(request));
         }
         if let Sending::Queueing(submission) = &mut serving.sending
@@ -411,53 +384,52 @@ impl Partition {
         }
     }
 
-    /// What was decided is not in the log: the groups are again what the log says.
+    /// What was decided is not in the log: the shard is again what the log says.
     fn read_again(&mut self, now: MonoMillis, error: &(dyn std::error::Error + 'static)) {
-        self.warn(
-            "the log took no records, and its groups are read back from it",
-            error,
-        );
+        self.warn("the log took no records, and is read back", error);
         let State::Serving(serving) = &self.state else {
             return;
         };
         let epoch = serving.epoch;
-        self.unload(&GroupError::NotAvailable);
+        self.unload(Unserved::NotAvailable);
         self.state = State::Broken(epoch, now.saturating_add(OPEN_PAUSE));
     }
 
     fn warn(&self, what: &'static str, error: &(dyn std::error::Error + 'static)) {
         let partition = self.index.get();
-        tracing::warn!(partition, error, "consumer groups: {what}");
+        tracing::warn!(partition, error, "{}: {what}", M::SUBJECT);
     }
 }
 
-impl Serving {
-    fn new(epoch: LeaderEpoch, shard: Shard) -> Self {
+impl<M: Machine> Serving<M> {
+    fn new(epoch: LeaderEpoch, shard: M) -> Self {
         Self {
             epoch,
             shard,
             asked: HashMap::new(),
             next_ask: 0,
-            crowd: Crowd::new(),
+            life: Arc::default(),
             unsent: VecDeque::new(),
             sending: Sending::Not,
         }
     }
 
     /// Who was answered gets the answer, and all others this error.
-    fn refuse_all(self, error: &GroupError) {
-        for (response, to) in self.crowd.rest() {
-            let _ = to.send(response);
+    fn refuse_all(mut self, why: Unserved) {
+        for (ask, response) in self.shard.end() {
+            if let Some(to) = self.asked.remove(&ask) {
+                let _ = to.send(Ok(response));
+            }
         }
-        for (refused, to) in self.asked.into_values() {
-            let _ = to.send(refused.refused(error.clone()));
+        for to in self.asked.into_values() {
+            let _ = to.send(Err(why));
         }
     }
 }
 
 /// Whether a log that did not take a batch may take it a moment later, with nothing else in between.
 fn may_pass(error: &RequestError) -> bool {
-    use ottla_storage::log::PrepareError::{Backlogged, DiskFull, Truncating};
+    use PrepareError::{Backlogged, DiskFull, Truncating};
     match error {
         RequestError::Prepare(error) => matches!(error, Backlogged | DiskFull | Truncating),
         RequestError::Write(failure) => *failure != WriteFailure::Disk,
@@ -465,11 +437,11 @@ fn may_pass(error: &RequestError) -> bool {
     }
 }
 
-fn produce(bytes: &[u8], epoch: LeaderEpoch, now: MonoMillis, asker: Arc<Appending>) -> Request {
+fn produce(batch: &Encoded, epoch: LeaderEpoch, now: MonoMillis, asker: Arc<dyn Asker>) -> Request {
     Request::Produce(Produce {
         batch: Batch {
-            writer: Writer::Coordinator(epoch),
-            bytes: BytesMut::from(bytes),
+            writer: Writer::Coordinator(epoch, batch.txn),
+            bytes: BytesMut::from(batch.bytes.as_slice()),
             accepts_zstd: true,
             checked: None,
             holding: None,

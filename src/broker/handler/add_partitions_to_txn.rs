@@ -1,0 +1,157 @@
+//! `AddPartitionsToTxn`: partitions become part of a transaction, all or none.
+//!
+//! Up to version 3 a producer asks for itself. From 4 on a broker asks for the producers that write to it, and may only want to
+//! know whether they have added the partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_storage::producer_state::TxnVersion;
+
+use super::transaction;
+use crate::broker::authorize::{Operation, Resource, authorize};
+use crate::broker::context::Context;
+use crate::broker::partitions::{Named, find_partition, find_topic};
+use crate::broker::transactions;
+use crate::coordinator::core::TopicPartition;
+use crate::coordinator::transaction::request::{self, Answer, Partitions};
+use crate::coordinator::transaction::state::Producer;
+use crate::metadata::is_internal;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
+    AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult, AddPartitionsToTxnTransaction,
+};
+
+/// From here on the request comes from a broker.
+pub(crate) const OF_BROKERS_SINCE: i16 = 4;
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: AddPartitionsToTxnRequest<'r>,
+) -> AddPartitionsToTxnResponse<'r> {
+    let mut response = AddPartitionsToTxnResponse::default();
+    if cx.version < OF_BROKERS_SINCE {
+        let asked = AddPartitionsToTxnTransaction {
+            transactional_id: request.v3_and_below_transactional_id,
+            producer_id: request.v3_and_below_producer_id,
+            producer_epoch: request.v3_and_below_producer_epoch,
+            verify_only: false,
+            topics: request.v3_and_below_topics,
+        };
+        response.results_by_topic_v3_and_below = answer(cx, asked).await.topic_results;
+    } else if authorize(cx, Operation::ClusterAction, Resource::Cluster) {
+        for asked in request.transactions {
+            response
+                .results_by_transaction
+                .push(answer(cx, asked).await);
+        }
+    } else {
+        response.error_code = ErrorCode::ClusterAuthorizationFailed;
+    }
+    response
+}
+
+/// The code of the partitions that have none of their own, and those that have.
+type Codes = (ErrorCode, BTreeMap<TopicPartition, ErrorCode>);
+
+async fn answer<'r>(
+    cx: &Context,
+    asked: AddPartitionsToTxnTransaction<'r>,
+) -> AddPartitionsToTxnResult<'r> {
+    let (usual, own) = decide(cx, &asked).await;
+    let topics = asked.topics.into_iter();
+    let topics = topics.filter(|topic| !asked.verify_only || !topic.partitions.is_empty());
+    let topics = topics.map(|asked| {
+        let topic: Arc<str> = (*asked.name).into();
+        let partitions = asked.partitions.into_iter().map(|partition| {
+            let of = TopicPartition {
+                topic: topic.clone(),
+                partition,
+            };
+            AddPartitionsToTxnPartitionResult {
+                partition_index: partition,
+                partition_error_code: own.get(&of).copied().unwrap_or(usual),
+            }
+        });
+        AddPartitionsToTxnTopicResult {
+            results_by_partition: partitions.collect(),
+            name: asked.name,
+        }
+    });
+    AddPartitionsToTxnResult {
+        topic_results: topics.collect(),
+        transactional_id: asked.transactional_id,
+    }
+}
+
+async fn decide(cx: &Context, asked: &AddPartitionsToTxnTransaction<'_>) -> Codes {
+    let is_of_client = cx.version < OF_BROKERS_SINCE;
+    if is_of_client
+        && let Err(code) = transaction::check(cx, Operation::Write, &asked.transactional_id)
+    {
+        return (code, BTreeMap::new());
+    }
+    let partitions = match existing(cx, asked, is_of_client) {
+        Ok(partitions) => partitions,
+        Err(refused) => return (ErrorCode::OperationNotAttempted, refused),
+    };
+    let producer = Producer {
+        id: asked.producer_id,
+        epoch: asked.producer_epoch,
+    };
+    let partitions = Partitions {
+        producer,
+        partitions,
+    };
+    let operation = match (asked.verify_only, is_of_client) {
+        (true, _) => request::Operation::Verify(partitions),
+        (false, true) => request::Operation::Add(partitions, TxnVersion::V1),
+        (false, false) => request::Operation::Add(partitions, TxnVersion::V2),
+    };
+    match transactions::ask(&cx.broker, &asked.transactional_id, operation).await {
+        Ok(Answer::Missing(missing)) => {
+            let missing = missing
+                .into_iter()
+                .map(|of| (of, ErrorCode::TransactionAbortable));
+            (ErrorCode::None, missing.collect())
+        }
+        Ok(_) => (ErrorCode::None, BTreeMap::new()),
+        Err(error) => (transaction::code(cx, error), BTreeMap::new()),
+    }
+}
+
+/// The partitions, if all exist and may be written to; otherwise those of which that is not true.
+fn existing(
+    cx: &Context,
+    asked: &AddPartitionsToTxnTransaction<'_>,
+    is_of_client: bool,
+) -> Result<BTreeSet<TopicPartition>, BTreeMap<TopicPartition, ErrorCode>> {
+    let image = cx.broker.metadata.load();
+    let (mut existing, mut refused) = (BTreeSet::new(), BTreeMap::new());
+    for asked in &asked.topics {
+        let name = &*asked.name;
+        let is_allowed = !is_of_client
+            || (!is_internal(name) && authorize(cx, Operation::Write, Resource::Topic(name)));
+        let found = find_topic(&image, Named::Name(name)).ok();
+        let topic: Arc<str> = found.map_or_else(|| name.into(), |found| found.name().clone());
+        for partition in asked.partitions.iter().copied() {
+            let of = TopicPartition {
+                topic: topic.clone(),
+                partition,
+            };
+            if !is_allowed {
+                refused.insert(of, ErrorCode::TopicAuthorizationFailed);
+            } else if found.is_some_and(|found| find_partition(found, partition).is_ok()) {
+                existing.insert(of);
+            } else {
+                refused.insert(of, ErrorCode::UnknownTopicOrPartition);
+            }
+        }
+    }
+    if refused.is_empty() {
+        Ok(existing)
+    } else {
+        Err(refused)
+    }
+}

@@ -1,0 +1,52 @@
+//! Makes the topics of the coordinators, when the first client looks for one.
+
+use super::create_topics::{create_needed, with_defaults};
+use crate::broker::context::Context;
+use crate::config::group::CoordinatorTopicConfig;
+use crate::metadata::{GROUP_TOPIC, TRANSACTION_TOPIC};
+use crate::wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+
+/// Makes `__consumer_offsets`, if there is none.
+pub(super) async fn make_for_groups(cx: &Context) {
+    let more = vec![("compression.type", "producer".to_owned())];
+    make(cx, GROUP_TOPIC, cx.broker.config.group.topic, more).await;
+}
+
+/// Makes `__transaction_state`, if there is none.
+pub(super) async fn make_for_transactions(cx: &Context) {
+    let config = &cx.broker.config.transaction;
+    let more = vec![
+        ("compression.type", "uncompressed".to_owned()),
+        ("min.insync.replicas", config.topic_min_isr.to_string()),
+        ("unclean.leader.election.enable", "false".to_owned()),
+    ];
+    make(cx, TRANSACTION_TOPIC, config.topic, more).await;
+}
+
+async fn make(
+    cx: &Context,
+    name: &'static str,
+    wanted: CoordinatorTopicConfig,
+    mut configs: Vec<(&'static str, String)>,
+) {
+    if cx.broker.metadata.load().topics().by_name(name).is_some() {
+        return;
+    }
+    configs.push(("cleanup.policy", "compact".to_owned()));
+    configs.push(("segment.bytes", wanted.segment_bytes.to_string()));
+    let configs = configs
+        .into_iter()
+        .map(|(name, value)| CreatableTopicConfig {
+            name: name.into(),
+            value: Some(value.into()),
+        });
+    let topic = CreatableTopic {
+        num_partitions: wanted.partitions,
+        replication_factor: wanted.replication_factor.unwrap_or(-1),
+        configs: configs.collect(),
+        ..with_defaults(name)
+    };
+    for (topic, code) in create_needed(cx, vec![topic]).await {
+        tracing::warn!(topic, %code, "the topic of the coordinators was not created");
+    }
+}

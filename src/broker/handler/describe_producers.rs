@@ -1,0 +1,82 @@
+//! `DescribeProducers`: what a replica knows of the producers of its partition, and where their open transactions begin.
+
+use std::sync::Arc;
+
+use ottla_storage::producer_state::ProducerEntry;
+use ottla_storage::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
+
+use crate::broker::authorize::{Operation, find_allowed_topic};
+use crate::broker::context::Context;
+use crate::broker::partitions::{Named, find_follower, find_leader_now, open_view};
+use crate::controller::decide::check_name;
+use crate::metadata::TopicImage;
+use crate::replica::Producers;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::describe_producers::{
+    DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState,
+    TopicResponse,
+};
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: DescribeProducersRequest<'r>,
+) -> DescribeProducersResponse<'r> {
+    let mut response = DescribeProducersResponse::default();
+    for asked in request.topics {
+        let topic = find(cx, &asked.name);
+        let mut partitions = Vec::with_capacity(asked.partition_indexes.len());
+        for partition_index in asked.partition_indexes {
+            let producers = match &topic {
+                Ok(topic) => producers(cx, topic, partition_index).await,
+                Err(code) => Err(*code),
+            };
+            partitions.push(PartitionResponse {
+                partition_index,
+                error_code: producers.as_ref().err().copied().unwrap_or_default(),
+                error_message: None,
+                active_producers: producers.iter().flatten().map(shown).collect(),
+            });
+        }
+        response.topics.push(TopicResponse {
+            name: asked.name,
+            partitions,
+        });
+    }
+    response
+}
+
+fn find(cx: &Context, name: &str) -> Result<Arc<TopicImage>, ErrorCode> {
+    check_name(name).map_err(|_| ErrorCode::InvalidTopicException)?;
+    let image = cx.broker.metadata.load();
+    let found = find_allowed_topic(cx, &image, Operation::Read, Named::Name(name));
+    found.cloned().map_err(|missing| missing.error_code())
+}
+
+async fn producers(
+    cx: &Context,
+    topic: &TopicImage,
+    partition: i32,
+) -> Result<Producers, ErrorCode> {
+    let replica = if let Some(follower) = find_follower(&cx.broker, topic, partition) {
+        follower
+    } else {
+        let leader = find_leader_now(&cx.broker, Named::Name(topic.name()), partition).await?;
+        open_view(cx, &leader, LeaderEpoch::ZERO).await?;
+        leader
+    };
+    replica
+        .producers()
+        .await
+        .ok_or(ErrorCode::NotLeaderOrFollower)
+}
+
+fn shown((id, entry): &(ProducerId, ProducerEntry)) -> ProducerState {
+    ProducerState {
+        producer_id: id.get(),
+        producer_epoch: ProducerEpoch::to_wire(entry.epoch()).into(),
+        last_sequence: Sequence::to_wire(entry.last_sequence()),
+        last_timestamp: entry.last_timestamp().as_millis(),
+        coordinator_epoch: entry.coordinator_epoch(),
+        current_txn_start_offset: Offset::to_wire(entry.txn_first_offset()),
+    }
+}

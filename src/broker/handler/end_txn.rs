@@ -1,0 +1,46 @@
+//! `EndTxn`: commit or abort. It is answered when the outcome is committed; the markers follow.
+
+use ottla_storage::producer_state::TxnVersion;
+
+use super::transaction;
+use crate::broker::authorize::Operation;
+use crate::broker::context::Context;
+use crate::broker::transactions;
+use crate::coordinator::transaction::request::{self, Answer, End};
+use crate::coordinator::transaction::state::Producer;
+use crate::wire::messages::end_txn::{EndTxnRequest, EndTxnResponse};
+
+/// From here on the producer is told its next epoch.
+const VERSION_2_SINCE: i16 = 5;
+
+pub(crate) async fn handle(cx: &Context, request: EndTxnRequest<'_>) -> EndTxnResponse {
+    let refused = |error_code| EndTxnResponse {
+        error_code,
+        ..EndTxnResponse::default()
+    };
+    if let Err(code) = transaction::check(cx, Operation::Write, &request.transactional_id) {
+        return refused(code);
+    }
+    let end = request::Operation::End(End {
+        producer: Producer {
+            id: request.producer_id,
+            epoch: request.producer_epoch,
+        },
+        is_commit: request.committed,
+        version: if cx.version >= VERSION_2_SINCE {
+            TxnVersion::V2
+        } else {
+            TxnVersion::V1
+        },
+        spare_id: None,
+    });
+    match transactions::ask(&cx.broker, &request.transactional_id, end).await {
+        Ok(Answer::Producer(next)) => EndTxnResponse {
+            producer_id: next.id,
+            producer_epoch: next.epoch,
+            ..EndTxnResponse::default()
+        },
+        Ok(other) => unreachable!("an answer to another question: {other:?}"),
+        Err(error) => refused(transaction::code(cx, error)),
+    }
+}

@@ -1,0 +1,90 @@
+//! `ListTransactions`: the transactional ids that this broker coordinates and the client may see.
+
+use std::sync::Arc;
+
+use crate::broker::authorize::{Operation, Resource, permits};
+use crate::broker::context::Context;
+use crate::coordinator::core::Unserved;
+use crate::coordinator::core::pattern::Pattern;
+use crate::coordinator::transaction::request::{Answer, ListFilter, Listed, Request, TxnError};
+use crate::coordinator::transaction::state::State;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::list_transactions::{
+    ListTransactionsRequest, ListTransactionsResponse, TransactionState,
+};
+
+/// States that Kafka knows by name and no listed id is ever in.
+const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: ListTransactionsRequest<'r>,
+) -> ListTransactionsResponse<'r> {
+    let listed = match list(cx, &request).await {
+        Ok(listed) => listed,
+        Err(error_code) => {
+            return ListTransactionsResponse {
+                error_code,
+                ..ListTransactionsResponse::default()
+            };
+        }
+    };
+    let visible = listed
+        .into_iter()
+        .filter(|it| permits(cx, Operation::Describe, Resource::TransactionalId(&it.id)));
+    let states = visible.map(|it| TransactionState {
+        transactional_id: it.id.to_string().into(),
+        producer_id: it.producer_id,
+        transaction_state: it.state.name().into(),
+    });
+    let mut unknown_state_filters = request.state_filters;
+    let known = || {
+        State::ALL
+            .map(State::name)
+            .into_iter()
+            .chain(PASSING_STATES)
+    };
+    unknown_state_filters.sort_unstable();
+    unknown_state_filters.dedup();
+    unknown_state_filters.retain(|name| !known().any(|known| known == name));
+    ListTransactionsResponse {
+        unknown_state_filters,
+        transaction_states: states.collect(),
+        ..ListTransactionsResponse::default()
+    }
+}
+
+async fn list(
+    cx: &Context,
+    request: &ListTransactionsRequest<'_>,
+) -> Result<Vec<Listed>, ErrorCode> {
+    let (states, ids) = (&request.state_filters, &request.producer_id_filters);
+    let is_named = |state: &State| states.iter().any(|name| name == state.name());
+    let pattern = request
+        .transactional_id_pattern
+        .as_deref()
+        .filter(|text| !text.is_empty());
+    let pattern = pattern.map(Pattern::new).transpose();
+    let filter = ListFilter {
+        states: (!states.is_empty()).then(|| State::ALL.into_iter().filter(is_named).collect()),
+        producer_ids: (!ids.is_empty()).then(|| Arc::new(ids.iter().copied().collect())),
+        older_than_ms: (request.duration_filter >= 0).then_some(request.duration_filter),
+        pattern: pattern.map_err(|_| ErrorCode::InvalidRegularExpression)?,
+    };
+    let coordinators = &cx.broker.transactions;
+    let mut all = Vec::new();
+    for partition in coordinators.led(&cx.broker.metadata.image()) {
+        match coordinators
+            .submit(partition, Request::List(filter.clone()))
+            .get()
+            .await
+        {
+            Ok(Ok(Answer::Listed(listed))) => all.extend(listed),
+            Ok(other) => unreachable!("an answer to another question: {other:?}"),
+            // The metadata are ahead of the coordinator, or behind it: a list without that partition could miss ids.
+            Err(Unserved::NotCoordinator) => return Err(ErrorCode::CoordinatorLoadInProgress),
+            Err(why) => return Err(TxnError::from(why).into()),
+        }
+    }
+    Ok(all)
+}

@@ -1,0 +1,185 @@
+//! `TxnOffsetCommit`: offsets that count if the producer's transaction is committed.
+//!
+//! The group's partition of `__consumer_offsets` is verified like any other that a transaction writes to. A producer that names
+//! its consumer's member and generation is fenced when the group has gone on without it (KIP-447).
+
+use ottla_storage::producer_state::{TxnContext, TxnVersion};
+use ottla_storage::{ProducerEpoch, ProducerId};
+
+use super::{group, offset_commit, transaction};
+use crate::broker::authorize::{Operation, find_allowed_topic};
+use crate::broker::context::Context;
+use crate::broker::partitions::{Named, find_leader_now};
+use crate::broker::transactions::{Claim, Unverified, begin_verification, confirm};
+use crate::coordinator::core::TopicPartition;
+use crate::coordinator::group::request::{CommitOffsets, InTransaction, NewOffset};
+use crate::metadata::GROUP_TOPIC;
+use crate::replica::view::View;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
+    TxnOffsetCommitResponseTopic,
+};
+
+/// From here on producers survive `COORDINATOR_LOAD_IN_PROGRESS` (KAFKA-7296).
+const LOADING_SINCE: i16 = 2;
+/// From here on they know `TRANSACTION_ABORTABLE`.
+const ABORTABLE_SINCE: i16 = 4;
+/// From here on the commit adds the partition to the transaction.
+const VERSION_2_SINCE: i16 = 5;
+/// From here on topics have ids, and an unknown group and a stale member epoch have errors of their own.
+const TOPIC_IDS_SINCE: i16 = 6;
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: TxnOffsetCommitRequest<'r>,
+) -> TxnOffsetCommitResponse<'r> {
+    let (mut topics, offsets) = check(cx, &request);
+    let count = offsets.len();
+    if count > 0 {
+        let codes = commit(cx, &request, offsets)
+            .await
+            .unwrap_or_else(|code| vec![code; count]);
+        let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+        let undecided = partitions.filter(|it| it.error_code == ErrorCode::None);
+        for (partition, code) in undecided.zip(codes) {
+            partition.error_code = for_version(cx, code);
+        }
+    }
+    topics.retain(|topic| !topic.partitions.is_empty());
+    TxnOffsetCommitResponse {
+        topics,
+        ..TxnOffsetCommitResponse::default()
+    }
+}
+
+/// The answer as far as it is known, and the offsets that are not refused in it, in its order.
+fn check<'r>(
+    cx: &Context,
+    request: &TxnOffsetCommitRequest<'r>,
+) -> (Vec<TxnOffsetCommitResponseTopic<'r>>, Vec<NewOffset>) {
+    let access = transaction::check(cx, Operation::Write, &request.transactional_id)
+        .and_then(|()| group::check(cx, Operation::Read, &request.group_id));
+    let image = cx.broker.metadata.load();
+    let mut offsets = Vec::new();
+    let topics = request.topics.iter().map(|topic| {
+        let named = if cx.version >= TOPIC_IDS_SINCE {
+            Named::Id(topic.topic_id)
+        } else {
+            Named::Name(&topic.name)
+        };
+        let found = access.and_then(|()| {
+            find_allowed_topic(cx, &image, Operation::Read, named).map_err(|it| it.error_code())
+        });
+        let partitions = topic.partitions.iter().map(|it| {
+            let position = (it.committed_offset, it.committed_leader_epoch);
+            let metadata = it.committed_metadata.as_deref();
+            let new = found.and_then(|found| {
+                offset_commit::new_offset(found, it.partition_index, position, metadata)
+            });
+            TxnOffsetCommitResponsePartition {
+                partition_index: it.partition_index,
+                error_code: new.map(|new| offsets.push(new)).err().unwrap_or_default(),
+            }
+        });
+        TxnOffsetCommitResponseTopic {
+            name: topic.name.clone(),
+            topic_id: topic.topic_id,
+            partitions: partitions.collect(),
+        }
+    });
+    (topics.collect(), offsets)
+}
+
+/// A code for each of the offsets.
+async fn commit(
+    cx: &Context,
+    request: &TxnOffsetCommitRequest<'_>,
+    offsets: Vec<NewOffset>,
+) -> Result<Vec<ErrorCode>, ErrorCode> {
+    if request.group_id.is_empty() {
+        return Err(ErrorCode::InvalidGroupId);
+    }
+    let claim = Claim {
+        transactional_id: (*request.transactional_id).into(),
+        producer: ProducerId::from_wire(request.producer_id)
+            .ok_or(ErrorCode::InvalidProducerIdMapping)?,
+        epoch: ProducerEpoch::from_wire(request.producer_epoch)
+            .ok_or(ErrorCode::InvalidProducerEpoch)?,
+        version: if cx.version >= VERSION_2_SINCE {
+            TxnVersion::V2
+        } else {
+            TxnVersion::V1
+        },
+    };
+    let instance = request.group_instance_id.as_deref();
+    let commit = CommitOffsets {
+        group: (&*request.group_id).into(),
+        by: group::identity(
+            &request.member_id,
+            instance,
+            request.generation_id_or_member_epoch,
+        ),
+        knows_unknown_group: cx.version >= TOPIC_IDS_SINCE,
+        retention: None,
+        offsets,
+        transaction: Some(InTransaction {
+            producer: claim.producer,
+            epoch: claim.epoch,
+            context: verify(cx, &request.group_id, &claim).await?,
+        }),
+    };
+    let results = group::ask(cx, &request.group_id, commit).await;
+    let results = results.map_err(|error| ErrorCode::from(&error))?;
+    Ok(results.iter().map(group::code).collect())
+}
+
+/// Sees to it that the group's partition is part of the transaction.
+async fn verify(cx: &Context, group: &str, claim: &Claim) -> Result<TxnContext, ErrorCode> {
+    let elsewhere = ErrorCode::NotCoordinator;
+    let partition = group::partition(cx, group).ok_or(elsewhere)?.get();
+    let replica = find_leader_now(&cx.broker, Named::Name(GROUP_TOPIC), partition).await;
+    let replica = replica.map_err(|_| elsewhere)?;
+    let verification = begin_verification(cx, &replica, claim).await;
+    let verification = verification.map_err(|code| match code {
+        ErrorCode::InvalidTxnState => code,
+        _ => elsewhere,
+    })?;
+    if !verification.needs_coordinator {
+        return Ok(verification.context);
+    }
+    let topic = GROUP_TOPIC.into();
+    let refusals = confirm(
+        &cx.broker,
+        claim,
+        &[TopicPartition { topic, partition }].into(),
+    )
+    .await;
+    let is_same_leader = matches!(&**replica.view(), View::Led(led) if led.state.leader_epoch == verification.leader_epoch);
+    match refusals.into_values().next() {
+        None if is_same_leader => Ok(verification.context),
+        None => Err(elsewhere),
+        Some(Unverified::Concurrent) if claim.version == TxnVersion::V2 => {
+            Err(ErrorCode::ConcurrentTransactions)
+        }
+        Some(Unverified::NoAnswer | Unverified::Concurrent) => {
+            Err(ErrorCode::CoordinatorLoadInProgress)
+        }
+        Some(Unverified::NotAdded) => Err(ErrorCode::TransactionAbortable),
+        Some(Unverified::Refused(code)) => Err(code),
+    }
+}
+
+/// The nearest code that the request's version knows.
+fn for_version(cx: &Context, code: ErrorCode) -> ErrorCode {
+    match code {
+        ErrorCode::CoordinatorLoadInProgress if cx.version < LOADING_SINCE => {
+            ErrorCode::CoordinatorNotAvailable
+        }
+        ErrorCode::TransactionAbortable if cx.version < ABORTABLE_SINCE => {
+            ErrorCode::InvalidTxnState
+        }
+        ErrorCode::StaleMemberEpoch if cx.version < TOPIC_IDS_SINCE => ErrorCode::IllegalGeneration,
+        code => code,
+    }
+}

@@ -1,0 +1,106 @@
+//! `WriteTxnMarkers`: a coordinator ends a transaction in partitions that this broker leads, or an operator aborts one that hangs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_storage::batch::EndTxnMarker;
+use ottla_storage::producer_state::{MarkerAppend, TxnVersion};
+use ottla_storage::{ProducerEpoch, ProducerId};
+
+use crate::broker::authorize::{Operation, Resource, authorize, permits};
+use crate::broker::context::Context;
+use crate::broker::transactions::write_markers;
+use crate::coordinator::core::{TopicPartition, by_topic};
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
+    WritableTxnMarkerTopicResult, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: WriteTxnMarkersRequest<'r>,
+) -> WriteTxnMarkersResponse<'r> {
+    let is_allowed = permits(cx, Operation::Alter, Resource::Cluster)
+        || authorize(cx, Operation::ClusterAction, Resource::Cluster);
+    let mut outcomes: BTreeMap<i64, BTreeMap<TopicPartition, ErrorCode>> = BTreeMap::new();
+    for asked in request.markers {
+        let partitions = partitions_of(&asked);
+        let codes = match marker_of(&asked) {
+            _ if !is_allowed => vec![ErrorCode::ClusterAuthorizationFailed; partitions.len()],
+            Ok(marker) => write_markers(&cx.broker, &marker, &partitions).await,
+            Err(code) => vec![code; partitions.len()],
+        };
+        // Clients look an answer up by its producer, who may have several markers.
+        for (of, code) in partitions.into_iter().zip(codes) {
+            outcomes
+                .entry(asked.producer_id)
+                .or_default()
+                .insert(of, code);
+        }
+    }
+    let markers = outcomes
+        .into_iter()
+        .map(|(producer_id, codes)| result(producer_id, &codes));
+    WriteTxnMarkersResponse {
+        markers: markers.collect(),
+    }
+}
+
+fn marker_of(asked: &WritableTxnMarker<'_>) -> Result<MarkerAppend, ErrorCode> {
+    Ok(MarkerAppend {
+        id: ProducerId::from_wire(asked.producer_id).ok_or(ErrorCode::InvalidRequest)?,
+        epoch: ProducerEpoch::from_wire(asked.producer_epoch)
+            .ok_or(ErrorCode::InvalidProducerEpoch)?,
+        marker: EndTxnMarker {
+            is_commit: asked.transaction_result,
+            coordinator_epoch: asked.coordinator_epoch,
+        },
+        version: if asked.transaction_version >= 2 {
+            TxnVersion::V2
+        } else {
+            TxnVersion::V1
+        },
+    })
+}
+
+fn partitions_of(asked: &WritableTxnMarker<'_>) -> Vec<TopicPartition> {
+    let all = asked.topics.iter().flat_map(|asked| {
+        let topic: Arc<str> = (*asked.name).into();
+        asked
+            .partition_indexes
+            .iter()
+            .map(move |partition| TopicPartition {
+                topic: topic.clone(),
+                partition: *partition,
+            })
+    });
+    all.collect()
+}
+
+fn result(
+    producer_id: i64,
+    codes: &BTreeMap<TopicPartition, ErrorCode>,
+) -> WritableTxnMarkerResult<'static> {
+    let mut in_order = codes.values().copied();
+    let topics = by_topic(codes.keys())
+        .into_iter()
+        .map(|(name, partitions)| {
+            let partitions = partitions.into_iter().zip(&mut in_order);
+            let partitions =
+                partitions.map(
+                    |(partition_index, error_code)| WritableTxnMarkerPartitionResult {
+                        partition_index,
+                        error_code,
+                    },
+                );
+            WritableTxnMarkerTopicResult {
+                name: name.to_owned().into(),
+                partitions: partitions.collect(),
+            }
+        });
+    WritableTxnMarkerResult {
+        producer_id,
+        topics: topics.collect(),
+    }
+}

@@ -1,0 +1,76 @@
+//! Requests of this broker to another one, over the listener that brokers share.
+
+use std::fmt;
+use std::pin::Pin;
+
+use bytes::Bytes;
+
+use super::Broker;
+use crate::metadata::{BrokerId, MetadataImage};
+use crate::wire::api::ApiKey;
+use crate::wire::frame::encode_request;
+use crate::wire::header::{RequestHeader, decode_response_header};
+use crate::wire::messages::Request;
+use crate::wire::reader::Reader;
+use crate::wire::writer::{EncodeError, Segments};
+
+const CLIENT_ID: &str = "ottla-broker";
+
+/// Makes a request's frame for a correlation id.
+pub type Encode = Box<dyn FnOnce(i32) -> Result<Segments, EncodeError> + Send>;
+/// The frame of the answer, or why there is none. The other broker may have acted all the same.
+pub type Called = Pin<Box<dyn Future<Output = Result<Bytes, String>> + Send>>;
+
+/// The connections to other brokers.
+pub trait Peers: fmt::Debug + Send + Sync {
+    /// Sends a request. Each API has a connection of its own, so that answers to one never wait behind those to another.
+    fn call(&self, address: (String, u16), api: ApiKey, encode: Encode) -> Called;
+}
+
+impl Broker {
+    /// Asks another broker in the newest version of an API, and returns what `read` makes of its response. Gives up as soon as
+    /// `is_right` says of the metadata that it is the wrong broker: one that hangs holds nothing up beyond its failover.
+    pub(crate) async fn ask_peer<R: Request + Send + 'static, T>(
+        &self,
+        to: BrokerId,
+        request: R,
+        is_right: impl Fn(&MetadataImage) -> bool,
+        read: impl FnOnce(R::Response<'_>) -> T,
+    ) -> Result<T, String> {
+        let (api, version) = (R::API, R::API.served().max);
+        let listener = &self.config.inter_broker_listener;
+        let address = {
+            let image = self.metadata.load();
+            let endpoint = image
+                .brokers()
+                .find(to)
+                .and_then(|it| it.endpoint(listener));
+            endpoint.map(|endpoint| (endpoint.host.clone(), endpoint.port))
+        };
+        let address =
+            address.ok_or_else(|| format!("it has no address on the listener {listener}"))?;
+        let encode = move |correlation_id| {
+            let header = RequestHeader {
+                api,
+                version,
+                correlation_id,
+                client_id: Some(CLIENT_ID.into()),
+            };
+            encode_request(&header, |writer| request.encode(writer, version))
+        };
+        let peers = self.peers.get().ok_or("this node is starting")?;
+        let mut versions = self.metadata.versions();
+        let moved =
+            async { while is_right(&self.metadata.load()) && versions.changed().await.is_ok() {} };
+        let frame = tokio::select! {
+            frame = peers.call(address, api, Box::new(encode)) => frame?,
+            () = moved => return Err("another broker has taken over".to_owned()),
+        };
+        let mut reader = Reader::new(&frame);
+        let response = decode_response_header(&mut reader, api, version)
+            .and_then(|_| R::decode_response(&mut reader, version));
+        response
+            .map(read)
+            .map_err(|error| format!("its answer: {error}"))
+    }
+}

@@ -1,0 +1,109 @@
+//! Writes a transaction's marker to partitions that this broker leads.
+//!
+//! A marker counts once it is committed. In `__consumer_offsets` the group coordinator writes it, so that the offsets of the
+//! transaction take effect with it.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use ottla_storage::producer_state::MarkerAppend;
+use ottla_storage::time::MonoMillis;
+
+use crate::broker::Broker;
+use crate::broker::partitions::{Named, find_leader_now};
+use crate::broker::wait::{Wait, outcome_or_timeout};
+use crate::clock;
+use crate::coordinator::core::TopicPartition;
+use crate::coordinator::group::error::GroupError;
+use crate::coordinator::{Pending, batch};
+use crate::metadata::{GROUP_TOPIC, PartitionIndex};
+use crate::replica::Replica;
+use crate::replica::request::{Acks, AskedBy, Batch, Produce, Request, Submission, Writer};
+use crate::wire::error_code::ErrorCode;
+
+/// How long a marker may take to be committed. Whoever sent it sends it again.
+const COMMIT_WITHIN: Duration = Duration::from_secs(5);
+
+/// A marker on its way into one partition.
+enum Begun {
+    Refused(ErrorCode),
+    InLog(Arc<Replica>),
+    WithGroups(Pending<MarkerAppend>),
+}
+
+/// Writes the marker to all of the partitions at once; what became of it in each.
+pub(crate) async fn write_markers(
+    broker: &Broker,
+    marker: &MarkerAppend,
+    partitions: &[TopicPartition],
+) -> Vec<ErrorCode> {
+    let Ok(bytes) = batch::encode_marker(marker, clock::wall()) else {
+        return vec![ErrorCode::UnknownServerError; partitions.len()];
+    };
+    let deadline = clock::mono().saturating_add(COMMIT_WITHIN);
+    let wait = Wait::new(partitions.len());
+    let mut begun = Vec::with_capacity(partitions.len());
+    for (part, of) in partitions.iter().enumerate() {
+        let leader = find_leader_now(broker, Named::Name(&of.topic), of.partition).await;
+        let of_groups =
+            PartitionIndex::from_wire(of.partition).filter(|_| *of.topic == *GROUP_TOPIC);
+        begun.push(match (leader, of_groups) {
+            (Err(code), _) => Begun::Refused(code),
+            (Ok(_), Some(index)) => Begun::WithGroups(broker.coordinators.ask(index, *marker)),
+            (Ok(replica), None) => {
+                submit(&replica, marker, &bytes, deadline, wait.ask(part)).await;
+                Begun::InLog(replica)
+            }
+        });
+    }
+    let patience = deadline.since(clock::mono());
+    let is_late = tokio::time::timeout(patience, wait.all_decided())
+        .await
+        .is_err();
+    let mut codes = Vec::with_capacity(begun.len());
+    for (begun, outcome) in begun.into_iter().zip(wait.take()) {
+        codes.push(match begun {
+            Begun::Refused(code) => code,
+            Begun::InLog(replica) => {
+                if is_late {
+                    replica.tick();
+                }
+                outcome_or_timeout(outcome)
+                    .map_or_else(|error| (&error).into(), |_| ErrorCode::None)
+            }
+            Begun::WithGroups(pending) => match pending.answer().await {
+                Ok(()) => ErrorCode::None,
+                Err(GroupError::Producer(error)) => (&error).into(),
+                // Who sends markers knows no coordinators' codes, and tries again after this one.
+                Err(_) => ErrorCode::NotLeaderOrFollower,
+            },
+        });
+    }
+    codes
+}
+
+/// A marker that finds no room in the partition's queue before the deadline is dropped.
+async fn submit(
+    replica: &Replica,
+    marker: &MarkerAppend,
+    bytes: &[u8],
+    deadline: MonoMillis,
+    by: AskedBy,
+) {
+    let mut submission = Submission::from(Request::Produce(Produce {
+        batch: Batch {
+            writer: Writer::Marker(marker.version),
+            bytes: BytesMut::from(bytes),
+            accepts_zstd: true,
+            checked: None,
+            holding: None,
+        },
+        acks: Acks::All,
+        deadline,
+        by,
+    }));
+    let submitted = poll_fn(|task| replica.poll_submit(&mut submission, task.waker()));
+    let _ = tokio::time::timeout(deadline.since(clock::mono()), submitted).await;
+}

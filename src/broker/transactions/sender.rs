@@ -1,0 +1,191 @@
+//! Has the markers of this broker's decided transactions written, wherever their partitions are led.
+//!
+//! - C3: a transaction is complete when each of its partitions has committed a marker, or was deleted. Until then the marker is
+//!   sent again, for as long as this broker is its coordinator.
+//! - Each transaction has a task of its own, so one that is stuck holds up no other.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_storage::batch::EndTxnMarker;
+use ottla_storage::producer_state::{MarkerAppend, TxnVersion};
+use ottla_storage::{ProducerEpoch, ProducerId};
+use tokio::task::JoinSet;
+
+use super::write_markers;
+use crate::broker::Broker;
+use crate::broker::partitions::{Named, find_partition, find_topic};
+use crate::clock;
+use crate::coordinator::core::{TopicPartition, by_topic};
+use crate::coordinator::{Job, TransactionMachine};
+use crate::metadata::{BrokerId, MetadataImage};
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
+
+/// The first and the longest pause before markers are sent again.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// How often the operator is told of a transaction that does not complete.
+const WARN_EVERY: Duration = Duration::from_mins(1);
+
+/// Partitions that still lack the marker, each with the reason.
+type Failures = Vec<(TopicPartition, String)>;
+
+/// Works off what the coordinators give out; inside a `LocalSet`.
+pub async fn send_markers(broker: Arc<Broker>) {
+    let Some(mut jobs) = broker.transactions.take_jobs() else {
+        return;
+    };
+    while let Some(job) = jobs.recv().await {
+        tokio::task::spawn_local(complete(broker.clone(), job));
+    }
+}
+
+async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachine>) {
+    let marker = MarkerAppend {
+        id: ProducerId::from_wire(job.work.producer.id).unwrap_or_default(),
+        epoch: ProducerEpoch::from_wire(job.work.producer.epoch).unwrap_or_default(),
+        marker: EndTxnMarker {
+            is_commit: job.work.is_commit,
+            coordinator_epoch: job.coordinator_epoch.get(),
+        },
+        version: job.work.version,
+    };
+    let mut left = std::mem::take(&mut job.work.partitions);
+    let (mut pause, mut warned) = (PAUSE_MIN, clock::mono());
+    while job.is_wanted() {
+        let failures = send_all(&broker, marker, left).await;
+        let Some((of, reason)) = failures.first() else {
+            return job.done();
+        };
+        if clock::mono().since(warned) >= WARN_EVERY {
+            warned = clock::mono();
+            tracing::warn!(
+                transactional_id = &*job.work.id,
+                topic = &*of.topic,
+                partition = of.partition,
+                reason,
+                "transactions: a marker is not written yet, and its producer waits"
+            );
+        }
+        left = failures.into_iter().map(|(of, _)| of).collect();
+        tokio::time::sleep(pause).await;
+        pause = PAUSE_MAX.min(pause * 2);
+    }
+}
+
+/// Who leads a partition: `None` if it does not exist, `Some(None)` if nobody does.
+#[expect(clippy::option_option, reason = "the three cases of the doc")]
+fn leader_of(image: &MetadataImage, of: &TopicPartition) -> Option<Option<BrokerId>> {
+    let topic = find_topic(image, Named::Name(&of.topic)).ok()?;
+    Some(find_partition(topic, of.partition).ok()?.1.leader)
+}
+
+/// One try, with all leaders at once.
+async fn send_all(
+    broker: &Arc<Broker>,
+    marker: MarkerAppend,
+    partitions: BTreeSet<TopicPartition>,
+) -> Failures {
+    let mut failures = Failures::new();
+    let mut by_leader: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
+    let image = broker.metadata.image();
+    for of in partitions {
+        match leader_of(&image, &of) {
+            Some(Some(leader)) => by_leader.entry(leader).or_default().push(of),
+            Some(None) => failures.push((of, "it has no leader".to_owned())),
+            None => {}
+        }
+    }
+    drop(image);
+    let mut sending = JoinSet::new();
+    for (leader, partitions) in by_leader {
+        sending.spawn_local(send(broker.clone(), leader, marker, partitions));
+    }
+    failures.extend(sending.join_all().await.into_iter().flatten());
+    failures
+}
+
+async fn send(
+    broker: Arc<Broker>,
+    leader: BrokerId,
+    marker: MarkerAppend,
+    partitions: Vec<TopicPartition>,
+) -> Failures {
+    let codes = if leader == broker.id {
+        Ok(write_markers(&broker, &marker, &partitions).await)
+    } else {
+        let is_right = |image: &MetadataImage| {
+            partitions
+                .iter()
+                .any(|of| leader_of(image, of) == Some(Some(leader)))
+        };
+        let read = |response: WriteTxnMarkersResponse<'_>| codes_of(&response, &partitions);
+        broker
+            .ask_peer(leader, request(&marker, &partitions), is_right, read)
+            .await
+    };
+    let codes = match codes {
+        Ok(codes) => codes,
+        Err(reason) => {
+            let reason = format!("broker {leader}: {reason}");
+            return partitions
+                .into_iter()
+                .map(|of| (of, reason.clone()))
+                .collect();
+        }
+    };
+    let failed = partitions
+        .into_iter()
+        .zip(codes)
+        .filter_map(|(of, code)| match code {
+            // A later epoch in the partition means that a later coordinator has completed this transaction.
+            ErrorCode::None | ErrorCode::InvalidProducerEpoch => None,
+            code => Some((of, format!("broker {leader}: {code}"))),
+        });
+    failed.collect()
+}
+
+fn request(
+    marker: &MarkerAppend,
+    partitions: &[TopicPartition],
+) -> WriteTxnMarkersRequest<'static> {
+    let topics = by_topic(partitions).into_iter();
+    let topics = topics.map(|(name, partition_indexes)| WritableTxnMarkerTopic {
+        name: name.to_owned().into(),
+        partition_indexes,
+    });
+    let markers = vec![WritableTxnMarker {
+        producer_id: marker.id.get(),
+        producer_epoch: marker.epoch.get(),
+        transaction_result: marker.marker.is_commit,
+        topics: topics.collect(),
+        coordinator_epoch: marker.marker.coordinator_epoch,
+        transaction_version: match marker.version {
+            TxnVersion::V1 => 0,
+            TxnVersion::V2 => 2,
+        },
+    }];
+    WriteTxnMarkersRequest { markers }
+}
+
+/// A code for each of the partitions; one that the response leaves out has failed.
+fn codes_of(
+    response: &WriteTxnMarkersResponse<'_>,
+    partitions: &[TopicPartition],
+) -> Vec<ErrorCode> {
+    let topics = response.markers.iter().flat_map(|marker| &marker.topics);
+    let codes = topics.flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(|it| ((&*topic.name, it.partition_index), it.error_code))
+    });
+    let codes: BTreeMap<_, _> = codes.collect();
+    let code = |of: &TopicPartition| codes.get(&(&*of.topic, of.partition)).copied();
+    partitions
+        .iter()
+        .map(|of| code(of).unwrap_or(ErrorCode::UnknownServerError))
+        .collect()
+}

@@ -1,0 +1,236 @@
+//! Before a transaction's first write to a partition, its leader asks the coordinator (KIP-890).
+//!
+//! In version 2 that adds the partition to the transaction; for older clients it checks that they have. The leader notes where
+//! its log ends before it asks, and the log refuses the write if a marker has come since.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_storage::producer_state::{TxnContext, TxnVersion};
+use ottla_storage::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+
+use super::{are_enabled, ask};
+use crate::broker::Broker;
+use crate::broker::context::Context;
+use crate::broker::partitions::open_view;
+use crate::coordinator::core::{TopicPartition, by_topic};
+use crate::coordinator::transaction::request::{Answer, Operation, Partitions};
+use crate::coordinator::transaction::state::Producer;
+use crate::metadata::{BrokerId, MetadataImage};
+use crate::replica::Replica;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
+    AddPartitionsToTxnTransaction,
+};
+
+/// How often a coordinator is asked that still writes markers. It holds each question for a tenth of a second, while franz-go
+/// sleeps for five seconds after a refusal.
+const TRIES_MAX: u32 = 20;
+
+/// The transaction that a request says it belongs to.
+#[derive(Clone, Debug)]
+pub(crate) struct Claim {
+    pub(crate) transactional_id: Arc<str>,
+    pub(crate) producer: ProducerId,
+    pub(crate) epoch: ProducerEpoch,
+    pub(crate) version: TxnVersion,
+}
+
+/// Why a partition is not known to be part of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unverified {
+    /// The coordinator did not say; the client should send its request again.
+    NoAnswer,
+    /// The markers of the last transaction are still being written.
+    Concurrent,
+    /// The client has not added it.
+    NotAdded,
+    /// The producer is not the one that the coordinator knows.
+    Refused(ErrorCode),
+}
+
+impl Unverified {
+    fn of(code: ErrorCode) -> Option<Self> {
+        Some(match code {
+            ErrorCode::None => return None,
+            ErrorCode::ConcurrentTransactions => Self::Concurrent,
+            ErrorCode::TransactionAbortable => Self::NotAdded,
+            // This code lets a producer abort and try a new epoch; PRODUCER_FENCED would end it.
+            ErrorCode::ProducerFenced => Self::Refused(ErrorCode::InvalidProducerEpoch),
+            ErrorCode::InvalidProducerIdMapping
+            | ErrorCode::InvalidRequest
+            | ErrorCode::UnknownServerError => Self::Refused(code),
+            ErrorCode::ClusterAuthorizationFailed => Self::Refused(ErrorCode::InvalidTxnState),
+            _ => Self::NoAnswer,
+        })
+    }
+}
+
+/// A partition's log before the coordinator is asked.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Verification {
+    /// The only one in which the write may happen.
+    pub(crate) leader_epoch: LeaderEpoch,
+    /// For the log.
+    pub(crate) context: TxnContext,
+    /// Whether the write has to wait for [`confirm`].
+    pub(crate) needs_coordinator: bool,
+}
+
+/// Looks at the log of a partition that this broker leads, once it is open.
+pub(crate) async fn begin_verification(
+    cx: &Context,
+    replica: &Arc<Replica>,
+    claim: &Claim,
+) -> Result<Verification, ErrorCode> {
+    if !are_enabled(&cx.broker.metadata.load()) {
+        return Err(ErrorCode::InvalidTxnState);
+    }
+    let led = open_view(cx, replica, LeaderEpoch::ZERO).await?;
+    let is_trusted = claim.version == TxnVersion::V1 && !cx.broker.config.transaction.is_verifying;
+    let needs_coordinator =
+        !is_trusted && !led.log.has_open_transaction(claim.producer, claim.epoch);
+    let verified_from = if is_trusted {
+        Some(Offset::MAX)
+    } else {
+        needs_coordinator.then(|| led.log.log_end())
+    };
+    Ok(Verification {
+        leader_epoch: led.state.leader_epoch,
+        context: TxnContext {
+            version: claim.version,
+            verified_from,
+        },
+        needs_coordinator,
+    })
+}
+
+/// Asks the coordinator; returns the partitions that may not be written to.
+pub(crate) async fn confirm(
+    broker: &Broker,
+    claim: &Claim,
+    partitions: &BTreeSet<TopicPartition>,
+) -> BTreeMap<TopicPartition, Unverified> {
+    let mut tries_left = TRIES_MAX;
+    loop {
+        let refusals = ask_coordinator(broker, claim, partitions).await;
+        tries_left -= 1;
+        if tries_left == 0 || !refusals.values().any(|why| *why == Unverified::Concurrent) {
+            return refusals;
+        }
+    }
+}
+
+async fn ask_coordinator(
+    broker: &Broker,
+    claim: &Claim,
+    partitions: &BTreeSet<TopicPartition>,
+) -> BTreeMap<TopicPartition, Unverified> {
+    let coordinator = coordinator_of(broker, &broker.metadata.load(), claim);
+    let code = match coordinator {
+        _ if partitions.is_empty() => ErrorCode::None,
+        Some(coordinator) if coordinator == broker.id => match ask(
+            broker,
+            &claim.transactional_id,
+            operation(claim, partitions),
+        )
+        .await
+        {
+            Ok(Answer::Missing(missing)) => {
+                return missing
+                    .into_iter()
+                    .map(|of| (of, Unverified::NotAdded))
+                    .collect();
+            }
+            Ok(_) => ErrorCode::None,
+            Err(error) => error.into(),
+        },
+        Some(coordinator) => {
+            let is_right =
+                |image: &MetadataImage| coordinator_of(broker, image, claim) == Some(coordinator);
+            let read = |response: AddPartitionsToTxnResponse<'_>| refusals(&response, partitions);
+            match broker
+                .ask_peer(coordinator, request(claim, partitions), is_right, read)
+                .await
+            {
+                Ok(refusals) => return refusals,
+                Err(reason) => {
+                    tracing::debug!(%coordinator, reason, "transactions: no answer from a coordinator");
+                    ErrorCode::CoordinatorNotAvailable
+                }
+            }
+        }
+        None => ErrorCode::CoordinatorNotAvailable,
+    };
+    let why = Unverified::of(code);
+    partitions
+        .iter()
+        .filter_map(|of| Some((of.clone(), why?)))
+        .collect()
+}
+
+fn coordinator_of(broker: &Broker, image: &MetadataImage, claim: &Claim) -> Option<BrokerId> {
+    broker
+        .transactions
+        .locate(image, &claim.transactional_id)?
+        .1
+}
+
+fn operation(claim: &Claim, partitions: &BTreeSet<TopicPartition>) -> Operation {
+    let partitions = Partitions {
+        producer: Producer {
+            id: claim.producer.get(),
+            epoch: claim.epoch.get(),
+        },
+        partitions: partitions.clone(),
+    };
+    match claim.version {
+        TxnVersion::V1 => Operation::Verify(partitions),
+        TxnVersion::V2 => Operation::Add(partitions, TxnVersion::V2),
+    }
+}
+
+fn request(
+    claim: &Claim,
+    partitions: &BTreeSet<TopicPartition>,
+) -> AddPartitionsToTxnRequest<'static> {
+    let topics = by_topic(partitions).into_iter();
+    let topics = topics.map(|(name, partitions)| AddPartitionsToTxnTopic {
+        name: name.to_owned().into(),
+        partitions,
+    });
+    AddPartitionsToTxnRequest {
+        transactions: vec![AddPartitionsToTxnTransaction {
+            transactional_id: claim.transactional_id.to_string().into(),
+            producer_id: claim.producer.get(),
+            producer_epoch: claim.epoch.get(),
+            verify_only: claim.version == TxnVersion::V1,
+            topics: topics.collect(),
+        }],
+        ..AddPartitionsToTxnRequest::default()
+    }
+}
+
+/// A partition that the response leaves out is not confirmed.
+fn refusals(
+    response: &AddPartitionsToTxnResponse<'_>,
+    partitions: &BTreeSet<TopicPartition>,
+) -> BTreeMap<TopicPartition, Unverified> {
+    let topics = response
+        .results_by_transaction
+        .iter()
+        .flat_map(|it| &it.topic_results);
+    let codes = topics.flat_map(|topic| {
+        let partitions = topic.results_by_partition.iter();
+        partitions.map(|it| ((&*topic.name, it.partition_index), it.partition_error_code))
+    });
+    let codes: BTreeMap<_, _> = codes.collect();
+    let of_all = Unverified::of(response.error_code).unwrap_or(Unverified::NoAnswer);
+    let refusals = partitions.iter().filter_map(|of| {
+        let code = codes.get(&(&*of.topic, of.partition));
+        let why = code.map_or(Some(of_all), |code| Unverified::of(*code))?;
+        Some((of.clone(), why))
+    });
+    refusals.collect()
+}

@@ -1,0 +1,132 @@
+//! Offsets that are committed in transactions.
+
+use ottla_storage::batch::EndTxnMarker;
+use ottla_storage::producer_state::{MarkerAppend, ProducerError, TxnContext, TxnVersion};
+use ottla_storage::{ProducerEpoch, ProducerId};
+
+use super::*;
+use crate::coordinator::group::request::InTransaction;
+
+fn pid(id: i64) -> ProducerId {
+    ProducerId::from_wire(id).unwrap()
+}
+
+fn commit_in(producer: i64, offset: i64, by: Identity) -> Request {
+    let Request::CommitOffsets(plain) = commit("g", offset) else {
+        unreachable!()
+    };
+    let transaction = Some(InTransaction {
+        producer: pid(producer),
+        epoch: ProducerEpoch::ZERO,
+        context: TxnContext::default(),
+    });
+    Request::CommitOffsets(CommitOffsets {
+        by,
+        transaction,
+        ..plain
+    })
+}
+
+fn marker(producer: i64, is_commit: bool) -> Request {
+    Request::EndTransaction(MarkerAppend {
+        id: pid(producer),
+        epoch: ProducerEpoch::ZERO,
+        marker: EndTxnMarker {
+            is_commit,
+            coordinator_epoch: 0,
+        },
+        version: TxnVersion::V1,
+    })
+}
+
+impl World {
+    /// Asks, and lets what that writes be appended and committed.
+    fn carry_out(&mut self, request: Request) -> Response {
+        let ask = self.ask(request);
+        self.append();
+        for id in std::mem::take(&mut self.of_producers) {
+            self.event(Event::Appended(id, self.end()));
+        }
+        self.commit();
+        self.answers.remove(&ask).unwrap()
+    }
+
+    /// The offset that counts, and whether a transaction may still change it.
+    fn position(&mut self) -> (Option<i64>, bool) {
+        let Response::FetchOffsets(Ok(fetched)) = self.carry_out(fetch("g", true)) else {
+            panic!()
+        };
+        let fetched = &fetched.offsets[0];
+        (
+            fetched.committed.as_ref().map(|it| it.offset),
+            fetched.is_unstable,
+        )
+    }
+}
+
+#[test]
+fn c3_of_the_offsets_that_count_the_last_in_the_log_wins() {
+    let pending = |producer, offset| commit_in(producer, offset, nobody());
+    let delete = || Request::DeleteGroup("g".into());
+    #[rustfmt::skip]
+    let table = [
+        (vec![pending(1, 5)], (None, true)),
+        (vec![pending(1, 5), marker(1, true)], (Some(5), false)),
+        (vec![pending(1, 5), pending(1, 6), marker(1, true)], (Some(6), false)),
+        (vec![commit("g", 3), pending(1, 5), marker(1, false)], (Some(3), false)),
+        (vec![pending(1, 5), commit("g", 3), marker(1, true)], (Some(3), false)),
+        (vec![pending(1, 5), marker(2, true)], (None, true)),
+        (vec![pending(1, 5), pending(2, 6), marker(1, true)], (Some(5), true)),
+        (vec![pending(1, 5), pending(2, 6), marker(2, true), marker(1, true)], (Some(6), false)),
+        (vec![pending(1, 5), pending(2, 6), marker(2, false), marker(1, true)], (Some(5), false)),
+        (vec![pending(1, 5), delete(), marker(1, true)], (None, false)),
+    ];
+    for (requests, expected) in table {
+        let (mut world, case) = (World::new(), format!("{requests:?}"));
+        for request in requests {
+            world.carry_out(request);
+        }
+        assert_eq!(world.position(), expected, "{case}");
+    }
+}
+
+#[test]
+fn c4_a_batch_that_the_log_refuses_fails_its_request_and_nothing_else() {
+    let mut world = World::new();
+    let zombie = world.ask(commit_in(1, 5, nobody()));
+    let plain = world.ask(commit("g", 3));
+    let error = ProducerError::NotVerified { id: pid(1) };
+    let refused = world.of_producers.pop().unwrap();
+    world.event(Event::Refused(refused, error));
+    assert_eq!(world.position(), (Some(3), false));
+    assert!(
+        matches!(&world.answers[&zombie], Response::CommitOffsets(Err(GroupError::Producer(it))) if *it == error)
+    );
+    assert!(matches!(
+        world.answers[&plain],
+        Response::CommitOffsets(Ok(_))
+    ));
+}
+
+#[test]
+fn c4_a_producer_that_names_its_consumer_is_held_to_the_generation() {
+    let mut world = World::new();
+    world.settings.initial_rebalance_delay = Duration::ZERO;
+    world.carry_out(Request::Join(join("g")));
+    let by = |member: &str, generation| Identity {
+        member: member.into(),
+        instance: None,
+        generation,
+    };
+    for (by, expected) in [
+        (by("m", 1), None),
+        (nobody(), None),
+        (by("m", 0), Some(GroupError::IllegalGeneration)),
+        (by("gone", 1), Some(GroupError::UnknownMemberId)),
+    ] {
+        let Response::CommitOffsets(answer) = world.carry_out(commit_in(1, 5, by)) else {
+            panic!()
+        };
+        assert_eq!(answer.err(), expected);
+    }
+}

@@ -1,0 +1,156 @@
+//! The shard of consumer groups as the runtime runs it: with the formats of `__consumer_offsets`, and the operator's log.
+
+mod codec;
+mod crowd;
+
+use std::convert::Infallible;
+use std::marker::PhantomData;
+
+use ottla_storage::Sequence;
+use ottla_storage::batch::{BatchBuilder, BatchView, ProducerStamp};
+use ottla_storage::producer_state::TxnContext;
+use ottla_storage::time::MonoMillis;
+
+use super::batch::{self, UnreadableError, UnwritableError};
+use super::group::effects::Cx;
+use super::group::error::GroupError;
+use super::group::request::{AskId, Question, Request, Response};
+use super::group::shard::{Action, Event, Shard};
+use super::runtime::{Answer, Coordinators, Encoded, Machine, Output};
+use crate::config::GroupConfig;
+use crate::metadata::{GROUP_TOPIC, PartitionIndex};
+use crowd::Crowd;
+
+/// One partition of `__consumer_offsets`.
+#[derive(Debug, Default)]
+pub struct GroupMachine {
+    shard: Shard,
+    actions: Vec<Action>,
+    /// Answers to members who joined or wait for their assignment.
+    crowd: Crowd<(AskId, Response)>,
+}
+
+impl Machine for GroupMachine {
+    const TOPIC: &'static str = GROUP_TOPIC;
+    const SUBJECT: &'static str = "consumer groups";
+    const THREAD: &'static str = "coordinator";
+
+    type Settings = GroupConfig;
+    type Request = Request;
+    type Response = Response;
+    type Work = Infallible;
+
+    fn replay(&mut self, batch: &BatchView<'_>) -> Result<(), UnreadableError> {
+        let (shard, attributes) = (&mut self.shard, batch.header().attributes());
+        match batch.header().producer_id() {
+            Some(producer) if attributes.is_control() => {
+                if let Some(marker) = batch::marker(batch)? {
+                    shard.replay_marker(producer, marker.is_commit);
+                }
+                Ok(())
+            }
+            Some(producer) if attributes.is_transactional() => {
+                batch::replay(batch, &mut |record| shard.replay_pending(producer, record))
+            }
+            _ => batch::replay(batch, &mut |record| shard.replay(record)),
+        }
+    }
+
+    fn start(&mut self, cx: &Cx<'_>) -> usize {
+        self.shard.start(cx, &mut self.actions);
+        self.shard.group_count()
+    }
+
+    fn handle(&mut self, cx: &Cx<'_>, event: Event) {
+        self.shard.handle(cx, event, &mut self.actions);
+    }
+
+    fn work_done(&mut self, _: &Cx<'_>, work: Infallible) {
+        match work {}
+    }
+
+    fn flush(&mut self, cx: &Cx<'_>) -> Result<Vec<Output<Self>>, UnwritableError> {
+        self.shard.flush(&mut self.actions);
+        let (mut outputs, mut crowd) = (Vec::new(), Vec::new());
+        for action in self.actions.drain(..) {
+            match action {
+                Action::Answer(ask, response @ (Response::Join(_) | Response::Sync(_))) => {
+                    crowd.push((ask, response));
+                }
+                Action::Answer(ask, response) => outputs.push(Output::Answer(ask, response)),
+                Action::Note(group, note) => {
+                    // Names and reasons are clients' words.
+                    let (group, note) = (group.as_str(), note.escape_debug());
+                    tracing::info!(group, "consumer groups: {note}");
+                }
+                Action::Append(id, records) => outputs.push(Output::Append(Encoded {
+                    id,
+                    bytes: batch::encode(&records, cx.wall)?,
+                    record_count: records.len(),
+                    txn: TxnContext::default(),
+                })),
+                Action::AppendInTransaction(id, transaction, records) => {
+                    let producer = ProducerStamp {
+                        id: transaction.producer,
+                        epoch: transaction.epoch,
+                        base_sequence: Some(Sequence::ZERO),
+                    };
+                    let empty = BatchBuilder::new().producer(producer).transactional(true);
+                    outputs.push(Output::Append(Encoded {
+                        id,
+                        bytes: batch::encode_into(empty, &records, cx.wall)?,
+                        record_count: records.len(),
+                        txn: transaction.context,
+                    }));
+                }
+                Action::AppendMarker(id, end) => outputs.push(Output::Append(Encoded {
+                    id,
+                    bytes: batch::encode_marker(&end, cx.wall)?,
+                    record_count: 1,
+                    txn: TxnContext {
+                        version: end.version,
+                        verified_from: None,
+                    },
+                })),
+            }
+        }
+        let due = self.crowd.pass(cx.now, crowd).into_iter();
+        outputs.extend(due.map(|(ask, response)| Output::Answer(ask, response)));
+        Ok(outputs)
+    }
+
+    fn next_deadline(&self) -> Option<MonoMillis> {
+        let both = [self.shard.next_deadline(), self.crowd.next()];
+        both.into_iter().flatten().min()
+    }
+
+    fn end(self) -> Vec<(AskId, Response)> {
+        self.crowd.rest().into()
+    }
+}
+
+impl Coordinators<GroupMachine> {
+    /// Asks the coordinator of a partition, which begins at once.
+    pub fn ask<Q: Question>(&self, partition: PartitionIndex, question: Q) -> Pending<Q> {
+        Pending(self.submit(partition, question.into_request()), PhantomData)
+    }
+}
+
+/// The answer to a question that is to come.
+#[derive(Debug)]
+pub struct Pending<Q>(Answer<GroupMachine>, PhantomData<fn(Q)>);
+
+impl<Q: Question> Pending<Q> {
+    /// Of a question about a group while there is no `__consumer_offsets`.
+    pub fn not_coordinator() -> Self {
+        Self(Answer::not_coordinator(), PhantomData)
+    }
+
+    /// Waits for it.
+    ///
+    /// # Errors
+    /// The coordinator's refusal; who asks the wrong broker, or too early, is refused as well.
+    pub async fn answer(self) -> Result<Q::Answer, GroupError> {
+        Q::answer(self.0.get().await?)
+    }
+}

@@ -1,0 +1,398 @@
+//! One partition of `__transaction_state` as its coordinator has it: its transactional ids, what is on the way into the log,
+//! and who waits.
+//!
+//! - A request is decided on everything that was decided before it. Its answer leaves when the last record of its id is
+//!   committed, so nobody hears of what a move of the coordinator could undo. That holds for refusals, too.
+//! - C3: markers are asked for when the outcome is committed, not earlier.
+//! - A request that comes while markers are written waits for them a moment. Kafka refuses it, and the client sleeps.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ottla_storage::Offset;
+use ottla_storage::producer_state::TxnVersion;
+use ottla_storage::time::{MonoMillis, WallMillis};
+
+use super::request::{
+    Answer, ListFilter, Listed, Operation, Request, Response, TransactionalId, TxnError,
+};
+use super::state::{Producer, State, Step, Transaction};
+use crate::config::TransactionConfig;
+use crate::coordinator::core::deadlines::Deadlines;
+use crate::coordinator::core::uncommitted::Uncommitted;
+use crate::coordinator::core::{self, AskId, BatchId, TopicPartition, Unserved};
+
+/// What a decision may look at besides the shard.
+pub type Cx<'a> = core::Cx<'a, TransactionConfig>;
+/// What happens to a shard of transactions.
+pub type Event = core::Event<Request>;
+
+/// How long an answer waits for its record to be committed.
+const COMMIT_WITHIN: Duration = Duration::from_secs(5);
+/// How long a request waits for markers. Answers to other requests of its connection wait behind it.
+const MARKERS_WITHIN: Duration = Duration::from_millis(100);
+/// Requests of one id that may wait for markers.
+const WAITING_MAX: usize = 64;
+/// What one batch may hold, about.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+/// Records that may be on their way; who would write more is told to come again.
+const RECORDS_MAX: usize = 20_000;
+/// Timeouts and expiries that are seen to before requests have their turn.
+const DUE_COUNT_MAX: usize = 256;
+
+/// What is true of a transactional id from now on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// The key.
+    pub id: TransactionalId,
+    /// `None`: the id has expired.
+    pub value: Option<Transaction>,
+}
+
+/// The markers of one transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Markers {
+    /// For [`Shard::markers_written`].
+    pub id: TransactionalId,
+    /// What stands in their headers.
+    pub producer: Producer,
+    /// Committed, or aborted.
+    pub is_commit: bool,
+    /// Whether their epoch is higher than the transaction's.
+    pub version: TxnVersion,
+    /// Each gets one.
+    pub partitions: BTreeSet<TopicPartition>,
+}
+
+/// What a shard wants.
+#[derive(Clone, Debug)]
+pub enum Action {
+    /// The records at the end of the log, in one batch.
+    Append(BatchId, Vec<Record>),
+    /// The answer to who asked.
+    Answer(AskId, Response),
+    /// A committed marker in each partition, however long that takes; then [`Shard::markers_written`].
+    WriteMarkers(Markers),
+    /// The transaction of this id was open for longer than its timeout, and is aborted.
+    TimedOut(TransactionalId),
+}
+
+/// The coordinator of one partition.
+#[derive(Clone, Debug, Default)]
+pub struct Shard {
+    all: BTreeMap<TransactionalId, Transaction>,
+    /// When each open transaction times out, and each idle id expires.
+    deadlines: Deadlines<TransactionalId>,
+    /// What the next batch holds.
+    open: Vec<Record>,
+    open_bytes: usize,
+    uncommitted: Uncommitted<Vec<Markers>, (AskId, Response)>,
+    /// The last batch about each id, until it is committed.
+    last_batch: BTreeMap<TransactionalId, BatchId>,
+    /// Requests that wait for markers, in their order.
+    waiting: BTreeMap<TransactionalId, Vec<(AskId, Operation)>>,
+    waiting_until: Deadlines<TransactionalId>,
+}
+
+impl Shard {
+    /// How many transactional ids it has.
+    pub fn id_count(&self) -> usize {
+        self.all.len()
+    }
+
+    /// A record of the log, in its order, before [`Shard::start`].
+    pub fn replay(&mut self, Record { id, value }: Record) {
+        match value {
+            Some(value) => self.all.insert(id, value.restored()),
+            None => self.all.remove(&id),
+        };
+    }
+
+    /// Everything in the log was replayed, and is committed: what was decided is driven on.
+    pub fn start(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
+        for (id, transaction) in &self.all {
+            self.deadlines.put(id.clone(), deadline(cx, transaction));
+            actions.extend(markers_of(id, transaction).map(Action::WriteMarkers));
+        }
+    }
+
+    /// Decides about one event. What it wants to append waits for [`Shard::flush`], for others to share the batch.
+    pub fn handle(&mut self, cx: &Cx<'_>, event: Event, actions: &mut Vec<Action>) {
+        match event {
+            Event::Ask(ask, Request::Of(id, operation)) => {
+                self.ask(cx, ask, id, operation, actions);
+            }
+            Event::Ask(ask, Request::List(filter)) => {
+                actions.push(Action::Answer(ask, Ok(self.list(&filter, cx.wall))));
+            }
+            Event::Tick => self.tick(cx, actions),
+            Event::Appended(batch, end) => self.uncommitted.appended(batch, end),
+            Event::Committed(high_watermark) => self.committed(high_watermark, actions),
+            // A deleted partition needs no marker, which whoever writes them finds out. No batch here has a producer.
+            Event::Metadata(_) | Event::Refused(..) => {}
+        }
+    }
+
+    /// [`Action::WriteMarkers`] is done.
+    pub fn markers_written(
+        &mut self,
+        cx: &Cx<'_>,
+        id: &TransactionalId,
+        actions: &mut Vec<Action>,
+    ) {
+        if let Some(completed) = self.all.get(id).and_then(|it| it.completed(cx.wall)) {
+            self.write(cx, id, Some(completed), actions);
+        }
+        self.waiting_until.cancel(id);
+        for (ask, operation) in self.waiting.remove(id).into_iter().flatten() {
+            self.ask(cx, ask, id.clone(), operation, actions);
+        }
+    }
+
+    /// Closes the open batch.
+    pub fn flush(&mut self, actions: &mut Vec<Action>) {
+        if self.open.is_empty() {
+            return;
+        }
+        let records = std::mem::take(&mut self.open);
+        self.open_bytes = 0;
+        let markers = records
+            .iter()
+            .filter_map(|it| markers_of(&it.id, it.value.as_ref()?));
+        let batch = self.uncommitted.push(markers.collect(), records.len());
+        actions.push(Action::Append(batch, records));
+    }
+
+    /// When [`Event::Tick`] has something to do.
+    pub fn next_deadline(&self) -> Option<MonoMillis> {
+        let all = [
+            self.deadlines.next(),
+            self.waiting_until.next(),
+            self.uncommitted.next_deadline(),
+        ];
+        all.into_iter().flatten().min()
+    }
+
+    fn ask(
+        &mut self,
+        cx: &Cx<'_>,
+        ask: AskId,
+        id: TransactionalId,
+        operation: Operation,
+        actions: &mut Vec<Action>,
+    ) {
+        let step = self.decide(cx, &id, &operation);
+        let response = match step.and_then(|step| self.check_room(cx, &id, step)) {
+            Ok(Step::Answer(answer)) => Ok(answer),
+            Ok(Step::Write(next, answer)) => {
+                self.write(cx, &id, Some(next), actions);
+                Ok(answer)
+            }
+            Ok(Step::Wait(Some(next))) => {
+                self.write(cx, &id, Some(next), actions);
+                return self.ask(cx, ask, id, operation, actions);
+            }
+            Ok(Step::Wait(None)) => return self.wait(cx, ask, id, operation, actions),
+            Err(error) => Err(error),
+        };
+        match self.last_batch.get(&id) {
+            Some(batch) => {
+                let until = cx.now.saturating_add(COMMIT_WITHIN);
+                self.uncommitted.wait(*batch, until, (ask, response));
+            }
+            None => actions.push(Action::Answer(ask, response)),
+        }
+    }
+
+    fn decide(&self, cx: &Cx<'_>, id: &str, operation: &Operation) -> Result<Step, TxnError> {
+        if id.is_empty() {
+            return Err(TxnError::EmptyId);
+        }
+        let known = self.all.get(id);
+        let of_producer = known.ok_or(TxnError::WrongProducerId);
+        match operation {
+            Operation::Init(init) => {
+                let timeouts = Duration::from_millis(1)..=cx.settings.timeout_max;
+                if !timeouts.contains(&millis(init.timeout_ms)) {
+                    return Err(TxnError::InvalidTimeout);
+                }
+                match known {
+                    Some(known) => known.init(init, cx.wall),
+                    None => Transaction::first(init, cx.wall),
+                }
+            }
+            Operation::Add(add, version) => of_producer?.add(add, *version, cx.wall),
+            Operation::Verify(verify) => of_producer?.verify(verify),
+            Operation::End(end) => of_producer?.end(end, cx.wall),
+            Operation::Describe => {
+                let known = known.ok_or(TxnError::NotFound)?;
+                Ok(Step::Answer(Answer::Described(Box::new(known.clone()))))
+            }
+        }
+    }
+
+    /// Refuses what the log may not take: afterwards that would cost all ids here their memory.
+    fn check_room(&self, cx: &Cx<'_>, id: &str, step: Step) -> Result<Step, TxnError> {
+        let (Step::Write(next, _) | Step::Wait(Some(next))) = &step else {
+            return Ok(step);
+        };
+        if self.uncommitted.record_count() + self.open.len() >= RECORDS_MAX {
+            return Err(Unserved::NotAvailable.into());
+        }
+        if next.state == State::Ongoing
+            && id.len() + next.bytes() > cx.settings.topic.event_bytes_max()
+        {
+            return Err(TxnError::TooLarge);
+        }
+        Ok(step)
+    }
+
+    fn wait(
+        &mut self,
+        cx: &Cx<'_>,
+        ask: AskId,
+        id: TransactionalId,
+        operation: Operation,
+        actions: &mut Vec<Action>,
+    ) {
+        let waiting = self.waiting.entry(id.clone()).or_default();
+        if waiting.len() >= WAITING_MAX {
+            return actions.push(Action::Answer(ask, Err(TxnError::Concurrent)));
+        }
+        if waiting.is_empty() {
+            self.waiting_until
+                .set(id, cx.now.saturating_add(MARKERS_WITHIN));
+        }
+        waiting.push((ask, operation));
+    }
+
+    fn write(
+        &mut self,
+        cx: &Cx<'_>,
+        id: &TransactionalId,
+        mut value: Option<Transaction>,
+        actions: &mut Vec<Action>,
+    ) {
+        // Without partitions there are no markers to wait for.
+        let is_markerless = |it: &&Transaction| it.partitions.is_empty();
+        if let Some(completed) = value
+            .as_ref()
+            .filter(is_markerless)
+            .and_then(|it| it.completed(cx.wall))
+        {
+            value = Some(completed);
+        }
+        let bytes = id.len() + value.as_ref().map_or(0, Transaction::bytes);
+        if self.open_bytes + bytes > BATCH_BYTES_MAX.min(cx.settings.topic.event_bytes_max()) {
+            self.flush(actions);
+        }
+        self.open_bytes += bytes;
+        let before = match &value {
+            Some(value) => self.all.insert(id.clone(), value.clone()),
+            None => self.all.remove(id),
+        };
+        // A timeout runs on the monotonic clock from the transaction's beginning.
+        let is_open =
+            |it: &Option<Transaction>| it.as_ref().is_some_and(|it| it.state == State::Ongoing);
+        if !(is_open(&before) && is_open(&value)) {
+            let next = value.as_ref().and_then(|value| deadline(cx, value));
+            self.deadlines.put(id.clone(), next);
+        }
+        self.last_batch.insert(id.clone(), self.uncommitted.next());
+        self.open.push(Record {
+            id: id.clone(),
+            value,
+        });
+    }
+
+    fn tick(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
+        for (ask, _) in self.uncommitted.overdue(cx.now) {
+            actions.push(Action::Answer(ask, Err(Unserved::NotAvailable.into())));
+        }
+        while let Some(id) = self.waiting_until.pop_due(cx.now) {
+            let waiting = self.waiting.remove(&id).into_iter().flatten();
+            actions.extend(waiting.map(|(ask, _)| Action::Answer(ask, Err(TxnError::Concurrent))));
+        }
+        for _ in 0..DUE_COUNT_MAX {
+            let Some(id) = self.deadlines.pop_due(cx.now) else {
+                break;
+            };
+            let open = self.all.get(&id).filter(|it| it.state == State::Ongoing);
+            let aborted = open.map(|it| it.aborted(cx.wall));
+            actions.extend(aborted.is_some().then(|| Action::TimedOut(id.clone())));
+            self.write(cx, &id, aborted, actions);
+        }
+    }
+
+    fn committed(&mut self, high_watermark: Offset, actions: &mut Vec<Action>) {
+        let Some(reached) = self.uncommitted.committed(high_watermark) else {
+            return;
+        };
+        self.last_batch.retain(|_, last| *last > reached.last);
+        actions.extend(
+            reached
+                .contents
+                .into_iter()
+                .flatten()
+                .map(Action::WriteMarkers),
+        );
+        let answers = reached.waiters.into_iter();
+        actions.extend(answers.map(|(ask, response)| Action::Answer(ask, response)));
+    }
+
+    fn list(&self, filter: &ListFilter, now: WallMillis) -> Answer {
+        let passes = |(id, it): &(&TransactionalId, &Transaction)| {
+            filter
+                .states
+                .as_ref()
+                .is_none_or(|states| states.contains(&it.state))
+                && filter
+                    .producer_ids
+                    .as_ref()
+                    .is_none_or(|ids| ids.contains(&it.producer.id))
+                && filter
+                    .older_than_ms
+                    .is_none_or(|age| now.millis_since(it.started_at) > age)
+                && filter
+                    .pattern
+                    .as_ref()
+                    .is_none_or(|pattern| pattern.matches(id))
+        };
+        let listed = self.all.iter().filter(passes).map(|(id, it)| Listed {
+            id: id.clone(),
+            producer_id: it.producer.id,
+            state: it.state,
+        });
+        Answer::Listed(listed.collect())
+    }
+}
+
+fn millis(count: impl TryInto<u64>) -> Duration {
+    Duration::from_millis(count.try_into().unwrap_or(0))
+}
+
+/// When an open transaction times out, or an idle id expires. A wall clock that went back makes neither later than its whole time.
+fn deadline(cx: &Cx<'_>, transaction: &Transaction) -> Option<MonoMillis> {
+    let (since, whole) = match transaction.state {
+        State::Ongoing => (transaction.started_at, millis(transaction.timeout_ms)),
+        State::Empty | State::Complete { .. } => {
+            (transaction.updated_at, cx.settings.id_expiration)
+        }
+        State::Prepare { .. } => return None,
+    };
+    let left = whole.saturating_sub(millis(cx.wall.millis_since(since)));
+    Some(cx.now.saturating_add(left))
+}
+
+fn markers_of(id: &TransactionalId, transaction: &Transaction) -> Option<Markers> {
+    let State::Prepare { is_commit } = transaction.state else {
+        return None;
+    };
+    Some(Markers {
+        id: id.clone(),
+        producer: transaction.producer,
+        is_commit,
+        version: transaction.version,
+        partitions: transaction.partitions.clone(),
+    })
+}

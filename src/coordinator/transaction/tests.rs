@@ -1,0 +1,454 @@
+//! The coordinator's state machine as a table, and what its shard waits for.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_storage::Offset;
+use ottla_storage::producer_state::TxnVersion::{self, V1, V2};
+use ottla_storage::time::{MonoMillis, WallMillis};
+
+use super::request::TxnError::{
+    self, Concurrent, EmptyId, Fenced, InvalidState, InvalidTimeout, NeedsProducerId, NotFound,
+    TooLarge, WrongProducerId,
+};
+use super::request::{Answer, End, Init, Operation, Partitions, Request, Response};
+use super::shard::{Action, Cx, Event, Markers, Record, Shard};
+use super::state::{LAST_EPOCH, Producer, State, Transaction};
+use crate::config::TransactionConfig;
+use crate::coordinator::core::{AskId, BatchId, TopicPartition, Unserved};
+use crate::metadata::MetadataImage;
+
+const ID: &str = "id";
+const PID: i64 = 7;
+const SPARE: i64 = 8;
+const TIMEOUT_MS: i32 = 10_000;
+
+/// A shard, its log, and what it has asked for.
+#[derive(Default)]
+struct World {
+    shard: Shard,
+    now: u64,
+    settings: TransactionConfig,
+    unwritten: Vec<(BatchId, Vec<Record>)>,
+    log: Vec<Record>,
+    markers: Vec<Markers>,
+    answers: BTreeMap<AskId, Response>,
+    asked: u64,
+}
+
+impl World {
+    /// The id has a producer in this epoch, and no transaction so far.
+    fn at_epoch(epoch: i16) -> Self {
+        let mut world = Self::default();
+        world.ask(init(None, Some(PID))).unwrap();
+        world.log[0].value.as_mut().unwrap().producer.epoch = epoch;
+        world.move_on();
+        world
+    }
+
+    fn with(&mut self, then: impl FnOnce(&mut Shard, &Cx<'_>, &mut Vec<Action>)) {
+        let cx = Cx {
+            now: MonoMillis::from_millis(self.now),
+            wall: WallMillis::from_millis(1_000_000 + i64::try_from(self.now).unwrap()),
+            image: &MetadataImage::default(),
+            settings: &self.settings,
+        };
+        let mut actions = Vec::new();
+        then(&mut self.shard, &cx, &mut actions);
+        self.shard.flush(&mut actions);
+        for action in actions {
+            match action {
+                Action::Append(id, records) => self.unwritten.push((id, records)),
+                Action::Answer(ask, response) => {
+                    assert!(self.answers.insert(ask, response).is_none())
+                }
+                Action::WriteMarkers(markers) => self.markers.push(markers),
+                Action::TimedOut(_) => {}
+            }
+        }
+    }
+
+    fn event(&mut self, event: Event) {
+        self.with(|shard, cx, actions| shard.handle(cx, event, actions));
+    }
+
+    fn begin(&mut self, id: &str, operation: Operation) -> AskId {
+        self.asked += 1;
+        self.event(Event::Ask(
+            AskId(self.asked),
+            Request::Of(id.into(), operation),
+        ));
+        AskId(self.asked)
+    }
+
+    /// What was decided is in the log, and committed.
+    fn commit(&mut self) {
+        for (id, records) in std::mem::take(&mut self.unwritten) {
+            self.log.extend(records);
+            let end = Offset::ZERO.saturating_add(self.log.len() as u64);
+            self.event(Event::Appended(id, end));
+            self.event(Event::Committed(end));
+        }
+    }
+
+    fn write_markers(&mut self) {
+        for markers in std::mem::take(&mut self.markers) {
+            self.with(|shard, cx, actions| shard.markers_written(cx, &markers.id, actions));
+        }
+        self.commit();
+    }
+
+    fn pass(&mut self, millis: u64) {
+        self.now += millis;
+        self.event(Event::Tick);
+        self.commit();
+    }
+
+    /// The answer while no markers are written.
+    fn ask(&mut self, operation: Operation) -> Response {
+        let ask = self.begin(ID, operation);
+        self.commit();
+        if !self.answers.contains_key(&ask) {
+            self.pass(100);
+        }
+        self.answers.remove(&ask).unwrap()
+    }
+
+    /// Another broker takes over with what is in the log.
+    fn move_on(&mut self) {
+        self.shard = Shard::default();
+        self.unwritten.clear();
+        self.markers.clear();
+        for mut record in self.log.clone() {
+            record.value.iter_mut().for_each(|it| it.last_epoch = None);
+            self.shard.replay(record);
+        }
+        self.with(Shard::start);
+    }
+
+    fn last(&self) -> Option<&Transaction> {
+        self.log.last()?.value.as_ref()
+    }
+}
+
+fn producer(epoch: i16) -> Producer {
+    Producer { id: PID, epoch }
+}
+
+fn init(continues: Option<Producer>, spare_id: Option<i64>) -> Operation {
+    Operation::Init(Init {
+        timeout_ms: TIMEOUT_MS,
+        continues,
+        spare_id,
+    })
+}
+
+fn partitions(producer: Producer, partition: i32) -> Partitions {
+    let partitions = [TopicPartition {
+        topic: "t".into(),
+        partition,
+    }]
+    .into();
+    Partitions {
+        producer,
+        partitions,
+    }
+}
+
+fn add(producer: Producer) -> Operation {
+    Operation::Add(partitions(producer, 0), V1)
+}
+
+fn end(producer: Producer, is_commit: bool, version: TxnVersion) -> Operation {
+    Operation::End(End {
+        producer,
+        is_commit,
+        version,
+        spare_id: Some(SPARE),
+    })
+}
+
+/// How a transactional id whose producer had epoch 5 came to its state.
+#[derive(Clone, Copy, Debug)]
+enum Start {
+    Unknown,
+    Empty,
+    Ongoing,
+    /// Committed, or aborted; the markers are not written.
+    Prepared(bool, TxnVersion),
+    Completed(bool, TxnVersion),
+    TimedOut,
+}
+
+impl Start {
+    fn world(self) -> World {
+        if matches!(self, Self::Unknown) {
+            return World::default();
+        }
+        let mut world = World::at_epoch(5);
+        if !matches!(self, Self::Empty) {
+            world.ask(add(producer(5))).unwrap();
+        }
+        match self {
+            Self::Prepared(is_commit, version) | Self::Completed(is_commit, version) => {
+                world.ask(end(producer(5), is_commit, version)).unwrap();
+            }
+            Self::TimedOut => world.pass(10_000),
+            Self::Unknown | Self::Empty | Self::Ongoing => {}
+        }
+        if matches!(self, Self::Completed(..) | Self::TimedOut) {
+            world.write_markers();
+        }
+        world
+    }
+}
+
+#[test]
+fn c4_every_request_in_every_state() {
+    use Start::{Completed, Empty, Ongoing, Prepared, TimedOut, Unknown};
+    let (p, other) = (producer, Producer { id: 99, epoch: 5 });
+    let told = |epoch| Ok(Answer::Producer(p(epoch)));
+    let verify = |producer, partition| Operation::Verify(partitions(producer, partition));
+    let missing = || Ok(Answer::Missing(partitions(other, 1).partitions));
+    let timeout = |timeout_ms| {
+        Operation::Init(Init {
+            timeout_ms,
+            continues: None,
+            spare_id: Some(PID),
+        })
+    };
+    // The state, the request, its answer, and the state that it writes if it writes any.
+    #[rustfmt::skip]
+    let table: Vec<(Start, Operation, Response, Option<&str>)> = vec![
+        (Unknown, init(None, None), Err(NeedsProducerId), None),
+        (Unknown, init(None, Some(PID)), told(0), Some("Empty")),
+        (Unknown, init(Some(other), Some(PID)), told(0), Some("Empty")),
+        (Unknown, timeout(0), Err(InvalidTimeout), None),
+        (Unknown, timeout(-1), Err(InvalidTimeout), None),
+        (Unknown, timeout(900_001), Err(InvalidTimeout), None),
+        (Unknown, timeout(900_000), told(0), Some("Empty")),
+        (Unknown, add(p(5)), Err(WrongProducerId), None),
+        (Unknown, verify(p(5), 0), Err(WrongProducerId), None),
+        (Unknown, end(p(5), true, V1), Err(WrongProducerId), None),
+        (Unknown, end(p(5), false, V2), Err(WrongProducerId), None),
+        (Unknown, Operation::Describe, Err(NotFound), None),
+
+        (Empty, init(None, None), told(6), Some("Empty")),
+        (Empty, init(Some(p(5)), None), told(6), Some("Empty")),
+        (Empty, init(Some(p(4)), None), Err(Fenced), None),
+        (Empty, init(Some(other), None), Err(Fenced), None),
+        (Empty, add(p(5)), Ok(Answer::Done), Some("Ongoing")),
+        (Empty, add(p(4)), Err(Fenced), None),
+        (Empty, add(p(6)), Err(Fenced), None),
+        (Empty, add(other), Err(WrongProducerId), None),
+        (Empty, verify(p(5), 1), missing(), None),
+        (Empty, end(p(5), true, V1), Err(InvalidState), None),
+        (Empty, end(p(5), false, V1), Err(InvalidState), None),
+        (Empty, end(p(5), true, V2), Err(InvalidState), None),
+        (Empty, end(p(5), false, V2), told(6), Some("CompleteAbort")),
+        (Empty, end(p(4), false, V2), Err(Fenced), None),
+
+        (Ongoing, init(None, None), Err(Concurrent), Some("PrepareAbort")),
+        (Ongoing, init(Some(p(5)), None), Err(Concurrent), Some("PrepareAbort")),
+        (Ongoing, init(Some(p(4)), None), Err(Fenced), None),
+        (Ongoing, add(p(5)), Ok(Answer::Done), None),
+        (Ongoing, Operation::Add(partitions(p(5), 1), V2), Ok(Answer::Done), Some("Ongoing")),
+        (Ongoing, add(p(4)), Err(Fenced), None),
+        (Ongoing, verify(p(5), 0), Ok(Answer::Missing([].into())), None),
+        (Ongoing, verify(p(5), 1), missing(), None),
+        (Ongoing, verify(p(4), 0), Err(Fenced), None),
+        (Ongoing, verify(other, 0), Err(WrongProducerId), None),
+        (Ongoing, end(p(5), true, V1), told(5), Some("PrepareCommit")),
+        (Ongoing, end(p(5), false, V1), told(5), Some("PrepareAbort")),
+        (Ongoing, end(p(5), true, V2), told(6), Some("PrepareCommit")),
+        (Ongoing, end(p(5), false, V2), told(6), Some("PrepareAbort")),
+        (Ongoing, end(p(4), true, V1), Err(Fenced), None),
+        (Ongoing, end(p(4), true, V2), Err(Fenced), None),
+        (Ongoing, end(other, true, V1), Err(WrongProducerId), None),
+        (Ongoing, end(other, true, V2), Err(WrongProducerId), None),
+
+        (Prepared(true, V1), init(None, None), Err(Concurrent), None),
+        (Prepared(true, V1), add(p(5)), Err(Concurrent), None),
+        (Prepared(true, V1), verify(p(5), 0), Err(Concurrent), None),
+        (Prepared(true, V1), end(p(5), true, V1), Err(Concurrent), None),
+        (Prepared(true, V1), end(p(5), false, V1), Err(InvalidState), None),
+        (Prepared(false, V1), end(p(5), false, V1), Err(Concurrent), None),
+        (Prepared(false, V1), end(p(5), true, V1), Err(InvalidState), None),
+        (Prepared(true, V2), add(p(6)), Err(Concurrent), None),
+        (Prepared(true, V2), end(p(5), true, V2), told(6), None),
+        (Prepared(true, V2), end(p(5), false, V2), Err(InvalidState), None),
+        (Prepared(true, V2), end(p(6), false, V2), Err(Concurrent), None),
+        (Prepared(false, V2), end(p(5), false, V2), told(6), None),
+        (Prepared(false, V2), end(p(5), true, V2), Err(InvalidState), None),
+
+        (Completed(true, V1), init(None, None), told(6), Some("Empty")),
+        (Completed(true, V1), add(p(5)), Ok(Answer::Done), Some("Ongoing")),
+        (Completed(true, V1), verify(p(5), 1), missing(), None),
+        (Completed(true, V1), end(p(5), true, V1), told(5), Some("CompleteCommit")),
+        (Completed(true, V1), end(p(5), false, V1), Err(InvalidState), None),
+        (Completed(false, V1), end(p(5), false, V1), told(5), Some("CompleteAbort")),
+        (Completed(false, V1), end(p(5), true, V1), Err(InvalidState), None),
+        (Completed(true, V2), init(Some(p(5)), None), told(6), Some("Empty")),
+        (Completed(true, V2), add(p(5)), Err(Fenced), None),
+        (Completed(true, V2), add(p(6)), Ok(Answer::Done), Some("Ongoing")),
+        (Completed(true, V2), end(p(5), true, V2), told(6), None),
+        (Completed(true, V2), end(p(5), false, V2), Err(InvalidState), None),
+        (Completed(true, V2), end(p(6), true, V2), Err(InvalidState), None),
+        (Completed(true, V2), end(p(6), false, V2), told(7), Some("CompleteAbort")),
+        (Completed(true, V2), end(p(4), true, V2), Err(Fenced), None),
+        (Completed(false, V2), end(p(5), false, V2), told(6), None),
+        (Completed(false, V2), end(p(5), true, V2), Err(InvalidState), None),
+
+        (TimedOut, init(Some(p(5)), None), told(6), Some("Empty")),
+        (TimedOut, init(None, None), told(7), Some("Empty")),
+        (TimedOut, add(p(5)), Err(Fenced), None),
+        (TimedOut, end(p(5), true, V1), Err(Fenced), None),
+        (TimedOut, end(p(5), true, V2), Err(InvalidState), None),
+        (TimedOut, end(p(5), false, V2), told(6), None),
+    ];
+    // A coordinator that has just taken over answers alike.
+    for has_moved in [false, true] {
+        for (from, operation, expected, state) in table.clone() {
+            let mut world = from.world();
+            if has_moved {
+                world.move_on();
+            }
+            let (case, before) = (
+                format!("{from:?} {operation:?}, moved: {has_moved}"),
+                world.log.len(),
+            );
+            assert_eq!(world.ask(operation), expected, "{case}");
+            let written = world.last().filter(|_| world.log.len() > before);
+            assert_eq!(written.map(|it| it.state.name()), state, "{case}");
+        }
+    }
+}
+
+#[test]
+fn c3_neither_an_answer_nor_a_marker_leaves_before_the_outcome_is_committed() {
+    let mut world = Start::Ongoing.world();
+    let commit = world.begin(ID, end(producer(5), true, V2));
+    let again = world.begin(ID, end(producer(5), true, V2));
+    assert!(world.answers.is_empty() && world.markers.is_empty());
+    world.commit();
+    assert_eq!(world.answers[&commit], world.answers[&again]);
+    let [markers] = world.markers.as_slice() else {
+        panic!("{:?}", world.markers)
+    };
+    assert_eq!((markers.producer, markers.is_commit), (producer(6), true));
+    // The next coordinator can't know whether they were written.
+    let expected = world.markers.clone();
+    world.move_on();
+    assert_eq!(world.markers, expected);
+}
+
+#[test]
+fn who_waits_for_markers_goes_on_when_they_are_written() {
+    let mut world = Start::Ongoing.world();
+    let second = world.begin(ID, init(None, None));
+    world.commit();
+    assert_eq!(
+        world.markers[0].producer,
+        producer(6),
+        "they fence the first producer"
+    );
+    assert!(world.answers.is_empty());
+    world.write_markers();
+    assert_eq!(world.answers[&second], Ok(Answer::Producer(producer(7))));
+    assert_eq!(world.ask(init(Some(producer(5)), None)), Err(Fenced));
+}
+
+#[test]
+fn an_answer_that_is_not_committed_in_time_is_not_given() {
+    let mut world = Start::Ongoing.world();
+    let commit = world.begin(ID, end(producer(5), true, V2));
+    world.now += 5000;
+    world.event(Event::Tick);
+    assert_eq!(
+        world.answers[&commit],
+        Err(TxnError::Unserved(Unserved::NotAvailable))
+    );
+}
+
+#[test]
+fn a_timeout_counts_from_the_first_partition_also_over_a_move() {
+    let mut world = Start::Ongoing.world();
+    world.pass(6000);
+    world
+        .ask(Operation::Add(partitions(producer(5), 1), V1))
+        .unwrap();
+    world.pass(2000);
+    world.move_on();
+    world.pass(1999);
+    assert!(world.markers.is_empty());
+    world.pass(1);
+    assert_eq!(
+        world.last().unwrap().state,
+        State::Prepare { is_commit: false }
+    );
+    assert_eq!(world.markers[0].partitions.len(), 2);
+}
+
+#[test]
+fn an_idle_id_expires_and_one_that_waits_for_markers_does_not() {
+    let week = u64::try_from(Duration::from_hours(7 * 24).as_millis()).unwrap();
+    let mut world = Start::Prepared(true, V1).world();
+    world.pass(2 * week);
+    world.write_markers();
+    world.pass(week - 1);
+    assert_eq!(world.shard.id_count(), 1);
+    world.pass(1);
+    assert_eq!((world.shard.id_count(), world.last()), (0, None));
+}
+
+#[test]
+fn after_the_last_epoch_the_id_goes_on_with_another_producer_id() {
+    let (last, next) = (
+        producer(LAST_EPOCH),
+        Producer {
+            id: SPARE,
+            epoch: 0,
+        },
+    );
+    let told = Ok(Answer::Producer(next));
+
+    let mut world = World::at_epoch(LAST_EPOCH);
+    assert_eq!(world.ask(init(Some(last), None)), Err(NeedsProducerId));
+    assert_eq!(world.ask(init(Some(last), Some(SPARE))), told);
+    assert_eq!(world.ask(init(Some(last), None)), told, "asked again");
+
+    let mut world = World::at_epoch(LAST_EPOCH);
+    world.ask(add(last)).unwrap();
+    assert_eq!(world.ask(end(last, true, V2)), told);
+    assert_eq!(world.markers[0].producer, producer(i16::MAX));
+    world.move_on();
+    assert_eq!(world.ask(end(last, true, V2)), told, "asked again");
+    world.write_markers();
+    world.move_on();
+    assert_eq!(world.ask(end(last, true, V2)), told, "and again");
+    assert_eq!(world.ask(add(last)), Err(WrongProducerId));
+    assert_eq!(world.ask(add(next)), Ok(Answer::Done));
+
+    for recovery in [
+        end(last, false, V2),
+        init(Some(last), Some(SPARE)),
+        init(None, Some(SPARE)),
+    ] {
+        let mut world = World::at_epoch(LAST_EPOCH);
+        world.ask(add(last)).unwrap();
+        world.pass(10_000);
+        world.write_markers();
+        assert_eq!(world.ask(add(producer(i16::MAX))), Err(Fenced));
+        assert_eq!(world.ask(recovery), told);
+    }
+}
+
+#[test]
+fn an_empty_id_and_a_record_that_fits_no_batch_are_refused() {
+    let mut world = Start::Empty.world();
+    let ask = world.begin("", init(None, Some(PID)));
+    assert_eq!(world.answers[&ask], Err(EmptyId));
+    world.settings.topic.segment_bytes = 400;
+    assert_eq!(world.ask(add(producer(5))), Err(TooLarge));
+    assert_eq!(world.last().unwrap().state, State::Empty);
+}

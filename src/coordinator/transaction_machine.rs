@@ -1,0 +1,81 @@
+//! The shard of transactions as the runtime runs it: with the format of `__transaction_state`, and the operator's log.
+
+mod codec;
+
+use ottla_storage::batch::BatchView;
+use ottla_storage::producer_state::TxnContext;
+use ottla_storage::time::MonoMillis;
+
+use super::batch::{self, UnreadableError, UnwritableError};
+use super::core::AskId;
+use super::runtime::{Encoded, Machine, Output};
+use super::transaction::request::{Request, Response};
+use super::transaction::shard::{Action, Cx, Event, Markers, Shard};
+use crate::config::TransactionConfig;
+use crate::metadata::TRANSACTION_TOPIC;
+
+/// One partition of `__transaction_state`.
+#[derive(Debug, Default)]
+pub struct TransactionMachine {
+    shard: Shard,
+    actions: Vec<Action>,
+}
+
+impl Machine for TransactionMachine {
+    const TOPIC: &'static str = TRANSACTION_TOPIC;
+    const SUBJECT: &'static str = "transactions";
+    const THREAD: &'static str = "transactions";
+
+    type Settings = TransactionConfig;
+    type Request = Request;
+    type Response = Response;
+    type Work = Markers;
+
+    fn replay(&mut self, batch: &BatchView<'_>) -> Result<(), UnreadableError> {
+        batch::replay(batch, &mut |record| self.shard.replay(record))
+    }
+
+    fn start(&mut self, cx: &Cx<'_>) -> usize {
+        self.shard.start(cx, &mut self.actions);
+        self.shard.id_count()
+    }
+
+    fn handle(&mut self, cx: &Cx<'_>, event: Event) {
+        self.shard.handle(cx, event, &mut self.actions);
+    }
+
+    fn work_done(&mut self, cx: &Cx<'_>, markers: Markers) {
+        self.shard
+            .markers_written(cx, &markers.id, &mut self.actions);
+    }
+
+    fn flush(&mut self, cx: &Cx<'_>) -> Result<Vec<Output<Self>>, UnwritableError> {
+        self.shard.flush(&mut self.actions);
+        let mut outputs = Vec::with_capacity(self.actions.len());
+        for action in self.actions.drain(..) {
+            match action {
+                Action::Append(id, records) => outputs.push(Output::Append(Encoded {
+                    id,
+                    bytes: batch::encode(&records, cx.wall)?,
+                    record_count: records.len(),
+                    txn: TxnContext::default(),
+                })),
+                Action::Answer(ask, response) => outputs.push(Output::Answer(ask, response)),
+                Action::WriteMarkers(markers) => outputs.push(Output::Work(markers)),
+                Action::TimedOut(id) => tracing::info!(
+                    transactional_id = &*id,
+                    "transactions: aborted one that was open for longer than its transaction.timeout.ms"
+                ),
+            }
+        }
+        Ok(outputs)
+    }
+
+    fn next_deadline(&self) -> Option<MonoMillis> {
+        self.shard.next_deadline()
+    }
+
+    fn end(self) -> Vec<(AskId, Response)> {
+        Vec::new()
+    }
+}

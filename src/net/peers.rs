@@ -1,0 +1,78 @@
+//! The connections over which this broker asks others: one for each address and API, opened when it is needed.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::runtime::Handle;
+
+use super::peer::{PeerConnection, PeerError, PeerLimits};
+use crate::broker::peers::{Called, Encode, Peers};
+use crate::security::ClientSecurity;
+use crate::wire::api::ApiKey;
+
+/// Longer than a broker waits for a record or a marker to be committed.
+const ANSWER_WITHIN: Duration = Duration::from_secs(7);
+const LIMITS: PeerLimits = PeerLimits {
+    // Fewer than a broker works on at once for one connection.
+    in_flight_count: 64,
+    response_bytes: 64 << 20,
+    connect: Duration::from_secs(1),
+    unacknowledged: Some(ANSWER_WITHIN),
+};
+
+type Address = (String, u16);
+type Slot = tokio::sync::Mutex<Option<Arc<PeerConnection>>>;
+
+/// All of them live on one runtime, whichever thread asks.
+#[derive(Debug)]
+pub struct PeerPool {
+    runtime: Handle,
+    security: Arc<ClientSecurity>,
+    slots: Mutex<BTreeMap<(Address, ApiKey), Arc<Slot>>>,
+}
+
+impl PeerPool {
+    /// Nothing is connected yet.
+    pub fn new(runtime: Handle, security: ClientSecurity) -> Self {
+        Self {
+            runtime,
+            security: Arc::new(security),
+            slots: Mutex::default(),
+        }
+    }
+}
+
+impl Peers for PeerPool {
+    fn call(&self, address: Address, api: ApiKey, encode: Encode) -> Called {
+        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let slot = slots.entry((address.clone(), api)).or_default().clone();
+        let security = self.security.clone();
+        // A task of its own: a caller that gives up must not leave half a frame on a connection that others share.
+        let task = self.runtime.spawn(call(slot, address, security, encode));
+        Box::pin(async {
+            let answer = task.await.map_err(|_| "this node stops".to_owned())?;
+            answer.map_err(|error| error.to_string())
+        })
+    }
+}
+
+async fn call(
+    slot: Arc<Slot>,
+    (host, port): Address,
+    security: Arc<ClientSecurity>,
+    encode: Encode,
+) -> Result<Bytes, PeerError> {
+    // Those behind an attempt that takes long give up with it, and do not each make one of their own.
+    let after = LIMITS.connect;
+    let locked = tokio::time::timeout(after, slot.lock()).await;
+    let mut slot = locked.map_err(|_| PeerError::Timeout { after })?;
+    let connection = match slot.take().filter(|it| !it.is_broken()) {
+        Some(connection) => connection,
+        None => Arc::new(PeerConnection::open((&host, port), LIMITS, &security).await?),
+    };
+    *slot = Some(connection.clone());
+    drop(slot);
+    connection.call(encode, ANSWER_WITHIN).await
+}

@@ -1,0 +1,100 @@
+//! `EndTxn` (key 26), versions 0-5, flexible from 3: generated from
+//! `src/wire/schema/end_txn.txt`, do not edit. A version's fields are written and read;
+//! a field that a version lacks reads as its default.
+
+use std::borrow::Cow;
+
+use super::Request;
+use crate::wire::{api::ApiKey, error_code::ErrorCode, reader::{DecodeError, Reader}, writer::Writer};
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct EndTxnRequest<'a> {
+    pub transactional_id: Cow<'a, str>,
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub committed: bool,
+}
+
+impl<'a> EndTxnRequest<'a> {
+    pub fn decode(r: &mut Reader<'a>, v: i16) -> Result<Self, DecodeError> {
+        r.set_flexible(v >= 3);
+        let mut m = Self::default();
+        m.transactional_id = r.string()?;
+        m.producer_id = r.i64()?;
+        m.producer_epoch = r.i16()?;
+        m.committed = r.bool()?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    pub fn encode(&self, w: &mut Writer, v: i16) {
+        w.set_flexible(v >= 3);
+        w.string(&self.transactional_id);
+        w.i64(self.producer_id);
+        w.i16(self.producer_epoch);
+        w.bool(self.committed);
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EndTxnResponse {
+    pub throttle_time_ms: i32,
+    pub error_code: ErrorCode,
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+}
+
+impl Default for EndTxnResponse {
+    fn default() -> Self {
+        Self {
+            throttle_time_ms: 0,
+            error_code: ErrorCode::None,
+            producer_id: -1,
+            producer_epoch: -1,
+        }
+    }
+}
+
+impl EndTxnResponse {
+    pub fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
+        r.set_flexible(v >= 3);
+        let mut m = Self::default();
+        m.throttle_time_ms = r.i32()?;
+        m.error_code = r.error_code()?;
+        if v >= 5 {
+            m.producer_id = r.i64()?;
+        }
+        if v >= 5 {
+            m.producer_epoch = r.i16()?;
+        }
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    pub fn encode(&self, w: &mut Writer, v: i16) {
+        w.set_flexible(v >= 3);
+        w.throttle_time(self.throttle_time_ms);
+        w.error_code(self.error_code);
+        if v >= 5 {
+            w.i64(self.producer_id);
+        }
+        if v >= 5 {
+            w.i16(self.producer_epoch);
+        }
+        w.no_tags();
+    }
+}
+
+impl Request for EndTxnRequest<'_> {
+    const API: ApiKey = ApiKey::EndTxn;
+    type Response<'r> = EndTxnResponse;
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        self.encode(w, v);
+    }
+
+    fn decode_response<'r>(r: &mut Reader<'r>, v: i16) -> Result<Self::Response<'r>, DecodeError> {
+        Self::Response::decode(r, v)
+    }
+}
