@@ -24,10 +24,12 @@ mod log_dirs;
 mod node;
 mod output;
 mod produce;
+mod producer;
 mod quorum;
 mod quota;
 mod reassign;
 mod topic;
+mod txn;
 mod user;
 mod value;
 
@@ -78,6 +80,12 @@ enum Command {
     /// Consumer groups: who reads what, how far, and from where on
     #[command(subcommand)]
     Group(group::Command),
+    /// Transactions: which are open, and ending one that hangs
+    #[command(subcommand)]
+    Txn(txn::Command),
+    /// The idempotent and transactional producers of a topic
+    #[command(subcommand)]
+    Producer(producer::Command),
     /// Users and their passwords
     #[command(subcommand)]
     User(user::Command),
@@ -173,6 +181,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> Exit
         Command::Produce(options) => block_on(produce::run(options)),
         Command::Consume(options) => block_on(consume::run(options)),
         Command::Group(command) => block_on(group::run(command)),
+        Command::Txn(command) => block_on(txn::run(command)),
+        Command::Producer(command) => block_on(producer::run(command)),
         Command::User(command) => block_on(user::run(command)),
         Command::Acl(command) => block_on(acl::run(command)),
         Command::Quota(command) => block_on(quota::run(command)),
@@ -259,6 +269,10 @@ mod tests {
             "group delete g",
             "group reset-offsets g --all-topics --to-latest",
             "group delete-offsets g --topic t",
+            "txn list",
+            "txn describe t",
+            "txn abort t",
+            "producer list t",
             "user list",
             "user create u",
             "acl list",

@@ -238,6 +238,7 @@ impl Writing {
                 codec: self.compression.into(),
             },
             delivery_timeout: self.reporting.connect.timeout,
+            transaction: None,
         };
         Sender::start(client, sending).await
     }

@@ -68,6 +68,14 @@ pub(crate) enum Topics<'a> {
     },
 }
 
+impl Topics<'_> {
+    /// For who needs only the brokers.
+    pub(crate) const NONE: Self = Self::Named {
+        names: &[],
+        may_create: false,
+    };
+}
+
 impl Client {
     pub(crate) fn new(
         bootstrap: Vec<HostPort>,
@@ -120,6 +128,31 @@ impl Client {
         }
         // Clap demands one address; with none there is nobody to ask.
         Err(unreachable.unwrap_or(ClientError::UnknownBroker { broker: -1 }))
+    }
+
+    /// Has `ask` get something from brokers by the latest metadata, again and again while its trouble may pass: a broker that has
+    /// just died is listed until the controller has noticed, and its successor has to load first.
+    pub(crate) async fn ask_brokers<T>(
+        &mut self,
+        topics: Topics<'_>,
+        ask: impl AsyncFn(&Self, &Metadata) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        let deadline = Instant::now() + self.timeout;
+        loop {
+            let metadata = self.metadata(topics).await?;
+            let outcome = ask(self, &metadata).await;
+            let may_pass = match &outcome {
+                Ok(_) => false,
+                Err(ClientError::Refused { code, .. } | ClientError::Partition { code, .. }) => {
+                    code.is_retriable()
+                }
+                Err(error) => error.is_transient(),
+            };
+            if !may_pass || Instant::now() >= deadline {
+                return outcome;
+            }
+            sleep(RETRY_BACKOFF).await;
+        }
     }
 
     /// The broker with this id, from the last metadata.

@@ -31,7 +31,7 @@ pub(super) enum Command {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Dump {
-    /// Files of a data directory: *.log, *.index, *.timeindex, *.snapshot, partition-journal,
+    /// Files of a data directory: *.log, *.index, *.timeindex, *.txnindex, *.snapshot, partition-journal,
     /// *-checkpoint, meta.properties, partition.metadata
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
@@ -49,6 +49,7 @@ enum Kind {
     Batches,
     OffsetIndex,
     TimeIndex,
+    TransactionIndex,
     Producers,
     Journal,
     EpochCheckpoint,
@@ -111,6 +112,7 @@ fn dump_file(path: &Path, records: bool, sink: &mut Sink) -> Result<()> {
         Kind::Batches => Ok(()),
         Kind::OffsetIndex => indexes::offsets(base_offset(name)?, &bytes, sink),
         Kind::TimeIndex => indexes::times(base_offset(name)?, &bytes, sink),
+        Kind::TransactionIndex => indexes::aborted(&bytes, sink),
         Kind::Producers => states::producers(base_offset(name)?, &bytes, sink),
         Kind::Journal => states::journal(&bytes, sink),
         Kind::EpochCheckpoint => states::epochs(&bytes, sink),
@@ -137,6 +139,7 @@ fn kind_of(name: &str, start: &[u8]) -> Result<Kind> {
             Some("log") => Kind::Batches,
             Some("index") => Kind::OffsetIndex,
             Some("timeindex") => Kind::TimeIndex,
+            Some("txnindex") => Kind::TransactionIndex,
             Some("snapshot") => Kind::Producers,
             _ => bail!("nothing known by this name; `ottla log dump --help` lists the files"),
         },

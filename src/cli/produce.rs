@@ -10,11 +10,12 @@ mod queue;
 mod report;
 mod sender;
 mod start;
+mod transaction;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use ottla_storage::batch::Compression;
 
 use self::input::{Ends, Parsing};
@@ -23,6 +24,7 @@ pub(super) use self::partitioner::Partitioner;
 use self::progress::Progress;
 pub(super) use self::queue::Shape;
 pub(super) use self::sender::{Sender, Sending, Source};
+use self::transaction::Terms;
 use super::Reporting;
 use super::output::{OutputFormat, print};
 use super::value::{Bytes, duration, escaped_bytes, size};
@@ -79,6 +81,12 @@ pub(super) struct Options {
     /// Let retries write records twice; needed for brokers that give out no producer ids
     #[arg(long)]
     no_idempotence: bool,
+    /// Write all records in one transaction under this id: all of them count, or none
+    #[arg(long, value_name = "ID", conflicts_with_all = ["no_idempotence", "acks"], value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    transactional_id: Option<String>,
+    /// The brokers abort the transaction if it is open for longer
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = duration, requires = "transactional_id")]
+    transaction_timeout: Duration,
     /// Print nothing when all went well
     #[arg(short, long)]
     quiet: bool,
@@ -140,6 +148,16 @@ pub(super) async fn run(options: Options) -> Result<()> {
     };
     let outcome = sender.run(&mut lines).await;
     lines.progress.finish();
+    if let Some(ended) = sender.end_transaction(&outcome).await {
+        outcome.context("the transaction was not committed, so none of its records count")?;
+        ended?;
+        let summary = sender.into_summary().finish();
+        return if options.quiet {
+            Ok(())
+        } else {
+            print(&summary, options.reporting.format())
+        };
+    }
 
     let summary = sender.into_summary().finish();
     let (records, unacknowledged) = (summary.read_count(), summary.unacknowledged());
@@ -203,6 +221,10 @@ impl Options {
                 codec: self.compression.into(),
             },
             delivery_timeout: self.delivery_timeout,
+            transaction: self.transactional_id.clone().map(|id| Terms {
+                id,
+                timeout: self.transaction_timeout,
+            }),
         }
     }
 }

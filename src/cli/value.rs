@@ -179,6 +179,15 @@ pub(crate) fn escape(rest: &mut std::str::Chars<'_>) -> Result<u8, String> {
     }
 }
 
+/// One of some names: in any case, with or without dashes, as people write them.
+pub(crate) fn one_of(known: &[&'static str], text: &str) -> Result<&'static str, String> {
+    let plain = text.replace(['-', '_'], "");
+    let found = known.iter().find(|one| one.eq_ignore_ascii_case(&plain));
+    found
+        .copied()
+        .ok_or_else(|| format!("expected one of {}", known.join(", ")))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -24,6 +24,7 @@ mod run;
 mod scripted;
 mod secured;
 mod trouble;
+mod txn;
 mod upgrade;
 mod user;
 mod whole;

@@ -9,6 +9,9 @@ use bytes::Bytes;
 use crate::wire::api::ApiKey;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::header::decode_response_header;
+use crate::wire::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
+};
 use crate::wire::messages::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse,
 };
@@ -42,14 +45,21 @@ use crate::wire::messages::describe_cluster::{DescribeClusterRequest, DescribeCl
 use crate::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
 use crate::wire::messages::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
 use crate::wire::messages::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use crate::wire::messages::describe_producers::{
+    DescribeProducersRequest, DescribeProducersResponse,
+};
 use crate::wire::messages::describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
 use crate::wire::messages::describe_topic_partitions::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
+};
+use crate::wire::messages::describe_transactions::{
+    DescribeTransactionsRequest, DescribeTransactionsResponse,
 };
 use crate::wire::messages::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
 use crate::wire::messages::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
+use crate::wire::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 use crate::wire::messages::fetch::{FetchRequest, FetchResponse};
 use crate::wire::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use crate::wire::messages::incremental_alter_configs::{
@@ -61,6 +71,7 @@ use crate::wire::messages::list_offsets::{ListOffsetsRequest, ListOffsetsRespons
 use crate::wire::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
+use crate::wire::messages::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
 use crate::wire::messages::metadata::{MetadataRequest, MetadataResponse};
 use crate::wire::messages::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use crate::wire::messages::offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
@@ -68,6 +79,7 @@ use crate::wire::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRespons
 use crate::wire::messages::produce::{ProduceRequest, ProduceResponse};
 use crate::wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use crate::wire::messages::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
+use crate::wire::messages::write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use crate::wire::reader::{DecodeError, Reader};
 use crate::wire::writer::Writer;
 
@@ -116,7 +128,7 @@ macro_rules! calls {
 calls! {
     ApiVersions ApiVersionsRequest<'_> => ApiVersionsResponse<'a>;
     Metadata MetadataRequest<'_> => MetadataResponse<'a>;
-    Produce ProduceRequest<'_> => ProduceResponse<'a>;
+    Produce ProduceRequest<'_> => ProduceResponse<'a>, newest newest_produce;
     Fetch FetchRequest<'_> => FetchResponse<'a>;
     ListOffsets ListOffsetsRequest<'_> => ListOffsetsResponse<'a>;
     InitProducerId InitProducerIdRequest<'_> => InitProducerIdResponse;
@@ -151,6 +163,26 @@ calls! {
     AlterClientQuotas AlterClientQuotasRequest<'_> => AlterClientQuotasResponse<'a>;
     DescribeUserScramCredentials DescribeUserScramCredentialsRequest<'_> => DescribeUserScramCredentialsResponse<'a>;
     AlterUserScramCredentials AlterUserScramCredentialsRequest<'_> => AlterUserScramCredentialsResponse<'a>;
+    AddPartitionsToTxn AddPartitionsToTxnRequest<'_> => AddPartitionsToTxnResponse<'a>, newest |_| NEWEST_ADD_OF_CLIENTS;
+    EndTxn EndTxnRequest<'_> => EndTxnResponse, newest |_| NEWEST_END_IN_SAME_EPOCH;
+    WriteTxnMarkers WriteTxnMarkersRequest<'_> => WriteTxnMarkersResponse<'a>;
+    DescribeProducers DescribeProducersRequest<'_> => DescribeProducersResponse<'a>;
+    DescribeTransactions DescribeTransactionsRequest<'_> => DescribeTransactionsResponse<'a>;
+    ListTransactions ListTransactionsRequest<'_> => ListTransactionsResponse<'a>;
+}
+
+/// This client has one transaction for each epoch, so it speaks version 1 of their protocol, which every broker knows. These are
+/// the last versions of its requests.
+const NEWEST_ADD_OF_CLIENTS: i16 = 3;
+const NEWEST_END_IN_SAME_EPOCH: i16 = 4;
+const NEWEST_PRODUCE_AFTER_ADD: i16 = 11;
+
+fn newest_produce(request: &ProduceRequest<'_>) -> i16 {
+    if request.transactional_id.is_some() {
+        NEWEST_PRODUCE_AFTER_ADD
+    } else {
+        i16::MAX
+    }
 }
 
 /// From version 10 on a commit names topics by id only, which not everybody knows.

@@ -1,69 +1,89 @@
-//! The broker that coordinates a group, and what only it answers.
+//! The broker that coordinates a group or a transactional id, and what only it answers.
 //!
 //! - Where the coordinator is gets asked anew for every try: it moves with its partition's leadership.
 //! - What a coordinator refuses because it is not the one, or not yet, is tried again until the
-//!   timeout. So is a read whose answer got lost. A write is not: it may have been carried out.
+//!   timeout. So is a request that may be repeated and whose answer got lost. A write is not: it may have been carried out.
 
 use std::sync::Arc;
 
 use tokio::time::{Instant, sleep};
 
 use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::add_partitions_to_txn::AddPartitionsToTxnRequest;
 use crate::wire::messages::consumer_group_describe::ConsumerGroupDescribeRequest;
 use crate::wire::messages::delete_groups::DeleteGroupsRequest;
 use crate::wire::messages::describe_groups::DescribeGroupsRequest;
+use crate::wire::messages::describe_transactions::DescribeTransactionsRequest;
+use crate::wire::messages::end_txn::EndTxnRequest;
 use crate::wire::messages::find_coordinator::FindCoordinatorRequest;
+use crate::wire::messages::init_producer_id::InitProducerIdRequest;
 use crate::wire::messages::offset_commit::OffsetCommitRequest;
 use crate::wire::messages::offset_delete::OffsetDeleteRequest;
 use crate::wire::messages::offset_fetch::OffsetFetchRequest;
 
 use super::address::HostPort;
 use super::call::{Answer, Call};
-use super::{Client, ClientError, Link, RETRY_BACKOFF};
+use super::{Client, ClientError, Link, RETRY_BACKOFF, told};
 
-/// What kind of key `FindCoordinator` asks for: a group's id.
+/// The kinds of keys that `FindCoordinator` asks for.
 const GROUP_KEY: i8 = 0;
+const TRANSACTION_KEY: i8 = 1;
 
-/// A broker that coordinates a group.
+/// A broker that coordinates a group or a transactional id.
 #[derive(Clone, Debug)]
 pub(crate) struct Coordinator {
     pub(crate) id: i32,
     pub(crate) link: Arc<Link>,
 }
 
-/// A request about one group, which its coordinator answers.
-pub(crate) trait GroupCall: Call {
-    /// It changes nothing, and may be sent again if nobody knows what became of it.
-    const IS_READ: bool;
+/// A request about one group or transactional id, which its coordinator answers.
+pub(crate) trait CoordinatorCall: Call {
+    /// Which of the two.
+    const KEY_TYPE: i8;
+    /// It may be sent again if nobody knows what became of it.
+    const IS_REPEATABLE: bool;
 
     /// The first error of an answer that the coordinator as such may have caused.
     fn refusal(response: &Self::Response<'_>) -> ErrorCode;
 }
 
-macro_rules! group_calls {
-    (@is_read read) => { true };
-    (@is_read write) => { false };
-    ($($kind:ident $request:ty, |$response:ident| $codes:expr;)*) => {
-        $(impl GroupCall for $request {
-            const IS_READ: bool = group_calls!(@is_read $kind);
+macro_rules! coordinator_calls {
+    (@is_repeatable repeatable) => { true };
+    (@is_repeatable write) => { false };
+    ($key_type:ident: $($kind:ident $request:ty, |$response:ident| $codes:expr;)*) => {
+        $(impl CoordinatorCall for $request {
+            const KEY_TYPE: i8 = $key_type;
+            const IS_REPEATABLE: bool = coordinator_calls!(@is_repeatable $kind);
 
             fn refusal($response: &Self::Response<'_>) -> ErrorCode {
-                $codes.find(|code| is_elsewhere(*code)).unwrap_or(ErrorCode::None)
+                $codes.find(|code| passes(*code)).unwrap_or(ErrorCode::None)
             }
         })*
     };
 }
 
-group_calls! {
-    read ConsumerGroupDescribeRequest<'_>, |response| response.groups.iter().map(|group| group.error_code);
-    read DescribeGroupsRequest<'_>, |response| response.groups.iter().map(|group| group.error_code);
+coordinator_calls! {
+    TRANSACTION_KEY:
+    repeatable InitProducerIdRequest<'_>, |response| std::iter::once(response.error_code);
+    repeatable EndTxnRequest<'_>, |response| std::iter::once(response.error_code);
+    repeatable DescribeTransactionsRequest<'_>, |response| response.transaction_states.iter().map(|state| state.error_code);
+    repeatable AddPartitionsToTxnRequest<'_>, |response| {
+        let topics = response.results_by_topic_v3_and_below.iter();
+        topics.flat_map(|topic| &topic.results_by_partition).map(|partition| partition.partition_error_code)
+    };
+}
+
+coordinator_calls! {
+    GROUP_KEY:
+    repeatable ConsumerGroupDescribeRequest<'_>, |response| response.groups.iter().map(|group| group.error_code);
+    repeatable DescribeGroupsRequest<'_>, |response| response.groups.iter().map(|group| group.error_code);
     write DeleteGroupsRequest<'_>, |response| response.results.iter().map(|group| group.error_code);
     write OffsetDeleteRequest<'_>, |response| std::iter::once(response.error_code);
     write OffsetCommitRequest<'_>, |response| {
         let topics = response.topics.iter();
         topics.flat_map(|topic| topic.partitions.iter().map(|partition| partition.error_code))
     };
-    read OffsetFetchRequest<'_>, |response| {
+    repeatable OffsetFetchRequest<'_>, |response| {
         let groups = response.groups.iter().map(|group| group.error_code);
         // Versions 0 and 1 have no error for all.
         let topics = response.topics.iter().flat_map(|topic| &topic.partitions);
@@ -83,12 +103,25 @@ pub(crate) fn is_elsewhere(code: ErrorCode) -> bool {
     )
 }
 
+/// Whether the same request may succeed in a moment.
+fn passes(code: ErrorCode) -> bool {
+    is_elsewhere(code) || code == ErrorCode::ConcurrentTransactions
+}
+
 impl Client {
     /// Asks who coordinates the group, until there is one or the timeout is over.
     pub(crate) async fn coordinator(&mut self, group: &str) -> Result<Coordinator, ClientError> {
+        self.await_coordinator(GROUP_KEY, group).await
+    }
+
+    async fn await_coordinator(
+        &mut self,
+        key_type: i8,
+        key: &str,
+    ) -> Result<Coordinator, ClientError> {
         let deadline = Instant::now() + self.timeout;
         loop {
-            let error = match self.find_coordinator(group).await {
+            let error = match self.locate(key_type, key).await {
                 Err(ClientError::Refused { address, api, code }) if is_elsewhere(code) => {
                     ClientError::Refused { address, api, code }
                 }
@@ -106,11 +139,15 @@ impl Client {
         &mut self,
         group: &str,
     ) -> Result<Coordinator, ClientError> {
+        self.locate(GROUP_KEY, group).await
+    }
+
+    async fn locate(&mut self, key_type: i8, key: &str) -> Result<Coordinator, ClientError> {
         let request = FindCoordinatorRequest {
-            key: group.into(),
-            key_type: GROUP_KEY,
+            key: key.into(),
+            key_type,
             // The same for brokers that take many keys.
-            coordinator_keys: vec![group.into()],
+            coordinator_keys: vec![key.into()],
         };
         let answer = self.call_known(&request).await?;
         let response = answer.decode()?;
@@ -123,6 +160,16 @@ impl Client {
                 response.port,
             ),
         };
+        if code == ErrorCode::TransactionalIdAuthorizationFailed {
+            // Also the code of a cluster whose level has no transactions: only the message tells.
+            let first = response.coordinators.first();
+            told(
+                code,
+                first
+                    .map_or(&response.error_message, |one| &one.error_message)
+                    .as_deref(),
+            )?;
+        }
         answer.check(code)?;
         let port = u16::try_from(port).ok().filter(|port| *port > 0);
         let address = HostPort {
@@ -133,16 +180,16 @@ impl Client {
         Ok(Coordinator { id, link })
     }
 
-    /// Asks the group's coordinator, wherever it is.
-    pub(crate) async fn call_coordinator<R: GroupCall>(
+    /// Asks the coordinator of a group or a transactional id, wherever it is.
+    pub(crate) async fn call_coordinator<R: CoordinatorCall>(
         &mut self,
-        group: &str,
+        key: &str,
         request: &R,
     ) -> Result<Answer<R>, ClientError> {
         let deadline = Instant::now() + self.timeout;
         let (mut was_there, mut is_repeat) = (false, false);
         loop {
-            let (error, may_try_again) = match self.coordinator(group).await {
+            let (error, may_try_again) = match self.await_coordinator(R::KEY_TYPE, key).await {
                 Ok(coordinator) => match try_at(&coordinator, request).await {
                     Ok(answer) => return Ok(answer.repeated(is_repeat)),
                     Err(error) => {
@@ -178,7 +225,7 @@ impl Client {
     }
 }
 
-async fn try_at<R: GroupCall>(
+async fn try_at<R: CoordinatorCall>(
     coordinator: &Coordinator,
     request: &R,
 ) -> Result<Answer<R>, ClientError> {
@@ -187,12 +234,12 @@ async fn try_at<R: GroupCall>(
     Ok(answer)
 }
 
-fn may_try_again<R: GroupCall>(error: &ClientError) -> bool {
+fn may_try_again<R: CoordinatorCall>(error: &ClientError) -> bool {
     match error {
-        ClientError::Refused { code, .. } => is_elsewhere(*code),
+        ClientError::Refused { code, .. } => passes(*code),
         // It was not sent.
         ClientError::Connect { .. } | ClientError::Handshake { .. } => true,
-        error => R::IS_READ && error.is_transient(),
+        error => R::IS_REPEATABLE && error.is_transient(),
     }
 }
 

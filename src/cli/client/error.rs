@@ -152,7 +152,7 @@ fn next_step(api: ApiKey, code: ErrorCode) -> &'static str {
         | ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::NotCoordinator => {
             "; `ottla topic describe __consumer_offsets` shows whether the partitions of the \
-             groups have leaders"
+             groups have leaders, and `__transaction_state` those of the transactions"
         }
         _ => "",
     }

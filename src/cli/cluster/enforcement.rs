@@ -32,10 +32,7 @@ struct Unasked {
 impl Enforcement {
     /// Asks every live node; `None` if all say that they have no authorizer.
     pub(super) async fn ask(client: &mut Client) -> Result<Option<Self>> {
-        let no_topics = Topics::Named {
-            names: &[],
-            may_create: false,
-        };
+        let no_topics = Topics::NONE;
         let (mut found, mut has_authorizer) = (Self::default(), false);
         for node in client.metadata(no_topics).await?.brokers.into_keys() {
             match ask_node(client, node).await {

@@ -4,11 +4,11 @@ use std::io::{self, Write};
 
 use anyhow::{Result, bail};
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
 
 use crate::cli::Reporting;
-use crate::cli::client::{Client, ClientError, Metadata, RETRY_BACKOFF, Topics, is_elsewhere};
+use crate::cli::client::{Client, ClientError, Metadata, Topics};
 use crate::cli::output::{Report, Table, print};
+use crate::cli::value::one_of;
 use crate::wire::messages::list_groups::ListGroupsRequest;
 
 /// The states that groups can be in, as brokers spell them.
@@ -43,15 +43,6 @@ fn state(text: &str) -> Result<&'static str, String> {
 
 fn group_type(text: &str) -> Result<&'static str, String> {
     one_of(TYPES, text)
-}
-
-/// In any case, with or without dashes, as people write them.
-fn one_of(known: &[&'static str], text: &str) -> Result<&'static str, String> {
-    let plain = text.replace(['-', '_'], "");
-    let found = known.iter().find(|one| one.eq_ignore_ascii_case(&plain));
-    found
-        .copied()
-        .ok_or_else(|| format!("expected one of {}", known.join(", ")))
 }
 
 #[derive(Debug, Serialize)]
@@ -90,23 +81,9 @@ impl Report for List {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
-    let nothing = Topics::Named {
-        names: &[],
-        may_create: false,
-    };
-    let deadline = Instant::now() + client.timeout();
-    let mut groups = loop {
-        let metadata = client.metadata(nothing).await?;
-        let error = match of_brokers(&client, &metadata, &options).await {
-            Ok(groups) => break groups,
-            Err(error) => error,
-        };
-        // One that has just died is listed until the controller has noticed.
-        if !may_pass(&error) || Instant::now() >= deadline {
-            return Err(error.into());
-        }
-        sleep(RETRY_BACKOFF).await;
-    };
+    let ask =
+        async |client: &Client, metadata: &Metadata| of_brokers(client, metadata, &options).await;
+    let mut groups = client.ask_brokers(Topics::NONE, ask).await?;
     // Brokers that know no filters name all groups.
     let lacks = |wanted: &[&str], said: fn(&Listed) -> &str| {
         !wanted.is_empty() && groups.iter().any(|one: &Listed| said(one).is_empty())
@@ -149,14 +126,6 @@ async fn of_brokers(
         }));
     }
     Ok(groups)
-}
-
-/// A broker has not loaded its groups yet, or is away.
-fn may_pass(error: &ClientError) -> bool {
-    match error {
-        ClientError::Refused { code, .. } => is_elsewhere(*code),
-        error => error.is_transient(),
-    }
 }
 
 #[cfg(test)]

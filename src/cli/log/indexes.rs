@@ -1,8 +1,8 @@
 //! The indexes of a segment.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use ottla_storage::Offset;
-use ottla_storage::index::{OffsetIndexBytes, TimeIndexBytes};
+use ottla_storage::index::{AbortedTransaction, OffsetIndexBytes, TimeIndexBytes};
 use serde::Serialize;
 
 use super::sink::{Line, Sink};
@@ -36,6 +36,49 @@ impl Line for TimeLine {
     fn cells(&self) -> Vec<String> {
         vec![rfc3339(self.timestamp), self.offset.to_string()]
     }
+}
+
+#[derive(Serialize)]
+struct AbortedLine {
+    producer_id: i64,
+    first_offset: i64,
+    last_offset: i64,
+    last_stable_offset: i64,
+}
+
+impl Line for AbortedLine {
+    const KIND: &'static str = "transaction index";
+    const COLUMNS: &'static [(&'static str, usize)] = &[
+        ("PRODUCER", 10),
+        ("FIRST-OFFSET", 12),
+        ("LAST-OFFSET", 12),
+        ("LAST-STABLE-OFFSET", 18),
+    ];
+
+    fn cells(&self) -> Vec<String> {
+        let numbers = [
+            self.producer_id,
+            self.first_offset,
+            self.last_offset,
+            self.last_stable_offset,
+        ];
+        numbers.iter().map(ToString::to_string).collect()
+    }
+}
+
+pub(super) fn aborted(bytes: &[u8], sink: &mut Sink) -> Result<()> {
+    let entries = AbortedTransaction::decode_all(bytes);
+    for entry in
+        entries.context("the index is damaged; the node makes it anew when it opens the log")?
+    {
+        sink.line(&AbortedLine {
+            producer_id: entry.producer_id.get(),
+            first_offset: entry.first_offset.get(),
+            last_offset: entry.last_offset.get(),
+            last_stable_offset: entry.last_stable_offset.get(),
+        })?;
+    }
+    Ok(())
 }
 
 pub(super) fn offsets(base: Offset, bytes: &[u8], sink: &mut Sink) -> Result<()> {

@@ -47,13 +47,7 @@ fn level(text: &str) -> Result<(String, Level), &'static str> {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
-    let mut brokers = client
-        .metadata(Topics::Named {
-            names: &[],
-            may_create: false,
-        })
-        .await?
-        .brokers;
+    let mut brokers = client.metadata(Topics::NONE).await?.brokers;
     if let Some(id) = options.id {
         if !brokers.contains_key(&id) {
             bail!(

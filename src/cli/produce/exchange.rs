@@ -30,6 +30,7 @@ pub(super) struct Answered {
 /// Where a request goes and how.
 pub(super) struct Target {
     pub(super) link: Arc<Link>,
+    pub(super) transactional_id: Option<String>,
     pub(super) topic: String,
     pub(super) topic_id: Uuid,
     pub(super) acks: i16,
@@ -47,7 +48,7 @@ pub(super) async fn send(target: Target, batches: Vec<(i32, Bytes)>) -> Exchange
             records: Some(Records::Shared(bytes)),
         });
     let request = ProduceRequest {
-        transactional_id: None,
+        transactional_id: target.transactional_id.map(Into::into),
         acks: target.acks,
         timeout_ms: i32::try_from(target.held.as_millis()).unwrap_or(i32::MAX),
         topic_data: vec![TopicProduceData {

@@ -25,6 +25,14 @@ pub(crate) struct Shape {
     pub(crate) codec: Compression,
 }
 
+/// What an idempotent producer's batches say of it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Identity {
+    pub(super) id: ProducerId,
+    pub(super) epoch: ProducerEpoch,
+    pub(super) is_transactional: bool,
+}
+
 /// A batch that is closed, with its bytes once it was sent.
 #[derive(Debug)]
 struct Batch {
@@ -123,10 +131,7 @@ impl Queue {
     }
 
     /// The bytes of the next batch, which is on the wire from now on. `None` if there is none.
-    pub(super) fn take(
-        &mut self,
-        producer: Option<(ProducerId, ProducerEpoch)>,
-    ) -> Result<Option<Bytes>, BuildError> {
+    pub(super) fn take(&mut self, producer: Option<Identity>) -> Result<Option<Bytes>, BuildError> {
         if self.sent.is_some() {
             return Ok(None);
         }
@@ -148,17 +153,24 @@ impl Queue {
     fn encode(
         &self,
         builder: &BatchBuilder,
-        producer: Option<(ProducerId, ProducerEpoch)>,
+        producer: Option<Identity>,
     ) -> Result<Bytes, BuildError> {
         let levels = CompressionLevels::default();
         let mut builder = builder.clone().compression(self.shape.codec, levels);
-        if let Some((id, epoch)) = producer {
+        if let Some(Identity {
+            id,
+            epoch,
+            is_transactional,
+        }) = producer
+        {
             let base_sequence = Some(self.next_sequence);
-            builder = builder.producer(ProducerStamp {
-                id,
-                epoch,
-                base_sequence,
-            });
+            builder = builder
+                .transactional(is_transactional)
+                .producer(ProducerStamp {
+                    id,
+                    epoch,
+                    base_sequence,
+                });
         }
         Ok(Bytes::from(builder.build()?))
     }
@@ -258,8 +270,11 @@ mod tests {
         queue.push(&record, at(0)).unwrap()
     }
 
-    const PRODUCER: Option<(ProducerId, ProducerEpoch)> =
-        Some((ProducerId::ZERO, ProducerEpoch::ZERO));
+    const PRODUCER: Option<Identity> = Some(Identity {
+        id: ProducerId::ZERO,
+        epoch: ProducerEpoch::ZERO,
+        is_transactional: false,
+    });
 
     fn sequence(bytes: &Bytes) -> i32 {
         let view = BatchView::parse(bytes).unwrap();

@@ -14,7 +14,6 @@ use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use ottla_storage::batch::NewRecord;
 use ottla_storage::time::MonoMillis;
-use ottla_storage::{ProducerEpoch, ProducerId};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
@@ -24,9 +23,10 @@ use crate::wire::error_code::ErrorCode;
 
 use super::exchange::{self, Answered, Exchange, Target};
 use super::partitioner::{Chooser, Partitioner};
-use super::queue::{Queue, Shape};
+use super::queue::{Identity, Queue, Shape};
 use super::report::{Delivery, Summary};
 use super::start::{find_topic, init_producer};
+use super::transaction::{Terms, Transaction, check_fenced};
 
 /// Batches of one request, together.
 const REQUEST_SIZE_MAX: usize = 4 * 1024 * 1024;
@@ -61,6 +61,8 @@ pub(crate) struct Sending {
     pub(crate) partitioner: Partitioner,
     pub(crate) shape: Shape,
     pub(crate) delivery_timeout: Duration,
+    /// All records are one transaction, which any failure aborts.
+    pub(crate) transaction: Option<Terms>,
 }
 
 pub(crate) struct Sender {
@@ -68,7 +70,8 @@ pub(crate) struct Sender {
     sending: Sending,
     metadata: Metadata,
     is_metadata_stale: bool,
-    producer: Option<(ProducerId, ProducerEpoch)>,
+    producer: Option<Identity>,
+    transaction: Option<Transaction>,
     chooser: Chooser,
     queues: BTreeMap<i32, Queue>,
     in_flight: JoinSet<Exchange>,
@@ -91,16 +94,28 @@ impl Sender {
                 sending.topic
             );
         }
-        let producer = if sending.is_idempotent {
-            Some(init_producer(&mut client, sending.delivery_timeout).await?)
-        } else {
-            None
+        let transaction = match sending.transaction.clone() {
+            Some(terms) => Some(Transaction::begin(&mut client, terms).await?),
+            None => None,
         };
+        let producer = match &transaction {
+            Some(transaction) => Some(transaction.producer),
+            None if sending.is_idempotent => {
+                Some(init_producer(&mut client, sending.delivery_timeout).await?)
+            }
+            None => None,
+        };
+        let producer = producer.map(|(id, epoch)| Identity {
+            id,
+            epoch,
+            is_transactional: transaction.is_some(),
+        });
         Ok(Self {
             client,
             metadata,
             is_metadata_stale: false,
             producer,
+            transaction,
             chooser: Chooser::new(sending.partitioner, count),
             queues: BTreeMap::new(),
             in_flight: JoinSet::new(),
@@ -116,6 +131,12 @@ impl Sender {
         let mut has_input = true;
         loop {
             self.refresh().await?;
+            if let Some(transaction) = &mut self.transaction {
+                let partitions = self.queues.keys().copied();
+                transaction
+                    .add(&mut self.client, &self.sending.topic, partitions)
+                    .await?;
+            }
             self.dispatch(!has_input)?;
             if !has_input && self.queues.values().all(Queue::is_empty) {
                 return Ok(());
@@ -135,7 +156,7 @@ impl Sender {
                 }
                 () = sleep_until(ready_at) => {}
                 _ = interrupt.recv() => {
-                    if !has_input {
+                    if !has_input || self.transaction.is_some() {
                         bail!("interrupted");
                     }
                     // What was read is still sent; a second Ctrl-C ends that too.
@@ -143,6 +164,16 @@ impl Sender {
                 }
             }
         }
+    }
+
+    /// Commits the transaction after a run that went well, and aborts it after any other. `None` if there is none.
+    pub(super) async fn end_transaction(&mut self, run: &Result<()>) -> Option<Result<()>> {
+        Some(
+            self.transaction
+                .as_ref()?
+                .end(&mut self.client, run.is_ok())
+                .await,
+        )
     }
 
     pub(crate) fn into_summary(self) -> Summary {
@@ -308,6 +339,7 @@ impl Sender {
         let topic = self.metadata.topics.get(&self.sending.topic);
         let target = Target {
             link: Arc::clone(link),
+            transactional_id: self.transaction.as_ref().map(|it| it.id.clone()),
             topic: self.sending.topic.clone(),
             topic_id: topic.map(|topic| topic.id).unwrap_or_default(),
             acks: self.sending.acks,
@@ -371,13 +403,20 @@ impl Sender {
             ErrorCode::MessageTooLarge
             | ErrorCode::RecordListTooLarge
             | ErrorCode::InvalidRecord
-            | ErrorCode::InvalidTimestamp => {
+            | ErrorCode::InvalidTimestamp
+                if self.transaction.is_none() =>
+            {
                 let records = queue.refused().unwrap_or_default();
                 self.summary.refused(records, &text());
                 source.refused(&text())?;
             }
             code if code.is_retriable() => self.retry(partition, &text(), now)?,
-            _ => bail!("partition {partition}: {}", text()),
+            code => {
+                if self.transaction.is_some() {
+                    check_fenced(code)?;
+                }
+                bail!("partition {partition}: {}", text());
+            }
         }
         Ok(())
     }

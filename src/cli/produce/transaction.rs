@@ -1,0 +1,119 @@
+//! The one transaction that holds all records of a run.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use ottla_storage::{ProducerEpoch, ProducerId};
+
+use crate::cli::client::Client;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,
+};
+use crate::wire::messages::end_txn::EndTxnRequest;
+use crate::wire::messages::init_producer_id::InitProducerIdRequest;
+
+/// What the user asks of it.
+#[derive(Clone, Debug)]
+pub(crate) struct Terms {
+    pub(crate) id: String,
+    pub(crate) timeout: Duration,
+}
+
+#[derive(Debug)]
+pub(super) struct Transaction {
+    pub(super) id: String,
+    pub(super) producer: (ProducerId, ProducerEpoch),
+    /// The partitions that the coordinator knows of.
+    added: BTreeSet<i32>,
+}
+
+impl Transaction {
+    /// Takes the transactional id over, which aborts what an earlier producer has left open.
+    pub(super) async fn begin(client: &mut Client, Terms { id, timeout }: Terms) -> Result<Self> {
+        let request = InitProducerIdRequest {
+            transactional_id: Some(id.as_str().into()),
+            transaction_timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
+            ..InitProducerIdRequest::default()
+        };
+        let answer = client.call_coordinator(&id, &request).await?;
+        let response = answer.decode()?;
+        if response.error_code == ErrorCode::InvalidTransactionTimeout {
+            bail!(
+                "--transaction-timeout must be between 1 ms and the brokers' transaction.max.timeout.ms"
+            );
+        }
+        answer.check(response.error_code)?;
+        let producer = ProducerId::from_wire(response.producer_id)
+            .zip(ProducerEpoch::from_wire(response.producer_epoch));
+        Ok(Self {
+            producer: producer.context("the coordinator named no producer")?,
+            added: BTreeSet::new(),
+            id,
+        })
+    }
+
+    /// Tells the coordinator of those partitions that are new.
+    pub(super) async fn add(
+        &mut self,
+        client: &mut Client,
+        topic: &str,
+        partitions: impl Iterator<Item = i32>,
+    ) -> Result<()> {
+        let partitions: Vec<_> = partitions.filter(|it| !self.added.contains(it)).collect();
+        if partitions.is_empty() {
+            return Ok(());
+        }
+        self.added.extend(&partitions);
+        let request = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: self.id.as_str().into(),
+            v3_and_below_producer_id: self.producer.0.get(),
+            v3_and_below_producer_epoch: self.producer.1.get(),
+            v3_and_below_topics: vec![AddPartitionsToTxnTopic {
+                name: topic.into(),
+                partitions,
+            }],
+            ..AddPartitionsToTxnRequest::default()
+        };
+        let answer = client.call_coordinator(&self.id, &request).await?;
+        let topics = answer.decode()?.results_by_topic_v3_and_below;
+        let partitions = topics.iter().flat_map(|topic| &topic.results_by_partition);
+        let mut codes = partitions.map(|it| it.partition_error_code);
+        let code = codes.find(|code| code.is_error() && *code != ErrorCode::OperationNotAttempted);
+        let code = code.unwrap_or_default();
+        check_fenced(code)?;
+        Ok(answer.check(code)?)
+    }
+
+    /// Commits or aborts. Without records there is nothing to end.
+    pub(super) async fn end(&self, client: &mut Client, is_commit: bool) -> Result<()> {
+        if self.added.is_empty() {
+            return Ok(());
+        }
+        let request = EndTxnRequest {
+            transactional_id: self.id.as_str().into(),
+            producer_id: self.producer.0.get(),
+            producer_epoch: self.producer.1.get(),
+            committed: is_commit,
+        };
+        let answer = client.call_coordinator(&self.id, &request).await;
+        let answer = answer.context(
+            "it is not known whether the transaction was committed; `ottla txn describe` tells",
+        )?;
+        let code = answer.decode()?.error_code;
+        check_fenced(code).context("the transaction was not committed")?;
+        Ok(answer.check(code)?)
+    }
+}
+
+/// An error that says why, if the code says that this producer's epoch is over.
+pub(super) fn check_fenced(code: ErrorCode) -> Result<()> {
+    match code {
+        ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => Err(anyhow!(
+            "it took longer than --transaction-timeout, or another producer has taken the transactional id ({})",
+            code.name()
+        )),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,27 @@
+//! `ottla txn`: transactions as their coordinators know them, and those that no coordinator knows.
+
+mod abort;
+mod describe;
+mod hanging;
+mod list;
+
+use anyhow::Result;
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum Command {
+    /// List transactional ids, or find transactions that hang
+    #[command(visible_alias = "ls")]
+    List(list::Options),
+    /// Show the producer of a transactional id, and its last transaction
+    Describe(describe::Options),
+    /// Abort the open transaction of an id, or one that hangs in a partition
+    Abort(abort::Options),
+}
+
+pub(super) async fn run(command: Command) -> Result<()> {
+    match command {
+        Command::List(options) => list::run(options).await,
+        Command::Describe(options) => describe::run(options).await,
+        Command::Abort(options) => abort::run(options).await,
+    }
+}

@@ -1,0 +1,202 @@
+//! `ottla txn abort`: through the coordinator, or with a marker of its own where no coordinator knows the transaction.
+//!
+//! A marker is never written into a transaction that its coordinator knows: the rest of it could still be committed.
+
+use std::io::{self, Write};
+
+use anyhow::{Context as _, Result, bail};
+use serde::Serialize;
+
+use super::describe::describe;
+use super::hanging::owners;
+use crate::cli::client::{Client, ClientError, Metadata, Topics};
+use crate::cli::output::{Report, Table, print, printable};
+use crate::cli::producer::{self, Producer};
+use crate::cli::{Reporting, confirm};
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::init_producer_id::InitProducerIdRequest;
+use crate::wire::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
+};
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Options {
+    /// The transactional id whose open transaction is aborted; its producer is fenced
+    #[arg(
+        value_name = "ID",
+        required_unless_present = "topic",
+        conflicts_with = "topic"
+    )]
+    id: Option<String>,
+    /// The topic of a hanging transaction, as `ottla txn list --hanging` shows it
+    #[arg(long, value_name = "TOPIC", requires_all = ["partition", "start_offset"])]
+    topic: Option<String>,
+    /// Its partition
+    #[arg(short, long, value_name = "N", requires = "topic")]
+    partition: Option<i32>,
+    /// Its first offset
+    #[arg(long, value_name = "OFFSET", requires = "topic")]
+    start_offset: Option<i64>,
+    /// Do not ask
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Debug, Serialize)]
+struct Outcome {
+    /// A transactional id, or `TOPIC-PARTITION@OFFSET`.
+    transaction: String,
+    /// `fenced` for an id, `aborted` for a hanging transaction, or `none-open`.
+    status: &'static str,
+}
+
+impl Report for Outcome {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut table = Table::new(&["TRANSACTION", "STATUS"]);
+        table.row([&self.transaction, &self.status]);
+        table.write(out)
+    }
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let mut client = options.reporting.connect.client()?;
+    let place = options
+        .topic
+        .as_ref()
+        .zip(options.partition.zip(options.start_offset));
+    let outcome = match (&options.id, place) {
+        (Some(id), _) => fence(&mut client, id, options.yes).await?,
+        (None, Some((topic, place))) => {
+            abort_hanging(&mut client, topic, place, options.yes).await?
+        }
+        (None, None) => {
+            bail!("name a transactional id, or --topic, --partition and --start-offset")
+        }
+    };
+    print(&outcome, options.reporting.format())
+}
+
+fn confirm(question: &str, is_sure: bool) -> Result<()> {
+    if is_sure {
+        Ok(())
+    } else {
+        confirm::ask(question, "nothing was aborted")
+    }
+}
+
+/// Takes the id over, as a new producer would.
+async fn fence(client: &mut Client, id: &str, is_sure: bool) -> Result<Outcome> {
+    let outcome = |status| Outcome {
+        transaction: id.to_owned(),
+        status,
+    };
+    let described = describe(client, id).await?;
+    if described.state != "Ongoing" {
+        return Ok(outcome("none-open"));
+    }
+    confirm(
+        &format!(
+            "Abort the open transaction of {}, and fence its producer?",
+            printable(id)
+        ),
+        is_sure,
+    )?;
+    let request = InitProducerIdRequest {
+        transactional_id: Some(id.into()),
+        transaction_timeout_ms: described.timeout_ms,
+        ..InitProducerIdRequest::default()
+    };
+    let answer = client.call_coordinator(id, &request).await?;
+    answer.check(answer.decode()?.error_code)?;
+    Ok(outcome("fenced"))
+}
+
+async fn abort_hanging(
+    client: &mut Client,
+    topic: &String,
+    (partition, start): (i32, i64),
+    is_sure: bool,
+) -> Result<Outcome> {
+    let names = std::slice::from_ref(topic);
+    let transaction = format!("{topic}-{partition}@{start}");
+    let find = async |client: &mut Client| {
+        let producers = producer::list(client, names, Some(partition)).await?;
+        let found = producers
+            .into_iter()
+            .find(|one| one.start_offset == Some(start));
+        found.with_context(|| format!("no open transaction begins at {transaction}; `ottla producer list {topic}` shows where they do"))
+    };
+    let open = find(client).await?;
+    if let Some(Some(id)) = owners(client, &[open]).await?.pop() {
+        bail!(
+            "{transaction} does not hang: its coordinator knows it; `ottla txn abort {}` aborts all of it",
+            printable(&id)
+        );
+    }
+    confirm(
+        &format!("Abort the hanging transaction at {transaction}?"),
+        is_sure,
+    )?;
+    // Its coordinator may have ended it just before it was asked.
+    let open = find(client).await?;
+    let write =
+        async |client: &Client, metadata: &Metadata| write_marker(client, metadata, &open).await;
+    client
+        .ask_brokers(
+            Topics::Named {
+                names,
+                may_create: false,
+            },
+            write,
+        )
+        .await?;
+    Ok(Outcome {
+        transaction,
+        status: "aborted",
+    })
+}
+
+async fn write_marker(
+    client: &Client,
+    metadata: &Metadata,
+    open: &Producer,
+) -> Result<(), ClientError> {
+    let refused = |code| ClientError::Partition {
+        topic: open.topic.clone(),
+        partition: open.partition,
+        code,
+    };
+    let partition = metadata
+        .existing(&open.topic)?
+        .partitions
+        .get(&open.partition);
+    let leader = partition
+        .and_then(|it| it.leader)
+        .ok_or_else(|| refused(ErrorCode::LeaderNotAvailable))?;
+    let markers = vec![WritableTxnMarker {
+        producer_id: open.id,
+        producer_epoch: i16::try_from(open.epoch).unwrap_or(-1),
+        transaction_result: false,
+        topics: vec![WritableTxnMarkerTopic {
+            name: open.topic.as_str().into(),
+            partition_indexes: vec![open.partition],
+        }],
+        // A higher one would fence the coordinator.
+        coordinator_epoch: open.coordinator_epoch.unwrap_or(0),
+        transaction_version: 0,
+    }];
+    let answer = client
+        .broker(leader)?
+        .call(&WriteTxnMarkersRequest { markers })
+        .await?;
+    let response = answer.decode()?;
+    let topics = response.markers.iter().flat_map(|marker| &marker.topics);
+    let mut codes = topics
+        .flat_map(|topic| &topic.partitions)
+        .map(|it| it.error_code);
+    codes
+        .find(|code| code.is_error())
+        .map_or(Ok(()), |code| Err(refused(code)))
+}

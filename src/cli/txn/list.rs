@@ -1,0 +1,118 @@
+//! `ottla txn list`: every broker names the transactional ids that it coordinates.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use anyhow::Result;
+use serde::Serialize;
+
+use super::hanging;
+use crate::cli::Reporting;
+use crate::cli::client::{Client, ClientError, Metadata, Topics};
+use crate::cli::output::{Report, Table, print};
+use crate::cli::producer::Producers;
+use crate::cli::value::{duration, one_of};
+use crate::wire::messages::list_transactions::ListTransactionsRequest;
+
+/// The states that transactional ids can be in, as brokers spell them.
+const STATES: &[&str] = &[
+    "Empty",
+    "Ongoing",
+    "PrepareCommit",
+    "PrepareAbort",
+    "CompleteCommit",
+    "CompleteAbort",
+];
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Options {
+    /// Only ids in these states, such as Ongoing
+    #[arg(long, value_name = "STATE,...", value_delimiter = ',', value_parser = |text: &str| one_of(STATES, text))]
+    state: Vec<&'static str>,
+    /// Only ids whose last transaction began longer ago than this
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    older_than: Option<Duration>,
+    /// List instead the transactions that are open in a partition and that no coordinator will end
+    #[arg(long, conflicts_with_all = ["state", "older_than"])]
+    hanging: bool,
+    /// Look for them in these topics only [default: all]
+    #[arg(
+        long,
+        value_name = "TOPIC,...",
+        value_delimiter = ',',
+        requires = "hanging"
+    )]
+    topic: Vec<String>,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Debug, Serialize)]
+struct List {
+    transactions: Vec<Listed>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Listed {
+    pub(super) transactional_id: String,
+    state: String,
+    pub(super) producer_id: i64,
+    coordinator: i32,
+}
+
+impl Report for List {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut table = Table::new(&["TRANSACTIONAL-ID", "STATE", "PRODUCER", "COORDINATOR"]);
+        for one in &self.transactions {
+            table.row([
+                &one.transactional_id,
+                &one.state,
+                &one.producer_id,
+                &one.coordinator,
+            ]);
+        }
+        table.write(out)
+    }
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let mut client = options.reporting.connect.client()?;
+    let format = options.reporting.format();
+    if options.hanging {
+        let producers = hanging::find(&mut client, &options.topic).await?;
+        return print(&Producers { producers }, format);
+    }
+    let millis = |age: Duration| i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
+    let request = ListTransactionsRequest {
+        state_filters: options.state.iter().map(|&one| one.into()).collect(),
+        duration_filter: options.older_than.map_or(-1, millis),
+        ..ListTransactionsRequest::default()
+    };
+    let transactions = list(&mut client, &request).await?;
+    print(&List { transactions }, format)
+}
+
+/// What all brokers answer, by name.
+pub(super) async fn list(
+    client: &mut Client,
+    request: &ListTransactionsRequest<'_>,
+) -> Result<Vec<Listed>, ClientError> {
+    let ask = async |client: &Client, metadata: &Metadata| {
+        let mut all = Vec::new();
+        for &broker in metadata.brokers.keys() {
+            let answer = client.broker(broker)?.call(request).await?;
+            let response = answer.decode()?;
+            answer.check(response.error_code)?;
+            all.extend(response.transaction_states.into_iter().map(|one| Listed {
+                transactional_id: one.transactional_id.into_owned(),
+                state: one.transaction_state.into_owned(),
+                producer_id: one.producer_id,
+                coordinator: broker,
+            }));
+        }
+        Ok(all)
+    };
+    let mut all = client.ask_brokers(Topics::NONE, ask).await?;
+    all.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+    Ok(all)
+}
