@@ -2,6 +2,7 @@
 
 import json
 import re
+import time
 
 from cases import ZERO
 from world import SERVED
@@ -10,14 +11,15 @@ KIND_OF = {
     "topicId": lambda id: id if id == ZERO else "<id>", "clusterId": "<cluster>", "port": "<port>",
     "errorMessage": lambda text: "<text>" if text else text, "message": lambda text: "<text>" if text else text,
     "batchIndexErrorMessage": lambda text: "<text>" if text else text,
-    "producerId": lambda id: id if id < 0 else "<producer>", "logDir": "<dir>",
+    "logDir": "<dir>",
     "totalBytes": lambda n: n if n < 0 else "<bytes>", "usableBytes": lambda n: n if n < 0 else "<bytes>",
     "sessionId": lambda id: "<session>" if id else id, "documentation": lambda text: "<text>" if text else text,
     "leaderEpoch": lambda n: n, "replicaDirectoryId": lambda id: id if id == ZERO else "<id>",
     "finalizedFeaturesEpoch": "<epoch>", "logAppendTimeMs": lambda n: n if n < 0 else "<time>",
     "memberId": lambda id: member(id), "leader": lambda id: member(id),
+    **dict.fromkeys(("timestamp", "lastTimestamp", "transactionStartTimeMs"), lambda ms: "<now>" if is_recent(ms) else ms),
 }
-NAMES = {"name", "topic", "topicName", "resourceName", "groupId", "group", "key"}
+NAMES = {"name", "topic", "topicName", "resourceName", "groupId", "group", "key", "transactionalId"}
 QUORUM = {"leaderEpoch", "highWatermark", "logEndOffset", "lastFetchTimestamp", "lastCaughtUpTimestamp"}
 
 
@@ -26,15 +28,22 @@ def member(id):
     return id if not isinstance(id, str) else re.sub(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}|^[A-Za-z0-9_-]{22}$", "<id>", id)
 
 
-def normal(value, api, name=""):
+def is_recent(ms):
+    return abs(ms / 1000 - time.time()) < 3600
+
+
+def normal(value, api, name="", producers=None):
+    """`producers` has the transactional ids of producer ids, by which these are told apart."""
     if isinstance(value, dict):
-        return {key: normal(inner, api, key) for key, inner in sorted(value.items())}
+        return {key: normal(inner, api, key, producers) for key, inner in sorted(value.items())}
     if isinstance(value, list):
         if api == 18 and name == "apiKeys":
             value = [one for one in value if one["apiKey"] in SERVED]
-        return sorted((normal(one, api) for one in value), key=lambda one: json.dumps(one, sort_keys=True))
+        return sorted((normal(one, api, "", producers) for one in value), key=lambda one: json.dumps(one, sort_keys=True))
     if api == 55 and name in QUORUM and value >= 0:
         return "<number>"
+    if name == "producerId" and value >= 0:
+        return f"<producer of {normal(producers[value], api, 'name')}>" if value in (producers or ()) else "<producer>"
     if name in NAMES and isinstance(value, str):
         # The version at the end: answers of several versions are kept as one where they are equal.
         return re.sub(r"(-\d+)+$|(?<=[._])\d+$|^\d+(?=y)", "", value)

@@ -5,7 +5,7 @@ import re
 
 EPOCH = "the first member of a group finds it in epoch 1, in Kafka 4.4 in epoch 2; only that it rises is promised"
 CASES = {
-    (18, "plain"): "ottla has feature levels of its own, and none of Kafka's",
+    (18, "plain"): "ottla has feature levels of its own, and of Kafka's only transaction.version",
     (0, "unknown codec"): "Kafka's UNKNOWN_SERVER_ERROR is a broker's fault; ottla says what is wrong with the batch",
     (0, "gzip that is none"): "Kafka's UNKNOWN_SERVER_ERROR is a broker's fault; ottla says what is wrong with the batch",
     (0, "sequence 0 again"): "the time of a duplicate is -1 as that of the first",
@@ -33,6 +33,16 @@ CASES = {
     (-1, "Metadata 1, array of -2"): "a negative length that is not -1 is refused everywhere",
     (-1, "Metadata 12, tag twice"): "tags must ascend, as the protocol says",
 }
+# The reason, and fields that ottla's answer has then. These must differ.
+ZOMBIE = "a fenced producer changes nothing (C4); in Kafka its InitProducerId aborts the transaction of its successor"
+NO_PRODUCER = "a transactional batch without a producer id or an epoch is invalid; Kafka appends the one and fences the other"
+EXACTLY = {
+    **{(22, f"a zombie's bump while open, version {version}: state"): (ZOMBIE, {"transactionState": "Ongoing", "producerEpoch": 1})
+       for version in (1, 2)},
+    (0, "in a transaction, no producer id"): (NO_PRODUCER, {"errorCode": 87}),
+    (0, "in a transaction, no epoch"): (NO_PRODUCER, {"errorCode": 87}),
+    (0, "in a transaction, first, retried"): (CASES[0, "sequence 0 again"], {"errorCode": 0, "baseOffset": 3, "logAppendTimeMs": -1}),
+}
 # Fields that do not matter to a client where the answer is otherwise the same.
 FIELDS = {
     "errorMessage": "texts: ottla has one where Kafka has none, or null for an empty one",
@@ -47,6 +57,10 @@ def reason(case, expected, found):
     key, _, label = case.split("/", 2)
     if (int(key), label) in CASES:
         return CASES[int(key), label]
+    if (int(key), label) in EXACTLY:
+        why, wanted = EXACTLY[int(key), label]
+        has = all(re.search(rf'"{field}": {json.dumps(value)}[,}}]', json.dumps(found)) for field, value in wanted.items())
+        return why if has else None
     fields = {field for field in differing(expected, found)}
     if fields and fields <= set(FIELDS):
         return "; ".join(FIELDS[field] for field in sorted(fields))
@@ -57,7 +71,9 @@ def differing(one, other, name=""):
     """The names of the innermost fields that differ."""
     if isinstance(one, dict) and isinstance(other, dict):
         for key in {*one, *other}:
-            if key in FIELDS and key in one and key in other and one[key] != other[key]:
+            if key in ("abortedTransactions", "logStartOffset") and not one.get("errorCode") and one.get(key) != other.get(key):
+                yield f"{key} of a partition without an error"
+            elif key in FIELDS and key in one and key in other and one[key] != other[key]:
                 yield key
             elif key not in one or key not in other:
                 yield f"{name}.{key}"
@@ -82,7 +98,6 @@ SECURED = {
     (1, "in another's session"): (OWN_SESSION, {70}),
     (1, "after another has closed it"): (OWN_SESSION, {0}),
     (1, "revoked while it waits"): ("a fetch that waits is judged again; Kafka hands out records that came after the ACL went", {0, 29}),
-    (10, "transaction"): ("there are no transactions yet, and this is the code at which every client gives up", {53}),
     (19, "the metadata's topic"): (FIRST, {29}),
     (33, "loggers"): (FIRST, {31}),
     (50, "named"): ("each refusal names the user that was asked for; Kafka's have empty names", {31}),

@@ -11,7 +11,8 @@ from broker import WORK
 SERVED = {18: (0, 5), 3: (0, 13), 0: (3, 13), 1: (4, 18), 2: (1, 11), 23: (2, 4), 19: (2, 7), 20: (1, 6), 37: (0, 3),
           21: (0, 2), 32: (1, 4), 44: (0, 1), 33: (0, 2), 60: (0, 2), 75: (0, 0), 22: (0, 5), 35: (1, 5), 55: (0, 2),
           10: (0, 6), 11: (0, 9), 14: (0, 5), 12: (0, 4), 13: (0, 5), 8: (2, 9), 9: (1, 9), 47: (0, 0), 16: (0, 5), 15: (0, 6),
-          42: (0, 2), 68: (0, 1), 69: (0, 1)}
+          42: (0, 2), 68: (0, 1), 69: (0, 1), 24: (0, 5), 25: (0, 4), 26: (0, 5), 27: (1, 2), 28: (0, 6), 65: (0, 0),
+          66: (0, 2), 61: (0, 0)}
 
 
 class World:
@@ -19,13 +20,19 @@ class World:
 
     def __init__(self, broker):
         self.broker, self.version, self.key, self.last, self.looks = broker, 0, 0, {}, []
+        #: Each producer id that was given, and the transactional id that got it.
+        self.producers = {}
         jars = f"{WORK}/java/classes:{WORK}/java/libs/*"
         self.process = subprocess.Popen(
             ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", jars, "ottla.interop.Wire",
              broker.bootstrap], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
     def ask(self, api, version, request):
-        return self.send({"api": api, "version": version, "request": request})
+        answer = self.send({"api": api, "version": version, "request": request})
+        if api == 22 and request["transactionalId"] and answer.get("response", {}).get("errorCode") == 0:
+            id, name = answer["response"]["producerId"], request["transactionalId"]
+            self.producers.setdefault(id, f"another of {name}" if name in self.producers.values() else name)
+        return answer
 
     def send(self, line):
         """The answer to a line as Wire.java describes them."""

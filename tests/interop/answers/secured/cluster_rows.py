@@ -39,10 +39,6 @@ def init_producer_id(stage: Stage, v: int) -> None:
     stage.everybody("idempotent", request)
     if v >= 3:
         stage.everybody("producer without epoch", {**request, "producerId": 5, "producerEpoch": -1})
-    # There are no transactions in ottla: only the refusals by ACLs are compared.
-    for id in ("seen-transaction", "hidden-transaction", ""):
-        stage.everybody(f"transactional id '{id}'", {**request, "transactionalId": id},
-                        lambda answer: answer if answer["errorCode"] in (31, 53) else "not by ACLs")
 
 
 def describe_cluster(stage: Stage, v: int) -> None:

@@ -70,10 +70,8 @@ def find_coordinator(stage: Stage, v: int) -> None:
 
     for keys in [BUSY + MISSING] if v >= 4 else [[key] for key in BUSY]:
         stage.everybody(f"group {keys[0]}", request(keys, 0))
-    if v:
-        # ottla has no coordinator of transactions, Kafka none at first.
-        stage.everybody("transaction", request(["seen-transaction"], 1),
-                        lambda answer: [{"errorCode": code if code in (29, 30, 31, 53) else 0} for code in values(answer, "errorCode")])
+        if v:
+            stage.everybody(f"transaction {keys[0]}", request(keys, 1))
 
 
 def join_group(stage: Stage, v: int) -> None:

@@ -102,11 +102,6 @@ def produce(stage: Stage, v: int) -> None:
     stage.everybody("acks 2", request(topics, batch(), acks=2), errors)
     if v < 13:
         stage.everybody("internal topic", request([{"name": "__consumer_offsets"}], batch()), errors)
-    # There are no transactions in ottla: the refusals by ACLs are compared, and that all others are refused too.
-    inside = request(topics[:2], batch(attributes=0x10, producer=4711, epoch=0, sequence=0))
-    for label, id in (("transactional", "seen-transaction"), ("transactional without an id", None)):
-        stage.everybody(label, {**inside, "transactionalId": id},
-                        lambda answer: [code if code in (0, 29, 53) else -1 for code in values(answer, "errorCode")])
     stage.note("written", stage.must(2, 7, offsets_request(names[:2])))
 
 
