@@ -7,14 +7,10 @@ use zip::ZipArchive;
 
 use crate::schema::{Field, Kind, Message, Struct, Versions, read_apis, read_data, read_headers};
 
-/// APIs of the reference that ottla does not serve yet; transactions will leave this list. Whatever a new
-/// Kafka adds has to be put here or into `src/wire/schema`.
+/// APIs of the reference that ottla does not serve. Whatever a new Kafka adds has to be put here or into
+/// `src/wire/schema`.
 const NOT_SERVED: &[&str] = &[
-    "AddOffsetsToTxn",
-    "AddPartitionsToTxn",
     "AddRaftVoter",
-    "AlterPartitionReassignments",
-    "AlterReplicaLogDirs",
     "AlterShareGroupOffsets",
     "BeginQuorumEpoch",
     "ControlledShutdown",
@@ -23,19 +19,14 @@ const NOT_SERVED: &[&str] = &[
     "DeleteShareGroupOffsets",
     "DeleteShareGroupState",
     "DescribeDelegationToken",
-    "DescribeProducers",
     "DescribeShareGroupOffsets",
-    "DescribeTransactions",
     "EndQuorumEpoch",
-    "EndTxn",
     "Envelope",
     "ExpireDelegationToken",
     "FetchSnapshot",
     "GetTelemetrySubscriptions",
     "InitializeShareGroupState",
     "LeaderAndIsr",
-    "ListPartitionReassignments",
-    "ListTransactions",
     "PushTelemetry",
     "ReadShareGroupState",
     "ReadShareGroupStateSummary",
@@ -49,16 +40,14 @@ const NOT_SERVED: &[&str] = &[
     "StreamsGroupDescribe",
     "StreamsGroupHeartbeat",
     "StreamsGroupTopologyDescriptionUpdate",
-    "TxnOffsetCommit",
     "UnregisterController",
     "UpdateMetadata",
     "UpdateRaftVoter",
     "Vote",
     "WriteShareGroupState",
-    "WriteTxnMarkers",
 ];
 
-/// Records of the reference's coordinator that ottla does not write: those of share groups and of streams groups.
+/// Records of the reference's coordinators that ottla does not write: those of share groups and of streams groups.
 const NOT_WRITTEN: &[&str] = &["ShareGroup", "StreamsGroup"];
 
 /// The oldest version of Produce that we describe; Kafka removed 0-2 and answers them by closing the connection.
@@ -71,8 +60,12 @@ impl Jar {
         Self::of_variable("OTTLA_KAFKA_CLIENTS_JAR")
     }
 
-    fn of_coordinator() -> Self {
-        Self::of_variable("OTTLA_KAFKA_GROUP_COORDINATOR_JAR")
+    fn of_coordinators() -> [Self; 2] {
+        [
+            "OTTLA_KAFKA_GROUP_COORDINATOR_JAR",
+            "OTTLA_KAFKA_TRANSACTION_COORDINATOR_JAR",
+        ]
+        .map(Self::of_variable)
     }
 
     fn of_variable(variable: &str) -> Self {
@@ -176,10 +169,14 @@ fn both_headers_are_the_jars() {
 
 #[test]
 fn every_record_is_the_coordinators() {
-    let mut jar = Jar::of_coordinator();
+    let mut jars = Jar::of_coordinators();
     let mut ours = Vec::new();
     for data in read_data(&schema_directory()) {
         let Some(record) = data.record else { continue };
+        let jar = jars
+            .iter_mut()
+            .find(|jar| jar.names("Key").contains(&data.name))
+            .unwrap_or_else(|| panic!("no coordinator has {}", data.name));
         for (message, kind) in data.messages.iter().zip(["key", "value"]) {
             let theirs = jar.message(&message.root().name);
             assert_eq!(theirs["apiKey"], record, "{}", data.name);
@@ -194,7 +191,8 @@ fn every_record_is_the_coordinators() {
         ours.push(data.name);
     }
     ours.sort();
-    let mut theirs = jar.names("Key");
+    let mut theirs: Vec<_> = jars.iter().flat_map(|jar| jar.names("Key")).collect();
+    theirs.sort();
     theirs.retain(|name| !NOT_WRITTEN.iter().any(|other| name.starts_with(other)));
     assert_eq!(ours, theirs);
 }
@@ -246,7 +244,7 @@ impl Comparison<'_> {
         let theirs = theirs.as_array().unwrap().iter();
         // Fields of versions that are gone are of no interest.
         let theirs: Vec<_> = theirs
-            .filter(|field| clipped(&field["versions"], within).is_some())
+            .filter(|field| clipped(versions_of(field), within).is_some())
             .collect();
         let names: Vec<_> = theirs
             .iter()
@@ -265,7 +263,7 @@ impl Comparison<'_> {
     fn field(&self, field: &Field, theirs: &Value, within: Versions, at: &str) {
         assert_eq!(
             Some(field.versions),
-            clipped(&theirs["versions"], within),
+            clipped(versions_of(theirs), within),
             "{at}: versions"
         );
         let nullable = clipped(&theirs["nullableVersions"], field.versions);
@@ -326,6 +324,11 @@ impl Comparison<'_> {
         let common = self.theirs["commonStructs"].as_array().unwrap();
         &common.iter().find(|common| common["name"] == name).unwrap()["fields"]
     }
+}
+
+/// A tagged field may leave out its versions: they are those of its tag.
+fn versions_of(field: &Value) -> &Value {
+    field.get("versions").unwrap_or(&field["taggedVersions"])
 }
 
 /// "3+", "0-4", "7"; nothing for "none" and where the key is missing.

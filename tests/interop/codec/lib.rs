@@ -1,5 +1,5 @@
-//! The kafka-clients and kafka-group-coordinator jars as the reference of the codec: the schemas that they ship and their
-//! classes.
+//! The jars of Kafka's clients and of its group and transaction coordinators as the reference of the codec: the schemas that
+//! they ship and their classes.
 //!
 //! Tests only; `run` finds the jars and sets the variables that they read.
 #![cfg(test)]

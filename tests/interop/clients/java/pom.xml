@@ -12,10 +12,21 @@
       <artifactId>kafka-clients</artifactId>
       <version>${kafka}</version>
     </dependency>
-    <!-- Its messages only, for tests/interop/codec. -->
+    <!-- The messages of these two only, for tests/interop/codec. -->
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-group-coordinator</artifactId>
+      <version>${kafka}</version>
+      <exclusions>
+        <exclusion>
+          <groupId>*</groupId>
+          <artifactId>*</artifactId>
+        </exclusion>
+      </exclusions>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-transaction-coordinator</artifactId>
       <version>${kafka}</version>
       <exclusions>
         <exclusion>

@@ -58,9 +58,13 @@ public final class Recode {
     }
 
     private static ApiMessage data(String name) throws ReflectiveOperationException {
-        boolean isOfClients = name.startsWith("ConsumerProtocol");
-        String where = isOfClients ? "org.apache.kafka.common.message." : "org.apache.kafka.coordinator.group.generated.";
-        return (ApiMessage) Class.forName(where + name).getConstructor().newInstance();
+        String where = "coordinator.group.generated.";
+        if (name.startsWith("ConsumerProtocol")) {
+            where = "common.message.";
+        } else if (name.startsWith("TransactionLog")) {
+            where = "coordinator.transaction.generated.";
+        }
+        return (ApiMessage) Class.forName("org.apache.kafka." + where + name).getConstructor().newInstance();
     }
 
     private static String recode(ApiMessage message, short version, String hex) {
@@ -98,10 +102,16 @@ public final class Recode {
     private static String records() {
         var out = new StringBuilder();
         for (CoordinatorRecordType type : CoordinatorRecordType.values()) {
-            out.append(type.id()).append(' ').append(type.newRecordKey().getClass().getSimpleName()).append(' ');
-            out.append(type.newRecordValue().getClass().getSimpleName()).append(' ');
-            out.append(type.lowestSupportedVersion()).append(' ').append(type.highestSupportedVersion()).append('\n');
+            out.append(record(type.id(), type.newRecordKey(), type.newRecordValue()));
+        }
+        for (var type : org.apache.kafka.coordinator.transaction.generated.CoordinatorRecordType.values()) {
+            out.append(record(type.id(), type.newRecordKey(), type.newRecordValue()));
         }
         return out.toString();
+    }
+
+    private static String record(short type, ApiMessage key, ApiMessage value) {
+        return type + " " + key.getClass().getSimpleName() + " " + value.getClass().getSimpleName() + " "
+            + value.lowestSupportedVersion() + " " + value.highestSupportedVersion() + "\n";
     }
 }
