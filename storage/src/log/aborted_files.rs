@@ -40,6 +40,11 @@ fn segments_below(view: &LogView, end: Offset) -> impl Iterator<Item = (Offset, 
     all.filter(|(base, end)| base < end)
 }
 
+/// Whether `view` or the files know of an aborted transaction.
+pub(super) fn are_in_use(home: &Home, view: &LogView) -> Result<bool, Fault> {
+    Ok(!view.transactions.aborted.is_empty() || is_flagged(home).map_err(Fault::of_call)?)
+}
+
 /// Makes the files in `home` say what `view` does, durably.
 pub(crate) fn save(home: &Home, view: &LogView) -> Result<(), Fault> {
     let aborted = &view.transactions.aborted;

@@ -114,6 +114,7 @@ impl PartitionLog {
         }
         segment.seal(growing.size, &growing.index);
         let sealed = Sealed {
+            is_retry: false,
             segment: Arc::clone(segment),
             index: growing.index,
             snapshot,
@@ -129,6 +130,8 @@ struct Sealed {
     index: SegmentIndex,
     /// The log up to the segment's end, and its producers there.
     snapshot: (LogView, Vec<u8>),
+    /// Later jobs may have run since the first try.
+    is_retry: bool,
 }
 
 impl Sealed {
@@ -147,7 +150,11 @@ impl Sealed {
             // Without its files the segment keeps its index in memory, and recovery makes new ones (S8).
             Err(fault) => {
                 if fault.is_passing() {
-                    log.post_again(move |directory, log| self.finish(directory, log));
+                    let retry = Self {
+                        is_retry: true,
+                        ..self
+                    };
+                    log.post_again(move |directory, log| retry.finish(directory, log));
                 }
                 directory.handle(fault);
             }
@@ -158,9 +165,12 @@ impl Sealed {
         let home = self.segment.home();
         write_index_files(home, self.segment.base(), &self.index)?;
         let (view, bytes) = &self.snapshot;
-        // The names of a segment that was cleaned meanwhile are its copy's. An earlier snapshot does as well.
-        let is_outdated = view.segments.iter().any(|segment| segment.is_disowned());
-        if !is_outdated || view.transactions.aborted.is_empty() {
+        // Out of order, this view would overwrite what later jobs have saved of aborted transactions, or vouch for a swap that has not
+        // happened. An earlier snapshot does as well.
+        let is_out_of_order = self.is_retry
+            || log.has_retries()
+            || view.segments.iter().any(|segment| segment.is_disowned());
+        if !is_out_of_order || !super::aborted_files::are_in_use(home, view)? {
             files::write_snapshot(home, view, bytes)?;
         }
         log.names_changed();

@@ -329,3 +329,34 @@ fn r7_s8_consumers_see_the_committed_records_and_no_others() {
     let cleaned: usize = (0..seeds.unwrap_or(100)).map(history).sum();
     assert!(cleaned > 0);
 }
+
+/// The files of a roll found no descriptor and were written a second later, after those of the next roll. They took away the
+/// sign that the log has aborted transactions, and after a restart consumers got the aborted record.
+#[test]
+fn s8_a_roll_whose_files_come_late_forgets_no_aborted_transaction() {
+    let (disk, config) = (SimDisk::new(), config());
+    let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+    let mut log = bench.create(key(0), &config).unwrap();
+    let roll = |log: &mut PartitionLog, producer| {
+        // A little more than a segment holds.
+        for sequence in 0..15 {
+            take(log, producer, Step::Plain(0, sequence), "k").unwrap();
+        }
+    };
+    roll(&mut log, 1);
+    disk.spend_descriptors(true);
+    bench.dir.run_pending();
+    disk.spend_descriptors(false);
+    take(&mut log, 2, Step::Data(0, 0, V1, Some(u32::MAX)), "k").unwrap();
+    take(&mut log, 2, Step::Marker(0, 0, V1, false), "k").unwrap();
+    roll(&mut log, 3);
+    bench.settle();
+    let (expected, _) = by_markers(&log);
+    disk.kill();
+
+    let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+    bench.recover(&config);
+    let mut log = bench.create(key(0), &config).unwrap();
+    log.note_high_watermark(log.log_end());
+    assert_eq!(read_committed(&log, 1 << 20), expected);
+}
