@@ -74,11 +74,11 @@ pub struct Learned {
     pub(crate) is_follower: Cell<bool>,
     /// How many more of its fetches are expected to need the disk.
     pub(crate) cold_fetches: Cell<u8>,
-    /// For each partition, the first batch of a transaction that the client was told to send again.
+    /// For each partition, the first batch of a transaction, until it is in the log or refused for good.
     pub(crate) first_unsent: RefCell<BTreeMap<ReplicaKey, Unsent>>,
 }
 
-/// A batch that could not be verified.
+/// A batch that may have to be sent again.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Unsent {
     /// In another leader epoch it may have been sent again to another broker.
@@ -180,7 +180,8 @@ impl Context {
 
     /// How long the client must wait after this response.
     fn throttle(&self) -> Option<Duration> {
-        if self.api == ApiKey::Fetch && self.connection.learned.is_follower.get() {
+        let is_replication = self.api == ApiKey::Fetch && self.connection.learned.is_follower.get();
+        if is_replication || self.api == ApiKey::WriteTxnMarkers {
             return None;
         }
         // The time of this request is known only once it has left: it counts for the next.

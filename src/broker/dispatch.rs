@@ -90,7 +90,7 @@ impl Service for Dispatcher {
         self.broker
             .metrics
             .count(kind, served, peer, client_id.as_deref());
-        if matches!(kind, RequestKind::Api(_)) {
+        if matches!(kind, RequestKind::Api(api) if api != ApiKey::WriteTxnMarkers) {
             let meter = Meter {
                 broker: &self.broker,
                 connection: &self.connection,

@@ -441,6 +441,7 @@ fn answer(cx: &Context, plan: &Plan, wait: &Wait) -> Reply {
                 Err(error) => failed(part.partition, &error),
             },
         };
+        transaction::answered(cx, part, response.error_code);
         if response.error_code == ErrorCode::NotLeaderOrFollower {
             response.current_leader = current_leader(cx, &image, plan, part, &mut leaders);
         }

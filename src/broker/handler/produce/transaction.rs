@@ -1,7 +1,7 @@
 //! The batches of a produce request that belong to a transaction: those that begin it in their partition are verified first.
 //!
-//! Later requests of the connection wait, so batches keep their order. If a first batch has to be sent again, the ones behind it
-//! are refused: a log that does not know the producer would take any sequence, and the first batch would be lost.
+//! Later requests of the connection wait, so batches keep their order. If a first batch has to be sent again, so have the ones
+//! behind it: a log that does not know the producer would take any sequence, and the first batch would be out of order for ever.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -67,9 +67,12 @@ pub(super) fn is_verified(plan: &Plan) -> bool {
     let Some(claim) = &plan.claim else {
         return true;
     };
-    plan.parts.iter().filter_map(transactional).all(|(replica, _)| {
-        matches!(&**replica.view(), View::Led(led) if led.log.has_open_transaction(claim.producer, claim.epoch))
-    })
+    let mut batches = plan.parts.iter().filter_map(transactional);
+    batches.all(|(replica, _)| is_open(replica, claim))
+}
+
+fn is_open(replica: &Replica, claim: &Claim) -> bool {
+    matches!(&**replica.view(), View::Led(led) if led.log.has_open_transaction(claim.producer, claim.epoch))
 }
 
 /// Gives each transactional batch what its log will ask for, or refuses it.
@@ -80,11 +83,17 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan) {
         let Some((replica, sequence)) = transactional(part) else {
             continue;
         };
-        let (key, topic) = (replica.key(), replica.topic().clone());
-        let verification = match begin_verification(cx, replica, claim).await {
+        let (replica, topic) = (replica.clone(), replica.topic().clone());
+        let verification = match begin_verification(cx, &replica, claim).await {
             Ok(verification) => verification,
             Err(code) => {
-                part.target = Err(code);
+                // A log that takes long to open: producers do not know the consumers' code for that.
+                let is_opening = code == ErrorCode::OffsetNotAvailable;
+                part.target = Err(if is_opening {
+                    ErrorCode::NotEnoughReplicas
+                } else {
+                    code
+                });
                 continue;
             }
         };
@@ -98,29 +107,34 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan) {
                 topic,
                 partition: part.partition,
             };
-            asked.push((part, of, key, unsent));
+            asked.push((part, of, replica, unsent));
         }
     }
     let partitions: BTreeSet<_> = asked.iter().map(|(_, of, ..)| of.clone()).collect();
     let refusals = confirm(&cx.broker, claim, &partitions).await;
     let mut first_unsent = cx.connection.learned.first_unsent.borrow_mut();
-    for (part, of, key, unsent) in asked {
-        let earlier = first_unsent.remove(&key);
-        let earlier =
-            earlier.filter(|it| it.writer == unsent.writer && it.sequence < unsent.sequence);
-        let refusal = refusals.get(&of).copied();
-        let is_sent_again = matches!(refusal, Some(Unverified::NoAnswer | Unverified::Concurrent));
-        first_unsent.extend(
-            earlier
-                .or_else(|| is_sent_again.then_some(unsent))
-                .map(|it| (key, it)),
-        );
-        if let Some(code) = refusal
-            .map(|why| code(cx, why))
-            .or_else(|| earlier.map(|_| ErrorCode::OutOfOrderSequenceNumber))
-        {
-            part.target = Err(code);
+    for (part, of, replica, unsent) in asked {
+        if let Some(why) = refusals.get(&of) {
+            part.target = Err(code(cx, *why));
         }
+        if part.target.as_ref().is_err_and(|code| !code.is_retriable()) {
+            first_unsent.remove(&replica.key());
+            continue;
+        }
+        let first = first_unsent.entry(replica.key()).or_insert(unsent);
+        if first.writer != unsent.writer || first.sequence >= unsent.sequence {
+            *first = unsent;
+        } else if !is_open(&replica, claim) {
+            part.target = Err(ErrorCode::NotEnoughReplicas);
+        }
+    }
+}
+
+/// A batch is answered with `code`. Unless the client sends it again, nothing has to wait for it any more.
+pub(super) fn answered(cx: &Context, part: &Part, code: ErrorCode) {
+    if let Some((replica, _)) = transactional(part).filter(|_| !code.is_retriable()) {
+        let first_unsent = &cx.connection.learned.first_unsent;
+        first_unsent.borrow_mut().remove(&replica.key());
     }
 }
 
