@@ -9,14 +9,32 @@ pub use sender::send_markers;
 pub(crate) use verify::{Claim, Unverified, begin_verification, confirm};
 
 use super::Broker;
+use crate::config::min_insync_replicas;
 use crate::coordinator::core::Unserved;
 use crate::coordinator::transaction::request::{Operation, Request, Response, TxnError};
-use crate::metadata::MetadataImage;
 use crate::metadata::record::TRANSACTIONS_SINCE;
+use crate::metadata::{MetadataImage, PartitionIndex, TRANSACTION_TOPIC};
 
 /// Whether every broker of the cluster knows transactions.
 pub(crate) fn are_enabled(image: &MetadataImage) -> bool {
     image.feature_level() >= TRANSACTIONS_SINCE
+}
+
+/// Whether a partition that this broker leads has too few replicas in sync to commit anything. What would wait for that is refused
+/// at once: the requests of other transactions share its connection.
+fn lacks_replicas(broker: &Broker, topic: &str, partition: PartitionIndex) -> bool {
+    let image = broker.metadata.load();
+    let Some(topic) = image.topics().by_name(topic) else {
+        return false;
+    };
+    topic.partition(partition).is_some_and(|state| {
+        let replicas = state.replicas.len();
+        let minimum = || {
+            let layers = broker.config_layers(&image, image.topic_overrides(topic.id()));
+            min_insync_replicas(&layers).of(replicas).min(replicas)
+        };
+        state.leader == Some(broker.id) && state.isr.len() < replicas && state.isr.len() < minimum()
+    })
 }
 
 /// Asks the coordinator of a transactional id, if that is this broker. The caller has seen to it that the client may.
@@ -26,6 +44,11 @@ pub(crate) async fn ask(broker: &Broker, id: &str, mut operation: Operation) -> 
     }
     let located = broker.transactions.locate(&broker.metadata.load(), id);
     let (partition, _) = located.ok_or(Unserved::NotCoordinator)?;
+    if !matches!(operation, Operation::Describe)
+        && lacks_replicas(broker, TRANSACTION_TOPIC, partition)
+    {
+        return Err(Unserved::NotAvailable.into());
+    }
     let submit = |operation| {
         broker
             .transactions

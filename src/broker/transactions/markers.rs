@@ -51,6 +51,9 @@ pub(crate) async fn write_markers(
             PartitionIndex::from_wire(of.partition).filter(|_| *of.topic == *GROUP_TOPIC);
         begun.push(match (leader, of_groups) {
             (Err(code), _) => Begun::Refused(code),
+            (Ok(_), Some(index)) if super::lacks_replicas(broker, GROUP_TOPIC, index) => {
+                Begun::Refused(ErrorCode::NotEnoughReplicas)
+            }
             (Ok(_), Some(index)) => Begun::WithGroups(broker.coordinators.ask(index, *marker)),
             (Ok(replica), None) => {
                 submit(&replica, marker, &bytes, deadline, wait.ask(part)).await;
