@@ -209,7 +209,14 @@ impl Offsets {
             topic.is_some_and(|topic| image.topics().by_id(topic).is_none())
         };
         let gone = self.iter().filter(|(_, value)| is_gone(value));
-        gone.map(|(of, _)| of).collect()
+        let mut gone: Vec<_> = gone.map(|(of, _)| of).collect();
+        for (of, pending) in &self.pending {
+            let mut values = pending.iter().filter_map(|(_, value)| value.as_ref());
+            if values.any(is_gone) && self.find(of).is_none() {
+                gone.push(of.clone());
+            }
+        }
+        gone
     }
 
     /// Those that have aged for too long, and of which nothing newer is on its way. Whether somebody is subscribed to them
