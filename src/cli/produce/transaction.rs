@@ -14,6 +14,9 @@ use crate::wire::messages::add_partitions_to_txn::{
 use crate::wire::messages::end_txn::EndTxnRequest;
 use crate::wire::messages::init_producer_id::InitProducerIdRequest;
 
+const UNKNOWN: &str =
+    "it is not known whether the transaction was committed; `ottla txn describe` tells";
+
 /// What the user asks of it.
 #[derive(Clone, Debug)]
 pub(crate) struct Terms {
@@ -98,11 +101,15 @@ impl Transaction {
             committed: is_commit,
         };
         let answer = client.call_coordinator(&self.id, &request).await;
-        let answer = answer.context(
-            "it is not known whether the transaction was committed; `ottla txn describe` tells",
-        )?;
+        let answer = answer.context(UNKNOWN)?;
         let code = answer.decode()?.error_code;
-        check_fenced(code).context("the transaction was not committed")?;
+        // The first try may have succeeded.
+        let outcome = if answer.is_repeat() {
+            UNKNOWN
+        } else {
+            "the transaction was not committed"
+        };
+        check_fenced(code).context(outcome)?;
         Ok(answer.check(code)?)
     }
 }

@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 
 use super::describe::describe;
-use super::list::list;
-use crate::cli::client::Client;
+use super::list::{Listed, list};
+use crate::cli::client::{Client, ClientError, Metadata, Topics};
 use crate::cli::producer::{self, Producer};
+use crate::metadata::TRANSACTION_TOPIC;
+use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::list_transactions::ListTransactionsRequest;
 
 /// Those of the topics, or of all if none is named.
@@ -44,7 +46,12 @@ pub(super) async fn owners(client: &mut Client, open: &[Producer]) -> Result<Vec
         ..ListTransactionsRequest::default()
     };
     let mut known = BTreeMap::new();
-    for listed in list(client, &request).await? {
+    let ask =
+        async |client: &Client, metadata: &Metadata| list_whole(client, metadata, &request).await;
+    let listed = client.ask_brokers(Topics::NONE, ask).await;
+    for listed in
+        listed.context("not every coordinator could be asked, so it is not known what hangs")?
+    {
         let described = describe(client, &listed.transactional_id).await?;
         known.insert(
             listed.producer_id,
@@ -60,4 +67,52 @@ pub(super) async fn owners(client: &mut Client, open: &[Producer]) -> Result<Vec
             .then(|| id.clone())
     });
     Ok(owners.collect())
+}
+
+/// What all coordinators list. A broker lists only the partitions that it leads, so each must be led by one from before its answer until after it.
+async fn list_whole(
+    client: &Client,
+    metadata: &Metadata,
+    request: &ListTransactionsRequest<'_>,
+) -> Result<Vec<Listed>, ClientError> {
+    let (mut all, mut is_covered) = (Vec::new(), BTreeMap::<i32, bool>::new());
+    for (&id, broker) in &metadata.brokers {
+        let mut alone = client.only(broker.address.clone());
+        let before = leaders(&mut alone).await?;
+        all.extend(list(client, id, request).await?);
+        for (partition, led) in leaders(&mut alone).await? {
+            *is_covered.entry(partition).or_default() |=
+                led.0 == Some(id) && before.get(&partition) == Some(&led);
+        }
+    }
+    match is_covered.into_iter().find(|(_, is_covered)| !is_covered) {
+        None => Ok(all),
+        Some((partition, _)) => Err(ClientError::Partition {
+            topic: TRANSACTION_TOPIC.to_owned(),
+            partition,
+            code: ErrorCode::LeaderNotAvailable,
+        }),
+    }
+}
+
+/// The leader and its epoch for each partition of the coordinators' topic.
+async fn leaders(client: &mut Client) -> Result<BTreeMap<i32, (Option<i32>, i32)>, ClientError> {
+    let topics = Topics::Named {
+        names: &[TRANSACTION_TOPIC.to_owned()],
+        may_create: false,
+    };
+    let metadata = client.metadata(topics).await?;
+    match metadata.existing(TRANSACTION_TOPIC) {
+        Ok(topic) => {
+            let partitions = topic.partitions.iter();
+            Ok(partitions
+                .map(|(index, it)| (*index, (it.leader, it.leader_epoch)))
+                .collect())
+        }
+        Err(ClientError::Topic {
+            code: ErrorCode::UnknownTopicOrPartition,
+            ..
+        }) => Ok(BTreeMap::new()),
+        Err(error) => Err(error),
+    }
 }

@@ -88,31 +88,32 @@ pub(super) async fn run(options: Options) -> Result<()> {
         duration_filter: options.older_than.map_or(-1, millis),
         ..ListTransactionsRequest::default()
     };
-    let transactions = list(&mut client, &request).await?;
-    print(&List { transactions }, format)
-}
-
-/// What all brokers answer, by name.
-pub(super) async fn list(
-    client: &mut Client,
-    request: &ListTransactionsRequest<'_>,
-) -> Result<Vec<Listed>, ClientError> {
     let ask = async |client: &Client, metadata: &Metadata| {
         let mut all = Vec::new();
         for &broker in metadata.brokers.keys() {
-            let answer = client.broker(broker)?.call(request).await?;
-            let response = answer.decode()?;
-            answer.check(response.error_code)?;
-            all.extend(response.transaction_states.into_iter().map(|one| Listed {
-                transactional_id: one.transactional_id.into_owned(),
-                state: one.transaction_state.into_owned(),
-                producer_id: one.producer_id,
-                coordinator: broker,
-            }));
+            all.extend(list(client, broker, &request).await?);
         }
         Ok(all)
     };
-    let mut all = client.ask_brokers(Topics::NONE, ask).await?;
-    all.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
-    Ok(all)
+    let mut transactions: Vec<Listed> = client.ask_brokers(Topics::NONE, ask).await?;
+    transactions.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+    print(&List { transactions }, format)
+}
+
+/// The ids that one broker coordinates.
+pub(super) async fn list(
+    client: &Client,
+    broker: i32,
+    request: &ListTransactionsRequest<'_>,
+) -> Result<Vec<Listed>, ClientError> {
+    let answer = client.broker(broker)?.call(request).await?;
+    let response = answer.decode()?;
+    answer.check(response.error_code)?;
+    let listed = response.transaction_states.into_iter().map(|one| Listed {
+        transactional_id: one.transactional_id.into_owned(),
+        state: one.transaction_state.into_owned(),
+        producer_id: one.producer_id,
+        coordinator: broker,
+    });
+    Ok(listed.collect())
 }
