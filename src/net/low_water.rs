@@ -104,6 +104,8 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let mut client = TcpStream::connect(address).await.unwrap();
         let (server, _) = listener.accept().await.unwrap();
+        // A new socket counts as readable until a read has found nothing.
+        server.try_read(&mut [0]).unwrap_err();
         let mut low_water = LowWater::default();
         let mut cx = Context::from_waker(std::task::Waker::noop());
         low_water.wait_for(&server, 1 << 20, &mut cx).unwrap();

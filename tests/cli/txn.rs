@@ -39,7 +39,7 @@ fn await_records(lab: &Lab, level: &str, expected: &str) {
 
 /// A producer whose transaction is open, with one record as the topic's first.
 fn open(lab: &Lab, flags: &str) -> Child {
-    let mut producer = lab.spawn(&format!("produce t --transactional-id first {flags}"));
+    let mut producer = lab.spawn(format!("produce t --transactional-id first {flags}").trim_end());
     producer
         .stdin
         .as_mut()
@@ -100,6 +100,7 @@ fn c4_a_fenced_producer_commits_nothing() {
     }
 }
 
+/// C3.
 #[test]
 fn c3_ctrl_c_and_a_refused_record_abort_everything() {
     let lab = lab(&[FEW_PARTITIONS]);

@@ -60,7 +60,8 @@ proptest! {
     /// The type in front of the bytes says what they are.
     #[test]
     fn keys_of_every_type_read_back_to_their_bytes(choices in vec(any::<u8>(), 0..200)) {
-        for record in DATA.iter().filter(|data| data.record.is_some()) {
+        let of_groups = DATA.iter().filter(|data| data.name != "TransactionLog");
+        for record in of_groups.filter(|data| data.record.is_some()) {
             let record_type = record.record.unwrap();
             let mut bytes = record_type.to_be_bytes().to_vec();
             bytes.extend(random::message(&record.messages[0], 0, &mut Choices(&choices)));

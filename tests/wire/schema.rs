@@ -359,11 +359,40 @@ impl<'t> Lines<'t> {
                 Kind::Struct(kind) if structs.iter().all(|s| s.name != *kind) => {
                     self.fail(next, "struct with fields")
                 }
+                Kind::Struct(kind) => {
+                    widen(structs, kind, field.versions);
+                    next + 1
+                }
                 _ => next + 1,
             };
             structs[slot].fields.push(field);
         }
         next
+    }
+}
+
+/// A struct is used in more versions: so are its fields that name none of their own.
+fn widen(structs: &mut [Struct], name: &str, more: Versions) {
+    let own = structs.iter_mut().find(|s| s.name == name).expect("known");
+    let before = own.versions;
+    let after = Versions {
+        min: before.min.min(more.min),
+        max: before.max.max(more.max),
+    };
+    own.versions = after;
+    let mut inner = Vec::new();
+    for field in own
+        .fields
+        .iter_mut()
+        .filter(|field| field.versions == before)
+    {
+        field.versions = after;
+        if let Kind::Struct(kind) = &field.kind {
+            inner.push(kind.clone());
+        }
+    }
+    for kind in inner {
+        widen(structs, &kind, after);
     }
 }
 

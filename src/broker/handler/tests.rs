@@ -294,7 +294,7 @@ fn producer_ids_are_unique_across_blocks() {
         };
         for (request, code) in [
             (transactional(""), ErrorCode::InvalidRequest),
-            (transactional("t"), ErrorCode::UnsupportedVersion),
+            (transactional("t"), ErrorCode::NotCoordinator),
             (named(7, -1), ErrorCode::InvalidRequest),
             (named(-1, 7), ErrorCode::InvalidRequest),
         ] {

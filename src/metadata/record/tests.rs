@@ -221,13 +221,13 @@ fn a_newer_version_says_upgrade_me() {
     }
     .encode(FEATURE_MAX)
     .unwrap();
-    bytes[4] = 5;
+    bytes[4] += 1;
     let error = Entry::decode(&bytes).unwrap_err();
     assert_eq!(
         error,
         DecodeError::Newer {
-            found: 5,
-            supported: 4
+            found: FEATURE_MAX + 1,
+            supported: FEATURE_MAX
         }
     );
     assert!(error.to_string().contains("upgrade me"));
@@ -235,7 +235,7 @@ fn a_newer_version_says_upgrade_me() {
 
 #[test]
 fn every_changed_bit_is_noticed() {
-    for golden in [GOLDEN_V1, GOLDEN_V2, GOLDEN_V3, GOLDEN_V4] {
+    for golden in [GOLDEN_V1, GOLDEN_V2, GOLDEN_V3, GOLDEN_V4, GOLDEN_V5] {
         for at in 0..golden.len() * 8 {
             let mut bytes = golden.to_vec();
             bytes[at / 8] ^= 1 << (at % 8);

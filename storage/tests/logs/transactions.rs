@@ -351,7 +351,7 @@ fn s8_a_roll_whose_files_come_late_forgets_no_aborted_transaction() {
     take(&mut log, 2, Step::Marker(0, 0, V1, false), "k").unwrap();
     roll(&mut log, 3);
     bench.settle();
-    let (expected, _) = by_markers(&log);
+    let expected: Vec<_> = (0..15).chain(17..32).map(offset).collect();
     disk.kill();
 
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();

@@ -204,12 +204,10 @@ fn a_transaction_that_is_not_decided_ends_the_round() {
     .unwrap();
     fill(&mut log);
     fill(&mut log);
-    let marker = log.log_end();
+    // The last stable offset stays before the marker.
+    append(&mut log, epoch(1), txn_batch(2, 0, &[("c", Some("open"))])).unwrap();
     end_txn(&mut log, 1, false);
-    log.request_flush();
-    bench.dir.run_pending();
-    bench.settle();
-    log.note_high_watermark(marker);
+    settle(&mut log, &bench);
     let report = clean(&mut log, &bench);
     assert_eq!(report.first_dirty, began);
     assert_eq!(offsets_of(&records(&log), "a"), [2, 3]);
@@ -217,6 +215,7 @@ fn a_transaction_that_is_not_decided_ends_the_round() {
     // There is nothing that another round could do before the end is known.
     let refused = clean_with(&mut log, &bench, &tools(), |_, _, _| {}).unwrap_err();
     assert!(matches!(refused, CleanError::Aborted), "{refused}");
+    end_txn(&mut log, 2, true);
     fill(&mut log);
     settle(&mut log, &bench);
     clean(&mut log, &bench);

@@ -111,8 +111,8 @@ fn c4_a_batch_that_the_log_refuses_fails_its_request_and_nothing_else() {
 #[test]
 fn c4_a_producer_that_names_its_consumer_is_held_to_the_generation() {
     let mut world = World::new();
-    world.settings.initial_rebalance_delay = Duration::ZERO;
-    world.carry_out(Request::Join(join("g")));
+    world.ask(Request::Join(join("g")));
+    world.tick_after(world.settings.initial_rebalance_delay);
     let by = |member: &str, generation| Identity {
         member: member.into(),
         instance: None,
