@@ -25,6 +25,11 @@ pub use datum::{Datum, Name};
 pub use edn::SyntaxError;
 pub use file::{Format, ReadError, Reader, Writer};
 
+/// What a client does that asks for the high watermark and the last stable offset of a key.
+pub(crate) const OFFSETS: &str = "offsets";
+/// What a client does that names the keys of the copy workload.
+pub(crate) const LEVELS: &str = "levels";
+
 /// A partition by its number in the history; which topic it is, only the harness knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
 pub struct Key(pub u64);
@@ -91,7 +96,7 @@ pub enum Action {
     MicroOps(Verb, Vec<MicroOp>),
     /// The client was thrown away.
     Crash,
-    /// What nobody judges: a fault, or a look at the cluster.
+    /// A fault, or a look at the cluster.
     Other(Name, Datum),
 }
 
@@ -142,6 +147,6 @@ pub enum Note {
     SeekToBeginning(bool),
     /// The process ends although its operation's outcome is known.
     EndProcess(bool),
-    /// A field that nothing here reads.
+    /// A field that only the checker of its workload reads, or nobody.
     Other(Name, Datum),
 }

@@ -23,3 +23,5 @@ pub mod sim;
 #[cfg(feature = "node")]
 mod table;
 pub mod w1;
+pub mod w3;
+pub mod w4;

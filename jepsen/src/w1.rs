@@ -11,15 +11,15 @@
 //! - Time is O(n log n) in the micro-operations; nothing depends on how large an offset is.
 
 mod anomaly;
-mod cycle;
-mod facts;
+pub(crate) mod cycle;
+pub(crate) mod facts;
 mod graph;
 mod order;
 mod report;
 mod scc;
 #[cfg(test)]
 mod tests;
-mod value;
+pub(crate) mod value;
 mod verdict;
 
 use std::path::Path;
@@ -32,6 +32,15 @@ use facts::Facts;
 
 /// Judges a history.
 pub fn check(history: &History, rules: Rules) -> Verdict {
+    check_with(history, rules, |_| Vec::new())
+}
+
+/// Judges a history of a workload that promises more than this one.
+pub(crate) fn check_with(
+    history: &History,
+    rules: Rules,
+    find_more: impl FnOnce(&Facts<'_>) -> Vec<Anomaly>,
+) -> Verdict {
     let attempts = history.attempts();
     let facts = match Facts::gather(attempts) {
         Ok(facts) => facts,
@@ -40,6 +49,7 @@ pub fn check(history: &History, rules: Rules) -> Verdict {
     let mut anomalies = value::find(&facts);
     anomalies.extend(order::find(&facts));
     anomalies.extend(cycle::find(&facts));
+    anomalies.extend(find_more(&facts));
     Verdict::new(&facts, anomalies, rules, history.is_cut_off())
 }
 

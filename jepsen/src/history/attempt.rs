@@ -8,7 +8,9 @@ use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
 use super::file::{ReadError, Reader};
-use super::{Action, Index, Key, Kind, MicroOp, Note, Operation, Process, Record, Value};
+use super::{
+    Action, Datum, Index, Key, Kind, MicroOp, Name, Note, Offset, Operation, Process, Record, Value,
+};
 
 /// When something happened: the order is that of the indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +47,8 @@ pub struct Attempt {
     pub action: Action,
     /// Keys that the client gained or lost meanwhile.
     pub rebalanced: Vec<Key>,
+    /// The fields of its end that only some workloads have.
+    pub fields: Vec<(Name, Datum)>,
 }
 
 impl Attempt {
@@ -59,6 +63,16 @@ impl Attempt {
             Action::MicroOps(_, micro_ops) => micro_ops,
             Action::Assign(_) | Action::Subscribe(_) | Action::Crash | Action::Other(..) => &[],
         }
+    }
+
+    /// What it sent, in order, with the offsets that it was told.
+    pub fn sent(&self) -> impl Iterator<Item = (Key, Option<Offset>, Value)> {
+        self.micro_ops()
+            .iter()
+            .filter_map(|micro_op| match micro_op {
+                MicroOp::Send { key, offset, value } => Some((*key, *offset, *value)),
+                MicroOp::Poll(_) => None,
+            })
     }
 
     /// What it polled, in order.
@@ -241,6 +255,7 @@ impl HistoryBuilder {
             process,
             action: operation.action,
             rebalanced: Vec::new(),
+            fields: Vec::new(),
         });
         Ok(())
     }
@@ -268,7 +283,8 @@ impl HistoryBuilder {
                     attempt.rebalanced = rebalances.into_iter().flatten().collect();
                 }
                 Note::EndProcess(ends) => ends_process |= ends,
-                Note::Error(_) | Note::SeekToBeginning(_) | Note::Other(..) => {}
+                Note::Other(name, datum) => attempt.fields.push((name, datum)),
+                Note::Error(_) | Note::SeekToBeginning(_) => {}
             }
         }
         if ends_process {

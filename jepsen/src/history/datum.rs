@@ -78,6 +78,34 @@ impl Datum {
     pub fn keyword(name: &'static str) -> Self {
         Self::Keyword(Name::literal(name))
     }
+
+    /// A vector of numbers.
+    pub(crate) fn of_naturals(numbers: impl IntoIterator<Item = u64>) -> Self {
+        let int = |number: u64| Self::Int(number.cast_signed());
+        Self::Vector(numbers.into_iter().map(int).collect())
+    }
+
+    /// What a vector holds; anything else holds nothing.
+    pub(crate) fn items(&self) -> &[Self] {
+        match self {
+            Self::Vector(items) => items,
+            _ => &[],
+        }
+    }
+
+    /// An integer from 0.
+    pub(crate) fn natural(&self) -> Option<u64> {
+        match self {
+            Self::Int(number) => u64::try_from(*number).ok(),
+            _ => None,
+        }
+    }
+
+    /// A vector of exactly so many integers from 0.
+    pub(crate) fn naturals<const N: usize>(&self) -> Option<[u64; N]> {
+        let numbers: Option<Vec<_>> = self.items().iter().map(Self::natural).collect();
+        numbers?.try_into().ok()
+    }
 }
 
 /// Writes EDN, on one line.

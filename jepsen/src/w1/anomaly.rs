@@ -4,7 +4,7 @@ use serde::{Serialize, Serializer};
 
 use crate::history::{Index, Key, Offset, Value};
 
-/// The kinds of anomaly, worst first; the spelling is that of Jepsen's Kafka workload.
+/// The kinds of anomaly, worst first; the spelling is that of Jepsen's Kafka workload, where that has them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Class {
     /// A polled value that nobody sent.
@@ -17,8 +17,30 @@ pub enum Class {
     Duplicate,
     /// Aborted read: an ok operation polled a value whose send failed.
     G1a,
-    /// A transaction polled what it sent itself.
+    /// A transaction polled what it sent itself; with transactions also: anybody did before it asked to commit.
     PrecommittedRead,
+    /// Some values of a transaction were read, and others never.
+    TornTransaction,
+    /// A cycle of reads alone: each transaction saw the one before it committed.
+    G1cWr,
+    /// A producer committed after another one had taken over its transactional id.
+    FencedCommit,
+    /// A last stable offset is lower than one that was told before.
+    NonmonotonicLso,
+    /// A last stable offset lies behind a record of a transaction that is still open.
+    PrematureLso,
+    /// In the end, a last stable offset has not reached its log's end: a transaction hangs.
+    StuckLso,
+    /// A committed record was never copied to the next level.
+    LostCopy,
+    /// A record was copied to the next level more than once.
+    DuplicateCopy,
+    /// A copy of a record that the level before does not have.
+    PhantomCopy,
+    /// The copies of two records of one partition stand in the opposite order.
+    ReorderedCopy,
+    /// Two committed transactions have consumed the same offset.
+    ConsumedTwice,
     /// A poll ended before the send of what it returned began.
     FutureRead,
     /// Within one operation, a poll passes over a value.
@@ -52,7 +74,7 @@ pub enum Class {
 }
 
 impl Class {
-    /// Every class, worst first.
+    /// Every class of the log workload, worst first.
     pub const ALL: [Self; 21] = [
         Self::Phantom,
         Self::LostWrite,
@@ -86,6 +108,17 @@ impl Class {
             Self::Duplicate => "duplicate",
             Self::G1a => "G1a",
             Self::PrecommittedRead => "precommitted-read",
+            Self::TornTransaction => "torn-transaction",
+            Self::G1cWr => "G1c-wr",
+            Self::FencedCommit => "fenced-commit",
+            Self::NonmonotonicLso => "nonmonotonic-lso",
+            Self::PrematureLso => "premature-lso",
+            Self::StuckLso => "stuck-lso",
+            Self::LostCopy => "lost-copy",
+            Self::DuplicateCopy => "duplicate-copy",
+            Self::PhantomCopy => "phantom-copy",
+            Self::ReorderedCopy => "reordered-copy",
+            Self::ConsumedTwice => "consumed-twice",
             Self::FutureRead => "future-read",
             Self::IntPollSkip => "int-poll-skip",
             Self::IntNonmonotonicPoll => "int-nonmonotonic-poll",
@@ -125,7 +158,7 @@ pub struct Anomaly {
 
 impl Anomaly {
     /// An anomaly that is not allowed, until the rules are asked.
-    pub(super) fn new(class: Class, evidence: Evidence) -> Self {
+    pub(crate) fn new(class: Class, evidence: Evidence) -> Self {
         Self {
             class,
             allowed: false,
@@ -157,6 +190,15 @@ pub enum Evidence {
         operations: Vec<Index>,
         /// The rank of the second less that of the first; 1 would be right.
         delta: i64,
+    },
+    /// Offsets of one key that contradict each other, and the operations that told them.
+    Offsets {
+        /// The key.
+        key: Key,
+        /// The offsets.
+        offsets: Vec<Offset>,
+        /// Who told them.
+        operations: Vec<Index>,
     },
     /// Each operation must come before the next, and the last before the first.
     Cycle {

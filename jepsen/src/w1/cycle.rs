@@ -58,6 +58,19 @@ pub(super) fn find(facts: &Facts<'_>) -> Vec<Anomaly> {
     found
 }
 
+/// Cycles of reads alone. Writes may interleave, and so close cycles; reads of committed data can't.
+pub(crate) fn of_reads(facts: &Facts<'_>) -> Vec<Anomaly> {
+    let graph = Graph::build(facts);
+    let view = View {
+        graph: &graph,
+        dependencies: &[Wr],
+        within: None,
+    };
+    let components = scc::components(view);
+    let name = |component: &Vec<Node>| anomaly(facts, Class::G1cWr, view, component);
+    components.iter().map(name).collect()
+}
+
 fn mark(marks: &mut [Option<usize>], component: &[Node], mark: usize) {
     for node in component {
         marks[position(*node)] = Some(mark);

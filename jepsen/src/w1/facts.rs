@@ -10,32 +10,32 @@ use crate::history::{Attempt, Key, MicroOp, Offset, Outcome, Value};
 
 /// All that the checks need to know.
 #[derive(Debug)]
-pub(super) struct Facts<'a> {
-    pub(super) attempts: &'a [Attempt],
-    pub(super) values: Vec<ValueFacts>,
-    pub(super) logs: BTreeMap<Key, Log>,
+pub(crate) struct Facts<'a> {
+    pub(crate) attempts: &'a [Attempt],
+    pub(crate) values: Vec<ValueFacts>,
+    pub(crate) logs: BTreeMap<Key, Log>,
     ids: HashMap<(Key, Value), usize>,
 }
 
 /// What is known of one value; operations are positions in [`Facts::attempts`].
 #[derive(Debug)]
-pub(super) struct ValueFacts {
-    pub(super) key: Key,
-    pub(super) value: Value,
-    pub(super) writer: Option<usize>,
+pub(crate) struct ValueFacts {
+    pub(crate) key: Key,
+    pub(crate) value: Value,
+    pub(crate) writer: Option<usize>,
     /// The first ok operation that polled it.
-    pub(super) read_by_ok: Option<usize>,
+    pub(crate) read_by_ok: Option<usize>,
     /// The operation of any outcome that polled it and ended first.
-    pub(super) read_first: Option<usize>,
-    pub(super) first_rank: Option<usize>,
-    pub(super) last_rank: Option<usize>,
+    pub(crate) read_first: Option<usize>,
+    pub(crate) first_rank: Option<usize>,
+    pub(crate) last_rank: Option<usize>,
     /// The offset of the last rank; before it is known, where the writer says the value went.
-    pub(super) offset: Option<Offset>,
+    pub(crate) offset: Option<Offset>,
 }
 
 impl ValueFacts {
     /// Whether it was acknowledged and no ok operation read it.
-    pub(super) fn is_unseen(&self, facts: &Facts<'_>) -> bool {
+    pub(crate) fn is_unseen(&self, facts: &Facts<'_>) -> bool {
         let outcome = self.writer.map(|writer| facts.attempts[writer].outcome);
         outcome == Some(Outcome::Ok) && self.read_by_ok.is_none()
     }
@@ -43,24 +43,24 @@ impl ValueFacts {
 
 /// One key's log, as far as it was seen.
 #[derive(Debug, Default)]
-pub(super) struct Log {
+pub(crate) struct Log {
     /// By offset, then value; each pair once, with the first operation that showed it.
-    pub(super) entries: Vec<Entry>,
+    pub(crate) entries: Vec<Entry>,
     /// Two values stand at one offset: there is no order to judge by.
-    pub(super) is_conflicted: bool,
+    pub(crate) is_conflicted: bool,
 }
 
 /// A value seen at an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Entry {
-    pub(super) offset: Offset,
-    pub(super) value: usize,
-    pub(super) seen_by: usize,
+pub(crate) struct Entry {
+    pub(crate) offset: Offset,
+    pub(crate) value: usize,
+    pub(crate) seen_by: usize,
 }
 
 impl<'a> Facts<'a> {
     /// Three passes: who sent, who polled, and where what must have committed stands.
-    pub(super) fn gather(attempts: &'a [Attempt]) -> Result<Self, Doubt> {
+    pub(crate) fn gather(attempts: &'a [Attempt]) -> Result<Self, Doubt> {
         let mut facts = Self {
             attempts,
             values: Vec::new(),
@@ -83,12 +83,12 @@ impl<'a> Facts<'a> {
     }
 
     /// The facts of a value that the history names.
-    pub(super) fn value(&self, key: Key, value: Value) -> Option<&ValueFacts> {
+    pub(crate) fn value(&self, key: Key, value: Value) -> Option<&ValueFacts> {
         self.values.get(*self.ids.get(&(key, value))?)
     }
 
     /// Whether an operation's sends are in the log for good: it said so, or one of them was seen there.
-    pub(super) fn is_committed(&self, attempt: &Attempt) -> bool {
+    pub(crate) fn is_committed(&self, attempt: &Attempt) -> bool {
         match attempt.outcome {
             Outcome::Ok => true,
             Outcome::Fail => false,
@@ -102,12 +102,12 @@ impl<'a> Facts<'a> {
     }
 
     /// Whether a key's log has an order to judge by.
-    pub(super) fn has_order(&self, key: Key) -> bool {
+    pub(crate) fn has_order(&self, key: Key) -> bool {
         self.logs.get(&key).is_some_and(|log| !log.is_conflicted)
     }
 
     /// The rank that stands for a value: its last, as in the public checker.
-    pub(super) fn rank(&self, key: Key, value: Value) -> Option<usize> {
+    pub(crate) fn rank(&self, key: Key, value: Value) -> Option<usize> {
         self.value(key, value)?.last_rank
     }
 

@@ -81,6 +81,15 @@ fn write_evidence(f: &mut fmt::Formatter<'_>, evidence: &Evidence) -> fmt::Resul
             write!(f, ", {delta:+} in the log")?;
             write_operations(f, operations)
         }
+        Evidence::Offsets {
+            key,
+            offsets,
+            operations,
+        } => {
+            write!(f, "partition {}: offsets ", key.0)?;
+            write_list(f, offsets, |f, offset| write!(f, "{}", offset.0))?;
+            write_operations(f, operations)
+        }
         Evidence::Cycle { cycle } => write_cycle(f, cycle),
     }
 }

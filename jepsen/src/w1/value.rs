@@ -24,7 +24,13 @@ pub(super) fn find(facts: &Facts<'_>) -> Vec<Anomaly> {
     found
 }
 
-fn records(facts: &Facts<'_>, class: Class, value: &ValueFacts, operations: &[usize]) -> Anomaly {
+/// An anomaly of one value; operations are positions in [`Facts::attempts`].
+pub(crate) fn records(
+    facts: &Facts<'_>,
+    class: Class,
+    value: &ValueFacts,
+    operations: &[usize],
+) -> Anomaly {
     Anomaly::new(
         class,
         Evidence::Records {

@@ -47,6 +47,17 @@ impl Rules {
             | Class::Duplicate
             | Class::G1a
             | Class::PrecommittedRead
+            | Class::TornTransaction
+            | Class::G1cWr
+            | Class::FencedCommit
+            | Class::NonmonotonicLso
+            | Class::PrematureLso
+            | Class::StuckLso
+            | Class::LostCopy
+            | Class::DuplicateCopy
+            | Class::PhantomCopy
+            | Class::ReorderedCopy
+            | Class::ConsumedTwice
             | Class::FutureRead
             | Class::IntPollSkip
             | Class::IntNonmonotonicPoll
@@ -90,6 +101,9 @@ pub enum Doubt {
     /// No ok operation polled anything.
     #[error("nothing was read")]
     NothingRead,
+    /// The workload is about something that never happened.
+    #[error("there were no {0}")]
+    NotMet(&'static str),
 }
 
 /// How much the history held. `acknowledged`, `ambiguous` and `failed` count values that were sent.
@@ -178,6 +192,15 @@ impl Verdict {
             keys_without_order: Vec::new(),
             anomalies: Vec::new(),
         }
+    }
+
+    /// The verdict on a history that lacks an event, if it does: being valid says too little then.
+    pub(crate) fn lacking(mut self, event: Option<&'static str>) -> Self {
+        if let (Word::Valid, Some(event)) = (self.verdict, event) {
+            self.verdict = Word::Unknown;
+            self.doubt = Some(Doubt::NotMet(event));
+        }
+        self
     }
 
     /// Writes the verdict as one JSON object on several lines.

@@ -2,7 +2,7 @@
 
 use super::{KINDS, Problem, UNJUDGED};
 use crate::history::{Action, Datum, Index, Key, MicroOp, Name, Note, Offset, Operation, Process};
-use crate::history::{Record, Value, Verb};
+use crate::history::{LEVELS, OFFSETS, Record, Value, Verb};
 
 /// The operation that a map stands for.
 pub(in crate::history) fn decode(datum: Datum) -> Result<Operation, Problem> {
@@ -106,23 +106,17 @@ fn item_in<T: Copy>(names: &[(T, &'static str)], datum: &Datum) -> Option<T> {
         .map(|(item, _)| *item)
 }
 
-fn natural_in(datum: &Datum) -> Option<u64> {
-    match datum {
-        Datum::Int(value) => u64::try_from(*value).ok(),
-        _ => None,
-    }
-}
-
 fn natural(field: &'static str, datum: Option<&Datum>) -> Result<u64, Problem> {
     let datum = datum.ok_or(Problem::Missing(field))?;
-    natural_in(datum).ok_or(Problem::Field {
+    datum.natural().ok_or(Problem::Field {
         field,
         expected: "an integer from 0",
     })
 }
 
 fn decode_process(datum: &Datum) -> Result<Process, Problem> {
-    natural_in(datum)
+    datum
+        .natural()
         .map(Process::Client)
         .or_else(|| name_in(datum).map(Process::Other))
         .ok_or(Problem::Field {
@@ -149,7 +143,7 @@ fn decode_action(function: Name, value: Datum) -> Result<Action, Problem> {
             field: "value",
             expected: "nil",
         }),
-        UNJUDGED => Ok(Action::Other(function, value)),
+        UNJUDGED | OFFSETS | LEVELS => Ok(Action::Other(function, value)),
         other => Err(Problem::UnknownFunction(other.to_owned())),
     }
 }
@@ -159,7 +153,7 @@ fn keys_in(datum: &Datum) -> Option<Vec<Key>> {
         Datum::Set(items) => items,
         other => sequence(other)?,
     };
-    items.iter().map(|item| natural_in(item).map(Key)).collect()
+    items.iter().map(|item| item.natural().map(Key)).collect()
 }
 
 /// Clojure prints what it has computed as a list where others write a vector.
@@ -189,7 +183,7 @@ fn micro_op_in(datum: &Datum, verb: Verb) -> Option<MicroOp> {
     match (name_in(name)?.as_str(), arguments) {
         ("send", [key, sent]) if verb != Verb::Poll => {
             let (offset, value) = sent_in(sent)?;
-            let key = Key(natural_in(key)?);
+            let key = Key(key.natural()?);
             Some(MicroOp::Send { key, offset, value })
         }
         ("poll", []) if verb != Verb::Send => Some(MicroOp::Poll(None)),
@@ -207,7 +201,7 @@ fn sent_in(datum: &Datum) -> Option<(Option<Offset>, Value)> {
         Datum::Int(value) => Some((None, Value(*value))),
         Datum::Vector(pair) => match pair.as_slice() {
             [Datum::Nil, Datum::Int(value)] => Some((None, Value(*value))),
-            [offset, Datum::Int(value)] => Some((Some(Offset(natural_in(offset)?)), Value(*value))),
+            [offset, Datum::Int(value)] => Some((Some(Offset(offset.natural()?)), Value(*value))),
             _ => None,
         },
         _ => None,
@@ -218,7 +212,7 @@ fn sent_in(datum: &Datum) -> Option<(Option<Offset>, Value)> {
 fn polled_in(entries: &[(Datum, Datum)]) -> Option<Vec<(Key, Vec<Record>)>> {
     let mut polled: Vec<(Key, Vec<Record>)> = Vec::with_capacity(entries.len());
     for (key, records) in entries {
-        let key = Key(natural_in(key)?);
+        let key = Key(key.natural()?);
         let records = sequence(records)?;
         polled.push((key, records.iter().map(record_in).collect::<Option<_>>()?));
     }
@@ -236,7 +230,7 @@ fn record_in(datum: &Datum) -> Option<Record> {
         return None;
     };
     Some(Record {
-        offset: Offset(natural_in(offset)?),
+        offset: Offset(offset.natural()?),
         value: Value(*value),
     })
 }
