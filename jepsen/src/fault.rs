@@ -1,6 +1,6 @@
-//! The log workload (w1) against real nodes under faults: a cluster, a client of its own, a nemesis, a verdict.
+//! A [`Workload`] against real nodes under faults: a cluster, clients of its own, a nemesis, a verdict.
 //!
-//! - A client makes one attempt per operation. What it can't prove to be without effect is `info`, never `fail`.
+//! - What a client can't prove to be without effect is `info`, never `fail`.
 //! - The nemesis follows steps that a seed repeats, by [scenarios](scenario) with names; every step stands in the history.
 //! - Invariants are checked while the cluster runs ([`audit`]).
 //! - A run that met too little proves nothing, and says so.
@@ -30,8 +30,10 @@ mod shared;
 mod topic;
 mod view;
 mod worker;
+mod workload;
 
 pub use network::NetworkKind;
 pub use plan::Fault;
 pub use report::{Report, Result as Outcome};
 pub use run::{Options, run};
+pub use workload::Workload;

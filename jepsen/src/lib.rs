@@ -1,7 +1,7 @@
 //! Fault harness: disks that lose what was not synced, a launcher of real processes, histories and their checkers.
 //!
 //! The library part is light, so that the tests of `storage/` and `raft/` can use the disks; only the feature `node`
-//! brings in a whole node (for the `ottla-fault` binary).
+//! brings in a whole node (for the `ottla-fault` binary), and only `transactions` the clients of the transactional workloads.
 
 #[cfg(feature = "node")]
 mod decisions;
@@ -22,6 +22,8 @@ pub mod rng;
 pub mod sim;
 #[cfg(feature = "node")]
 mod table;
+#[cfg(feature = "transactions")]
+pub mod txn;
 pub mod w1;
 pub mod w3;
 pub mod w4;

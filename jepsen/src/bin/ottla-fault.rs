@@ -11,11 +11,12 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use ottla::node::Disks;
-use ottla_jepsen::fault::{self, Fault, NetworkKind};
+use ottla_jepsen::fault::{self, Fault, NetworkKind, Workload};
+use ottla_jepsen::history::History;
 use ottla_jepsen::load;
 use ottla_jepsen::lossy::LossyDisk;
 use ottla_jepsen::sim;
-use ottla_jepsen::w1::{self, Rules, Word};
+use ottla_jepsen::w1::Word;
 
 /// Nothing is wrong.
 const VALID: u8 = 0;
@@ -57,7 +58,7 @@ enum Command {
         #[command(flatten)]
         disk: DiskArguments,
     },
-    /// Run the log workload under faults and judge it. Exit code 0: valid, 1: not, 2: it could not be run, 3: inconclusive.
+    /// Run a workload under faults and judge it. Exit code 0: valid, 1: not, 2: it could not be run, 3: inconclusive.
     #[command(alias = "w1")]
     Run(RunArguments),
     /// Say what scenarios there are.
@@ -68,7 +69,7 @@ enum Command {
     Groups(SimArguments),
     /// Drive many consumer groups as the orders on stdin say: find, join, hold SECONDS, lose NODE, back, check.
     GroupsLoad(GroupsLoadArguments),
-    /// Judge a history of the log workload again: `*.edn` or `*.jsonl`. It holds what clients saw, not what a run has met nor
+    /// Judge a history again, by the rules of its workload: `*.edn` or `*.jsonl`. It holds what clients saw, not what a run has met nor
     /// what replicas hold. Exit code 0: valid, 1: not, 2: it could not be read, 3: inconclusive.
     Check {
         /// The file.
@@ -87,6 +88,9 @@ struct RunArguments {
     /// What is done: a name of `ottla-fault list`, or random
     #[arg(default_value = fault::scenario::RANDOM)]
     scenario: String,
+    /// What clients do: w1 (sends and polls), w3 (transactions), w4 (an exactly-once copy through three groups)
+    #[arg(long, default_value = "w1")]
+    workload: Workload,
     /// How many nodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     nodes: u8,
@@ -108,9 +112,9 @@ struct RunArguments {
     /// Partitions of the topic
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=1000))]
     partitions: u32,
-    /// Client threads
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=10_000))]
-    workers: u64,
+    /// Client threads [default: 100 for w1, 20 for w3, 10 for w4]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    workers: Option<u64>,
     /// How links are cut: namespaces (root), proxies, or plain for no cuts [default: what is needed and allowed]
     #[arg(long)]
     network: Option<NetworkKind>,
@@ -223,6 +227,7 @@ impl RunArguments {
             older: self.older,
             guard,
             nodes: self.nodes.into(),
+            workload: self.workload,
             seconds: self.seconds,
             rate: self.rate,
             scenario: self.scenario,
@@ -230,7 +235,11 @@ impl RunArguments {
             seed,
             out: self.out.unwrap_or_else(out),
             partitions: self.partitions,
-            workers: self.workers,
+            workers: self.workers.unwrap_or(match self.workload {
+                Workload::W1 => 100,
+                Workload::W3 => 20,
+                Workload::W4 => 10,
+            }),
             network: self.network,
             config: self.config,
         })
@@ -311,7 +320,8 @@ fn write_stories(report: &sim::Report, out: &Path) -> anyhow::Result<()> {
 }
 
 fn check(history: &Path, json: bool) -> anyhow::Result<ExitCode> {
-    let verdict = w1::check_file(history, Rules::default())?;
+    let history = History::read(history)?;
+    let verdict = Workload::of(&history).check(&history);
     if json {
         verdict.write_json(io::stdout().lock())?;
     } else {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::report::{Report, Result as Outcome};
 use super::view::Partition;
-use crate::history::{self, Attempt, Datum, History, Verb};
+use crate::history::{self, Attempt, Datum, History};
 use faults::Bar;
 
 /// The size of the drawing, in its own units.
@@ -265,8 +265,7 @@ impl Page<'_> {
     }
 
     fn sends(&self) -> impl Iterator<Item = &Attempt> {
-        let is_send =
-            |attempt: &&Attempt| matches!(attempt.action, history::Action::MicroOps(Verb::Send, _));
+        let is_send = |attempt: &&Attempt| attempt.sent().next().is_some();
         self.history.attempts().iter().filter(is_send)
     }
 
@@ -280,7 +279,7 @@ impl Page<'_> {
         // What is sent after the work finds out whether all partitions take values.
         let is_work = |send: &&Attempt| Duration::from_nanos(send.invoked.time) < worked;
         let sends = self.sends().filter(is_work);
-        let mut ends: Vec<_> = sends.filter_map(acknowledged).collect();
+        let mut ends: Vec<_> = sends.flat_map(acknowledged).collect();
         ends.extend((0..self.partitions).map(|position| (worked, position)));
         ends.sort_unstable();
         for (at, position) in ends {
@@ -446,13 +445,15 @@ const fn kind(outcome: history::Outcome) -> usize {
     }
 }
 
-/// When a send was acknowledged, and by which partition.
-fn acknowledged(send: &Attempt) -> Option<(Duration, usize)> {
-    let end = send.completed.filter(|_| kind(send.outcome) == 0)?;
-    let history::MicroOp::Send { key, .. } = send.micro_ops().first()? else {
-        return None;
-    };
-    Some((Duration::from_nanos(end.time), usize::try_from(key.0).ok()?))
+/// When a send or a transaction was acknowledged, for each of its values with the partition.
+fn acknowledged(send: &Attempt) -> impl Iterator<Item = (Duration, usize)> {
+    let end = send.completed.filter(|_| kind(send.outcome) == 0);
+    send.sent().filter_map(move |(key, ..)| {
+        Some((
+            Duration::from_nanos(end?.time),
+            usize::try_from(key.0).ok()?,
+        ))
+    })
 }
 
 /// SVG and how tall it is.

@@ -59,6 +59,11 @@ impl Recorder {
         self.started
     }
 
+    /// The index that the next event gets.
+    pub(super) fn next_index(&self) -> Index {
+        Index(self.next_index)
+    }
+
     /// What the nemesis did, and when, since the history began.
     pub(super) fn deeds(&self) -> &[(Duration, &'static str, Datum)] {
         &self.deeds

@@ -13,6 +13,8 @@ use crate::w1::{Verdict, Word};
 pub struct Report {
     /// In a word.
     pub result: Result,
+    /// What clients did.
+    pub workload: String,
     /// What was done to the cluster: a scenario's name, or `random`.
     pub scenario: String,
     /// What repeats the run's choices.
@@ -96,8 +98,8 @@ impl fmt::Display for Report {
             / worked.as_millis().max(1);
         writeln!(
             f,
-            "\n{}, seed {}: {worked:.1?}, {} nodes, {rate} operations a second ({} asked for)",
-            self.scenario, self.seed, self.nodes, self.rate
+            "\n{} under {}, seed {}: {worked:.1?}, {} nodes, {rate} operations a second ({} asked for)",
+            self.workload, self.scenario, self.seed, self.nodes, self.rate
         )?;
         let disks = match (self.has_lossy_disks, self.flushes_on_ack) {
             (false, _) => "ordinary disks",

@@ -30,9 +30,11 @@ use super::scenario::met;
 use super::setup::Setup;
 use super::shared::{Shared, TOPIC};
 use super::worker::Worker;
+use super::workload::{Client, Workload, finish_transactions};
 use crate::history::{self, Attempt, History, MicroOp};
 use crate::rng::Rng;
-use crate::w1::{self, Rules};
+use crate::txn::{self, Thread};
+use crate::w3;
 
 /// How long the cluster may take to serve at first, to become whole after a fault, which takes it two seconds, and to be
 /// read: not as long if something is known to be wrong.
@@ -76,6 +78,8 @@ pub struct Options {
     pub guard: PathBuf,
     /// How many nodes.
     pub nodes: usize,
+    /// What clients do.
+    pub workload: Workload,
     /// How long clients work.
     pub seconds: u64,
     /// Operations a second, all clients together.
@@ -200,19 +204,26 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
         .until
         .set(began + Duration::from_secs(options.seconds));
     let work = async {
-        let faults = work(options, setup, &shared, &cluster, &mut rng).await?;
+        let (faults, clients) = work(options, setup, &shared, &cluster, &mut rng).await?;
         let worked = clock::uptime().saturating_sub(began);
         let recovered = shared.become_whole(replication, patience(&shared)).await;
-        anyhow::Ok((faults, worked, recovered))
+        anyhow::Ok((faults, clients, worked, recovered))
     };
     let (work, ()) = tokio::join!(work, beside.run());
-    let (faults, worked, recovered) = work?;
+    let (faults, clients, worked, recovered) = work?;
     let within = match recovered {
         Some(_) => DRAIN_WITHIN,
         None => LEFTOVERS_WITHIN,
     };
     let now = clock::uptime();
-    let reading = read_everything(options, &shared, now + within, &mut rng);
+    let reading = async {
+        if !options.workload.has_transactions() {
+            return read_everything(options, &shared, now + within, &mut rng).await;
+        }
+        let reader = thread(options, options.workers);
+        finish_transactions(clients, &shared, reader, patience(&shared)).await;
+        Ok(())
+    };
     let finishing = beside.finish(now + within.min(patience(&shared)));
     tokio::join!(reading, finishing).0?;
     look_after(&shared, &cluster)?;
@@ -237,10 +248,11 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     let edn = shared.recorder.borrow_mut().finish();
     let edn = edn.context("write the history")?;
     let history = History::read(&edn).context("read the history back")?;
-    let verdict = w1::check(&history, Rules::default());
+    let verdict = options.workload.check(&history);
     let view = shared.view.borrow();
     met.extend(shared.met.borrow().iter());
     met.extend(cluster.borrow().network().met());
+    met.extend(w3::events(&history));
     met.insert(met::LEADER_CHANGE, view.leader_changes);
     met.insert(met::UNCLEAR_AND_WRITTEN, unclear_and_written(&history));
     let is_met = |event: &&str| met.get(event).is_some_and(|count| *count > 0);
@@ -250,6 +262,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     let problems = shared.problems.borrow().clone();
     let report = Report {
         result: Outcome::of(&verdict, &problems, &not_covered),
+        workload: options.workload.to_string(),
         scenario: options.scenario.clone(),
         seed: options.seed,
         build,
@@ -420,7 +433,13 @@ impl Beside {
 }
 
 fn cluster_options(options: &Options, setup: &Setup) -> ClusterOptions {
-    let config = CONFIG.iter().map(ToString::to_string);
+    let of_transactions = txn::CONFIG
+        .iter()
+        .filter(|_| options.workload.has_transactions());
+    let config = CONFIG
+        .iter()
+        .chain(of_transactions)
+        .map(ToString::to_string);
     ClusterOptions {
         program: options.program.clone(),
         older: options.older.clone(),
@@ -442,7 +461,7 @@ async fn work(
     shared: &Rc<Shared>,
     cluster: &Rc<RefCell<Cluster>>,
     rng: &mut Rng,
-) -> Result<BTreeMap<&'static str, u64>> {
+) -> Result<(BTreeMap<&'static str, u64>, Vec<Client>)> {
     let terms = Terms {
         total: Duration::from_secs(options.seconds),
         nodes: options.nodes,
@@ -466,20 +485,32 @@ async fn work(
     let pace = Rc::new(Pace::new(Rc::clone(shared), options.rate));
     let mut workers = JoinSet::new();
     for number in 0..options.workers {
-        let threads = options.workers + READER_COUNT;
-        let mut worker = Worker::new(Rc::clone(shared), number, threads, rng.fork());
+        let mut worker = Client::new(
+            options.workload,
+            shared,
+            thread(options, number),
+            rng.fork(),
+        );
         let pace = Rc::clone(&pace);
         workers.spawn_local(async move {
             while pace.turn().await {
                 worker.step().await;
             }
+            worker
         });
     }
     let done = nemesis.await?;
+    let mut clients = Vec::new();
     while let Some(worker) = workers.join_next().await {
-        worker.context("a client ended early")?;
+        clients.push(worker.context("a client ended early")?);
     }
-    Ok(done)
+    Ok((done, clients))
+}
+
+/// The workers have the first numbers, the last readers those behind them.
+fn thread(options: &Options, number: u64) -> Thread {
+    let count = options.workers + READER_COUNT;
+    Thread { number, count }
 }
 
 /// After the faults: every key takes a value and gives everything.

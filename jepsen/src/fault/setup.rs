@@ -8,6 +8,8 @@ use super::network::{NetworkKind, obstacle_to_delays};
 use super::plan::{self, Fault};
 use super::run::Options;
 use super::scenario::{self, Scenario, met};
+use super::workload::Workload;
+use crate::txn;
 
 /// See the module.
 #[derive(Debug)]
@@ -32,6 +34,7 @@ impl Setup {
             "there is no program {}: cargo build --release --bin ottla, or name it with --ottla",
             program.display()
         );
+        check_workload(options)?;
         let is_mix = options.scenario == scenario::RANDOM;
         let named = scenario::ALL
             .iter()
@@ -77,6 +80,10 @@ impl Setup {
             );
             (scenarios, must_meet(&faults, options.nodes))
         };
+        if is_mix && options.workload.has_transactions() && must_meet.contains(&met::LEADER_CHANGE)
+        {
+            must_meet.push(txn::COORDINATOR_MOVE);
+        }
         must_meet.extend([met::ENTRY_CHECKED, met::REPLICA_CHECKED, met::EPOCH_CHECKED]);
         Ok(Self {
             scenarios,
@@ -99,6 +106,29 @@ impl Setup {
             .iter()
             .any(|scenario| scenario.flushes_on_ack)
     }
+}
+
+fn check_workload(options: &Options) -> Result<()> {
+    let workload = options.workload;
+    ensure!(
+        !workload.has_transactions() || options.older.is_none(),
+        "--older does not go with {workload}: older releases have no transactions"
+    );
+    let (workers_min, partitions_min) = match workload {
+        Workload::W1 => (1, 1),
+        // One for each transaction version.
+        Workload::W3 => (2, 1),
+        Workload::W4 => (txn::copy::PARTS, txn::copy::PARTS),
+    };
+    ensure!(
+        options.workers >= u64::try_from(workers_min)?,
+        "{workload} needs {workers_min} workers"
+    );
+    ensure!(
+        options.partitions >= u32::try_from(partitions_min)?,
+        "{workload} needs {partitions_min} partitions"
+    );
+    Ok(())
 }
 
 /// What every mix has to meet.

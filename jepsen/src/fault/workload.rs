@@ -1,0 +1,195 @@
+//! The workloads of a run: which clients work, and which checker judges them. All use the partitions of one topic as keys.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::str::FromStr;
+use std::time::Duration;
+
+use ottla::clock;
+use ottla_storage::time::WallMillis;
+use uuid::Uuid;
+
+use super::shared::{Shared, TOPIC};
+use super::worker::Worker;
+use crate::history::{Action, History, Index, Key, Kind, Note, Offset, Value, Verb};
+use crate::rng::Rng;
+use crate::txn::{Run, Thread, copy, mix};
+use crate::w1::{self, Rules, Verdict};
+use crate::{w3, w4};
+
+/// What clients do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Workload {
+    /// Sends and polls.
+    W1,
+    /// Transactions that commit, abort, are fenced and time out.
+    W3,
+    /// An exactly-once copy through three groups.
+    W4,
+}
+
+impl Workload {
+    const ALL: [Self; 3] = [Self::W1, Self::W3, Self::W4];
+
+    /// The one that has made a history.
+    pub fn of(history: &History) -> Self {
+        let mut attempts = history.attempts().iter();
+        if w4::Levels::of(history).is_some() {
+            Self::W4
+        } else if attempts.any(|attempt| w3::Account::of(attempt).is_some()) {
+            Self::W3
+        } else {
+            Self::W1
+        }
+    }
+
+    /// Judges a history.
+    pub fn check(self, history: &History) -> Verdict {
+        match self {
+            Self::W1 => w1::check(history, Rules::default()),
+            Self::W3 => w3::check(history),
+            Self::W4 => w4::check(history),
+        }
+    }
+
+    pub(super) fn has_transactions(self) -> bool {
+        self != Self::W1
+    }
+}
+
+impl fmt::Display for Workload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::W1 => "w1",
+            Self::W3 => "w3",
+            Self::W4 => "w4",
+        })
+    }
+}
+
+impl FromStr for Workload {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        let found = Self::ALL.into_iter().find(|one| one.to_string() == name);
+        found.ok_or_else(|| format!("{name:?} is no workload: w1, w3, w4"))
+    }
+}
+
+/// A client thread of any workload.
+#[derive(Debug)]
+pub(super) enum Client {
+    Log(Box<Worker>),
+    Mix(Box<mix::Worker>),
+    Copy(Box<copy::Worker>),
+}
+
+impl Client {
+    pub(super) fn new(workload: Workload, shared: &Rc<Shared>, thread: Thread, rng: Rng) -> Self {
+        let run: Rc<dyn Run> = Rc::<Shared>::clone(shared);
+        match workload {
+            Workload::W1 => {
+                let worker = Worker::new(Rc::clone(shared), thread.number, thread.count, rng);
+                Self::Log(Box::new(worker))
+            }
+            Workload::W3 => Self::Mix(Box::new(mix::Worker::new(&run, thread, &shared.keys, rng))),
+            Workload::W4 => {
+                Self::Copy(Box::new(copy::Worker::new(&run, thread, &shared.keys, rng)))
+            }
+        }
+    }
+
+    pub(super) async fn step(&mut self) {
+        match self {
+            Self::Log(worker) => worker.step().await,
+            Self::Mix(worker) => worker.step().await,
+            Self::Copy(worker) => worker.step().await,
+        }
+    }
+}
+
+/// After the faults: the clients of a transactional workload bring it to its end, and `reader` reads everything.
+pub(super) async fn finish_transactions(
+    clients: Vec<Client>,
+    shared: &Rc<Shared>,
+    reader: Thread,
+    within: Duration,
+) {
+    let run: Rc<dyn Run> = Rc::<Shared>::clone(shared);
+    let (mut mixing, mut copying) = (Vec::new(), Vec::new());
+    for client in clients {
+        match client {
+            Client::Log(_) => {}
+            Client::Mix(worker) => mixing.push(*worker),
+            Client::Copy(worker) => copying.push(*worker),
+        }
+    }
+    if copying.is_empty() {
+        mix::finish(mixing, &run, reader, &shared.keys, within).await;
+    } else {
+        copy::finish(copying, &run, reader, &shared.keys, within).await;
+    }
+}
+
+impl Run for Shared {
+    fn topic(&self) -> (&'static str, Uuid) {
+        (TOPIC, self.view.borrow().topic_id)
+    }
+
+    fn leader(&self, key: Key) -> Option<(i32, i32)> {
+        let view = self.view.borrow();
+        let known = view.partition(key)?;
+        Some((known.leader?, known.leader_epoch))
+    }
+
+    fn doubt_leaders(&self) {
+        self.stale.notify_waiters();
+    }
+
+    fn any_node(&self) -> i32 {
+        Self::any_node(self)
+    }
+
+    fn address(&self, node: i32) -> Option<SocketAddr> {
+        self.addresses.get(&node).copied()
+    }
+
+    fn wall(&self) -> WallMillis {
+        clock::wall()
+    }
+
+    fn next_value(&self) -> Value {
+        Self::next_value(self)
+    }
+
+    fn record(&self, process: u64, kind: Kind, action: Action, notes: Vec<Note>) {
+        self.recorder
+            .borrow_mut()
+            .client(process, kind, action, notes);
+    }
+
+    fn next_index(&self) -> Index {
+        self.recorder.borrow().next_index()
+    }
+
+    fn producing(&self, node: i32, key: Key, is_under_way: bool) {
+        if is_under_way {
+            self.began_at(node, (Verb::Send, key));
+        } else {
+            self.ended_at(node, (Verb::Send, key));
+        }
+    }
+
+    fn acknowledged(&self, key: Key, offset: Offset) {
+        self.saw(key, offset);
+    }
+
+    fn meet(&self, event: &'static str) {
+        Self::meet(self, event);
+    }
+
+    fn problem(&self, problem: String) {
+        Self::problem(self, problem);
+    }
+}

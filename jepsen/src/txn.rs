@@ -1,0 +1,77 @@
+//! The clients of the transactional workloads: [`mix`] is judged by [`w3`](crate::w3), [`copy`] by [`w4`](crate::w4).
+//!
+//! - They speak through the crate `kafka-protocol`, in the versions that each transaction version needs, and know the
+//!   cluster only through a [`Run`]. Any Kafka broker will do for them.
+//! - A transaction is `ok` if its commit was acknowledged, `fail` if no commit can have taken effect, and `info` otherwise.
+//! - An error code that no fault explains is a problem of the run.
+
+mod client;
+pub mod copy;
+mod member;
+pub mod mix;
+mod process;
+mod producer;
+mod records;
+
+use std::fmt::Debug;
+use std::net::SocketAddr;
+
+use ottla_storage::time::WallMillis;
+use uuid::Uuid;
+
+use crate::history::{Action, Index, Key, Kind, Note, Offset, Value};
+
+/// Settings of the brokers that the clients count on: short sessions, and few partitions for coordinators.
+pub const CONFIG: [&str; 9] = [
+    "transaction.state.log.num.partitions=6",
+    "offsets.topic.num.partitions=6",
+    "group.initial.rebalance.delay.ms=0",
+    "group.min.session.timeout.ms=1500",
+    "group.consumer.min.session.timeout.ms=1500",
+    "group.consumer.session.timeout.ms=1500",
+    "group.consumer.min.heartbeat.interval.ms=100",
+    "group.consumer.heartbeat.interval.ms=100",
+    "group.consumer.assignment.interval.ms=0",
+];
+
+/// A client found the coordinator of its transactional id on another node than before.
+pub const COORDINATOR_MOVE: &str = "moves of a transaction coordinator";
+
+/// What clients need of the run that they are a part of. All of them run on one thread.
+pub trait Run: Debug {
+    /// The topic whose partitions are the keys.
+    fn topic(&self) -> (&'static str, Uuid);
+    /// Who leads a key in which leader epoch, as far as is known.
+    fn leader(&self, key: Key) -> Option<(i32, i32)>;
+    /// A leader did not answer, or is none any more.
+    fn doubt_leaders(&self);
+    /// One node after the other.
+    fn any_node(&self) -> i32;
+    /// Where a node listens.
+    fn address(&self, node: i32) -> Option<SocketAddr>;
+    /// The time for a record.
+    fn wall(&self) -> WallMillis;
+    /// A value that nobody has sent yet.
+    fn next_value(&self) -> Value;
+    /// Adds an event to the history.
+    fn record(&self, process: u64, kind: Kind, action: Action, notes: Vec<Note>);
+    /// The index of the history's next event.
+    fn next_index(&self) -> Index;
+    /// A produce request has gone out to a node; or it is answered, or given up.
+    fn producing(&self, node: i32, key: Key, is_under_way: bool);
+    /// A record was acknowledged.
+    fn acknowledged(&self, key: Key, offset: Offset);
+    /// Something happened that a run counts.
+    fn meet(&self, event: &'static str);
+    /// A promise is broken that the history does not show.
+    fn problem(&self, problem: String);
+}
+
+/// The place of a client among all threads of a run.
+#[derive(Clone, Copy, Debug)]
+pub struct Thread {
+    /// Its number, and that of its first process.
+    pub number: u64,
+    /// How many there are: the step to the number of its next process.
+    pub count: u64,
+}

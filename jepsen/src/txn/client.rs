@@ -1,0 +1,391 @@
+//! Requests to leaders and coordinators: one at a time, over one connection to each node.
+//!
+//! A connection that had a request without an answer is not used again. The request may still arrive at any later time.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::{BufMut as _, Bytes};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{
+    FindCoordinatorRequest, ProduceRequest, RequestHeader, ResponseHeader, TopicName,
+};
+use kafka_protocol::protocol::{
+    Decodable as _, Encodable as _, HeaderVersion as _, Request, StrBytes,
+};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{COORDINATOR_MOVE, Run};
+use crate::history::{Datum, Key, Note};
+
+const CONNECT_WITHIN: Duration = Duration::from_millis(500);
+/// How long an answer is waited for: less than many pauses and cuts last, so that requests arrive after their repetitions.
+const ANSWER_WITHIN: Duration = Duration::from_millis(1200);
+/// How long a request is repeated: longer than a failover takes. The pauses double.
+const REPEATED_FOR: Duration = Duration::from_secs(5);
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+pub(super) const PAUSE_MAX: Duration = Duration::from_millis(100);
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// The epoch or the transaction of a producer is over.
+const FENCED: [ResponseError; 4] = [
+    ResponseError::ProducerFenced,
+    ResponseError::InvalidProducerEpoch,
+    ResponseError::InvalidTxnState,
+    ResponseError::TransactionAbortable,
+];
+/// A member or its generation is gone.
+const STALE: [ResponseError; 4] = [
+    ResponseError::UnknownMemberId,
+    ResponseError::IllegalGeneration,
+    ResponseError::FencedMemberEpoch,
+    ResponseError::StaleMemberEpoch,
+];
+/// What else a healthy node may answer that no repetition mends. A leader that is deposed and does not know it yet may lack
+/// a producer's last batch.
+const EXPECTED: [ResponseError; 2] = [
+    ResponseError::RebalanceInProgress,
+    ResponseError::OutOfOrderSequenceNumber,
+];
+
+/// Why a request did not succeed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Trouble {
+    #[error("not sent: {0}")]
+    Unsent(String),
+    #[error("no answer: {0}")]
+    Unanswered(String),
+    #[error("{0}")]
+    Refused(ResponseError),
+}
+
+impl Trouble {
+    pub(super) fn is_fenced(&self) -> bool {
+        matches!(self, Self::Refused(code) if FENCED.contains(code))
+    }
+
+    pub(super) fn is_stale_member(&self) -> bool {
+        matches!(self, Self::Refused(code) if STALE.contains(code))
+    }
+
+    pub(super) fn is_retriable(&self) -> bool {
+        match self {
+            Self::Unsent(_) | Self::Unanswered(_) => true,
+            Self::Refused(code) => {
+                code.is_retriable() || *code == ResponseError::ConcurrentTransactions
+            }
+        }
+    }
+
+    /// Whether the request may have had an effect, or may still have one. A coordinator that is deposed while its record
+    /// waits for the followers answers `NOT_COORDINATOR`, and the record may live on.
+    fn is_unclear(&self) -> bool {
+        match self {
+            Self::Unsent(_)
+            | Self::Refused(
+                ResponseError::ConcurrentTransactions | ResponseError::CoordinatorLoadInProgress,
+            ) => false,
+            Self::Unanswered(_) | Self::Refused(_) => !self.is_fenced(),
+        }
+    }
+
+    /// What the history says of it.
+    pub(super) fn note(&self) -> Note {
+        Note::Error(Datum::Text(self.to_string()))
+    }
+}
+
+/// Who is asked.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Target<'a> {
+    Leader(Key),
+    GroupCoordinator(&'a str),
+    TransactionCoordinator(&'a str),
+}
+
+/// A request, and how its answer is read.
+pub(super) struct Call<'a, R: Request> {
+    to: Target<'a>,
+    version: i16,
+    request: R,
+    /// The first error code of an answer; none if the answer lacks what was asked for.
+    code: fn(&R::Response) -> Option<i16>,
+    within: Duration,
+}
+
+impl<'a, R: Request> Call<'a, R> {
+    pub(super) fn new(
+        to: Target<'a>,
+        version: i16,
+        request: R,
+        code: fn(&R::Response) -> Option<i16>,
+    ) -> Self {
+        Self {
+            to,
+            version,
+            request,
+            code,
+            within: ANSWER_WITHIN,
+        }
+    }
+
+    /// The node may hold it for so long.
+    pub(super) fn held(mut self, held: Duration) -> Self {
+        self.within += held;
+        self
+    }
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Client {
+    pub(super) run: Rc<dyn Run>,
+    connections: BTreeMap<i32, TcpStream>,
+    /// The node that was named last as coordinator, and whether it is still believed to be. A client has one coordinator.
+    coordinator: Option<(i32, bool)>,
+    correlation_id: i32,
+    /// How many attempts may have had an effect though they did not succeed.
+    pub(super) unclear_count: u64,
+}
+
+impl Client {
+    pub(super) fn new(run: &Rc<dyn Run>) -> Self {
+        Self {
+            run: Rc::clone(run),
+            connections: BTreeMap::new(),
+            coordinator: None,
+            correlation_id: 0,
+            unclear_count: 0,
+        }
+    }
+
+    pub(super) fn topic(&self) -> TopicName {
+        TopicName(StrBytes::from_static_str(self.run.topic().0))
+    }
+
+    /// Repeats a request for as long as that may help, within a limit.
+    pub(super) async fn insist<R: Request>(
+        &mut self,
+        call: &Call<'_, R>,
+    ) -> Result<R::Response, Trouble> {
+        let until = Instant::now() + REPEATED_FOR;
+        let mut pause = PAUSE_MIN;
+        loop {
+            match self.ask(call).await {
+                Err(trouble) if trouble.is_retriable() && Instant::now() < until => {}
+                result => return result,
+            }
+            sleep(pause).await;
+            pause = PAUSE_MAX.min(pause * 2);
+        }
+    }
+
+    /// One attempt.
+    pub(super) async fn ask<R: Request>(
+        &mut self,
+        call: &Call<'_, R>,
+    ) -> Result<R::Response, Trouble> {
+        let result = match self.find(call.to).await {
+            Ok(node) => self.ask_node(node, call).await,
+            Err(trouble) => Err(Trouble::Unsent(trouble.to_string())),
+        };
+        if let Err(trouble) = &result {
+            self.unclear_count += u64::from(trouble.is_unclear());
+            let is_busy = matches!(
+                trouble,
+                Trouble::Refused(
+                    ResponseError::ConcurrentTransactions | ResponseError::UnstableOffsetCommit
+                )
+            );
+            match (call.to, &mut self.coordinator) {
+                _ if is_busy || !trouble.is_retriable() => {}
+                (Target::Leader(_), _) => self.run.doubt_leaders(),
+                (_, Some((_, is_believed))) => *is_believed = false,
+                (_, None) => {}
+            }
+        }
+        result
+    }
+
+    async fn find(&mut self, to: Target<'_>) -> Result<i32, Trouble> {
+        let (key_type, key) = match to {
+            Target::Leader(key) => return leader(&*self.run, key).map(|(node, _)| node),
+            Target::GroupCoordinator(group) => (0, group),
+            Target::TransactionCoordinator(id) => (1, id),
+        };
+        if let Some((node, true)) = self.coordinator {
+            return Ok(node);
+        }
+        let request = FindCoordinatorRequest::default()
+            .with_key_type(key_type)
+            .with_key(text(key));
+        let call = Call::new(to, 3, request, |told| Some(told.error_code));
+        let node = self.ask_node(self.run.any_node(), &call).await?.node_id.0;
+        let before = self.coordinator.replace((node, true));
+        if key_type == 1 && before.is_some_and(|(before, _)| before != node) {
+            self.run.meet(COORDINATOR_MOVE);
+        }
+        Ok(node)
+    }
+
+    async fn ask_node<R: Request>(
+        &mut self,
+        node: i32,
+        call: &Call<'_, R>,
+    ) -> Result<R::Response, Trouble> {
+        let run = Rc::clone(&self.run);
+        let wrong = |what: &dyn std::fmt::Display| {
+            let problem = format!(
+                "API {} version {} at node {node}: {what}",
+                R::KEY,
+                call.version
+            );
+            run.problem(problem.clone());
+            Trouble::Unanswered(problem)
+        };
+        self.correlation_id = self.correlation_id.wrapping_add(1) & i32::MAX;
+        let frame = encode(call, self.correlation_id).map_err(|error| wrong(&error))?;
+        let mut stream = self.connection(node).await?;
+        let producing = |is_under_way| match call.to {
+            Target::Leader(key) if R::KEY == ProduceRequest::KEY => {
+                run.producing(node, key, is_under_way);
+            }
+            _ => {}
+        };
+        producing(true);
+        let answer = timeout(call.within, exchange(&mut stream, &frame)).await;
+        producing(false);
+        let answer = answer.unwrap_or_else(|late| Err(late.into()));
+        let answer = answer.map_err(|error| Trouble::Unanswered(error.to_string()))?;
+        let response = decode(call, self.correlation_id, answer).map_err(|error| wrong(&error))?;
+        self.connections.insert(node, stream);
+        let code = (call.code)(&response).ok_or_else(|| wrong(&"the answer is about nothing"))?;
+        let Some(code) = ResponseError::try_from_code(code) else {
+            return Ok(response);
+        };
+        let trouble = Trouble::Refused(code);
+        if !(trouble.is_retriable()
+            || trouble.is_fenced()
+            || trouble.is_stale_member()
+            || EXPECTED.contains(&code))
+        {
+            wrong(&code);
+        }
+        Err(trouble)
+    }
+
+    /// Takes the connection to a node. One that is known to be closed is not used: what was sent there would be of unknown
+    /// outcome though nobody got it.
+    async fn connection(&mut self, node: i32) -> Result<TcpStream, Trouble> {
+        let is_open = |stream: &TcpStream| {
+            let read = stream.try_read(&mut [0]);
+            read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        };
+        if let Some(open) = self.connections.remove(&node).filter(is_open) {
+            return Ok(open);
+        }
+        let connecting = async {
+            let address = self.run.address(node).ok_or(io::ErrorKind::NotFound)?;
+            let stream = timeout(CONNECT_WITHIN, TcpStream::connect(address)).await??;
+            stream.set_nodelay(true)?;
+            io::Result::Ok(stream)
+        };
+        let connected = connecting.await;
+        connected.map_err(|error| Trouble::Unsent(format!("connect to node {node}: {error}")))
+    }
+}
+
+fn encode<R: Request>(call: &Call<'_, R>, correlation_id: i32) -> anyhow::Result<Vec<u8>> {
+    let header = RequestHeader::default()
+        .with_request_api_key(R::KEY)
+        .with_request_api_version(call.version)
+        .with_correlation_id(correlation_id)
+        .with_client_id(Some(text("ottla-fault")));
+    let mut body = Vec::new();
+    header.encode(&mut body, R::header_version(call.version))?;
+    call.request.encode(&mut body, call.version)?;
+    let mut frame = Vec::new();
+    frame.put_i32(body.len().try_into()?);
+    frame.append(&mut body);
+    Ok(frame)
+}
+
+fn decode<R: Request>(
+    call: &Call<'_, R>,
+    correlation_id: i32,
+    mut answer: Bytes,
+) -> anyhow::Result<R::Response> {
+    let header = ResponseHeader::decode(&mut answer, R::Response::header_version(call.version))?;
+    anyhow::ensure!(
+        header.correlation_id == correlation_id,
+        "the answer belongs to another request"
+    );
+    let response = R::Response::decode(&mut answer, call.version)?;
+    anyhow::ensure!(answer.is_empty(), "bytes behind the answer");
+    Ok(response)
+}
+
+async fn exchange(stream: &mut TcpStream, frame: &[u8]) -> io::Result<Bytes> {
+    stream.write_all(frame).await?;
+    let size = usize::try_from(stream.read_i32().await?).ok();
+    let size = size.filter(|size| *size <= ANSWER_BYTES_MAX);
+    let mut answer = vec![0; size.ok_or(io::ErrorKind::InvalidData)?];
+    stream.read_exact(&mut answer).await?;
+    Ok(answer.into())
+}
+
+/// Who leads a key in which leader epoch.
+pub(super) fn leader(run: &dyn Run, key: Key) -> Result<(i32, i32), Trouble> {
+    run.leader(key)
+        .ok_or_else(|| Trouble::Unsent("no leader is known".to_owned()))
+}
+
+/// The first code that is an error, or else 0; none if there is none at all.
+pub(super) fn first_error(codes: impl IntoIterator<Item = i16>) -> Option<i16> {
+    codes
+        .into_iter()
+        .reduce(|first, code| if first == 0 { code } else { first })
+}
+
+pub(super) fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+pub(super) fn partition(key: Key) -> i32 {
+    i32::try_from(key.0).unwrap_or(i32::MAX)
+}
+
+pub(super) fn key_of(partition: i32) -> Key {
+    Key(partition.unsigned_abs().into())
+}
+
+pub(super) fn millis(duration: Duration) -> i32 {
+    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A wrong `fail` makes an aborted read out of a healthy log.
+    #[test]
+    fn only_what_proves_that_nothing_was_done_is_clear() {
+        let clear = [
+            Trouble::Unsent(String::new()),
+            Trouble::Refused(ResponseError::ConcurrentTransactions),
+            Trouble::Refused(ResponseError::ProducerFenced),
+        ];
+        let unclear = [
+            Trouble::Unanswered(String::new()),
+            Trouble::Refused(ResponseError::NotCoordinator),
+            Trouble::Refused(ResponseError::CoordinatorNotAvailable),
+            Trouble::Refused(ResponseError::UnknownServerError),
+        ];
+        assert!(!clear.iter().any(Trouble::is_unclear));
+        assert!(unclear.iter().all(Trouble::is_unclear));
+    }
+}
