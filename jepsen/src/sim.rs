@@ -7,7 +7,7 @@
 //!   history, step by step, and its trace hash says so.
 //! - After every step the invariants of ARCHITECTURE.md (R, M, S) and the rules that `check` names are checked; at the end
 //!   everything is healed and has to come together.
-//! - Outside of it: groups (which have their own, `groups`), transactions, full disks.
+//! - Outside of it: groups and transactions (which have their own, `groups` and `transactions`), full disks.
 //! - A plan that fails is cut down to the shortest list of events that was found to fail.
 
 mod act;
@@ -38,6 +38,7 @@ mod shrink;
 mod simulated;
 mod table;
 mod trace;
+pub mod transactions;
 mod world;
 
 pub use count::Counts;

@@ -67,6 +67,8 @@ enum Command {
     Sim(SimArguments),
     /// Run histories of simulated consumer groups and judge each. Exit code 0: all valid, 1: not.
     Groups(SimArguments),
+    /// Run histories of simulated transactions and judge each. Exit code 0: all valid, 1: not.
+    Transactions(SimArguments),
     /// Drive many consumer groups as the orders on stdin say: find, join, hold SECONDS, lose NODE, back, check.
     GroupsLoad(GroupsLoadArguments),
     /// Judge a history again, by the rules of its workload: `*.edn` or `*.jsonl`. It holds what clients saw, not what a run has met nor
@@ -393,6 +395,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::List => list(),
         Command::Sim(arguments) => simulate(&arguments, sim::run),
         Command::Groups(arguments) => simulate(&arguments, sim::groups::run),
+        Command::Transactions(arguments) => simulate(&arguments, sim::transactions::run),
         Command::GroupsLoad(arguments) => {
             load::run(arguments.options())?;
             Ok(ExitCode::SUCCESS)

@@ -1,0 +1,151 @@
+//! One coordinator in one leader epoch, as `coordinator::runtime` has it on the node: from the load over the answers to its end.
+//!
+//! Checked here: each request is answered once, and in time.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt::Debug;
+use std::time::Duration;
+
+use ottla::coordinator::core::{AskId, Cx, Event};
+use ottla::coordinator::{Encoded, Machine, Output, may_serve};
+use ottla_storage::Offset;
+use ottla_storage::batch::BatchView;
+use ottla_storage::producer_state::{AppendOrigin, ProducerError, Verdict};
+use ottla_storage::time::MonoMillis;
+
+use super::log::{Log, malformed};
+use crate::sim::check::Violation;
+
+/// A request may wait for markers and then for a commit, which together take less.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+/// A shard, and for each request a `W` that says who waits.
+#[derive(Debug)]
+pub(super) struct Coordinator<M, W> {
+    pub(super) epoch: i32,
+    /// As far as it knows: a deposed one hears no more.
+    pub(super) high_watermark: Offset,
+    /// `None` until all that it has loaded is committed.
+    pub(super) serving_since: Option<MonoMillis>,
+    shard: M,
+    loaded_end: Offset,
+    unsent: VecDeque<Encoded>,
+    asked: BTreeMap<AskId, (MonoMillis, W)>,
+    ask_count: u64,
+}
+
+/// What a coordinator wants besides appends.
+pub(super) struct Said<M: Machine, W> {
+    pub(super) answers: Vec<(W, M::Response)>,
+    pub(super) work: Vec<M::Work>,
+}
+
+impl<M: Machine, W: Debug> Coordinator<M, W> {
+    /// Of the log's current leader. It has read nothing yet.
+    pub(super) fn new(log: &Log) -> Self {
+        Self {
+            epoch: log.leader_epoch,
+            high_watermark: log.high_watermark(),
+            serving_since: None,
+            shard: M::default(),
+            loaded_end: log.end(),
+            unsent: VecDeque::new(),
+            asked: BTreeMap::new(),
+            ask_count: 0,
+        }
+    }
+
+    pub(super) fn replay(&mut self, bytes: &[u8]) -> Result<(), Violation> {
+        let batch = BatchView::parse(bytes).map_err(malformed)?;
+        self.shard.replay(&batch).map_err(malformed)
+    }
+
+    /// Gives the waiter back if the shard does not serve yet.
+    pub(super) fn ask(
+        &mut self,
+        cx: &Cx<'_, M::Settings>,
+        waiter: W,
+        request: M::Request,
+    ) -> Option<W> {
+        if self.serving_since.is_none() {
+            return Some(waiter);
+        }
+        self.ask_count += 1;
+        let ask = AskId(self.ask_count);
+        self.asked.insert(ask, (cx.now, waiter));
+        self.shard.handle(cx, Event::Ask(ask, request));
+        None
+    }
+
+    pub(super) fn work_done(&mut self, cx: &Cx<'_, M::Settings>, work: M::Work) {
+        self.shard.work_done(cx, work);
+    }
+
+    /// Whether all that it has decided is in the log.
+    pub(super) fn is_written(&self) -> bool {
+        self.unsent.is_empty()
+    }
+
+    /// Hands the next batch to the log; what the log said, if there was one.
+    pub(super) fn append(
+        &mut self,
+        cx: &Cx<'_, M::Settings>,
+        log: &mut Log,
+    ) -> Result<Option<Result<Verdict, ProducerError>>, Violation> {
+        let Some(batch) = self.unsent.pop_front() else {
+            return Ok(None);
+        };
+        let verdict = log.append(batch.bytes, AppendOrigin::Coordinator, batch.txn)?;
+        let event = match verdict {
+            Ok(_) => Event::Appended(batch.id, log.end()),
+            Err(error) => Event::Refused(batch.id, error),
+        };
+        self.shard.handle(cx, event);
+        Ok(Some(verdict))
+    }
+
+    /// Follows the high watermark, sees to what is due, and closes the open batch.
+    pub(super) fn work(&mut self, cx: &Cx<'_, M::Settings>) -> Result<Said<M, W>, Violation> {
+        let mut said = Said {
+            answers: Vec::new(),
+            work: Vec::new(),
+        };
+        if self.serving_since.is_none() {
+            if !may_serve(self.loaded_end, self.high_watermark) {
+                return Ok(said);
+            }
+            self.serving_since = Some(cx.now);
+            self.shard.start(cx);
+        }
+        self.shard.handle(cx, Event::Committed(self.high_watermark));
+        // The node's thread sleeps until then.
+        if self.shard.next_deadline().is_some_and(|at| at <= cx.now) {
+            self.shard.handle(cx, Event::Tick);
+        }
+        for output in self.shard.flush(cx).map_err(malformed)? {
+            match output {
+                Output::Append(batch) => self.unsent.push_back(batch),
+                Output::Work(work) => said.work.push(work),
+                Output::Answer(ask, response) => {
+                    let Some((_, waiter)) = self.asked.remove(&ask) else {
+                        let text = format!("{ask:?} is answered twice, now with {response:?}");
+                        return Err(Violation::new("answers", text));
+                    };
+                    said.answers.push((waiter, response));
+                }
+            }
+        }
+        if let Some((_, (since, waiter))) = self.asked.first_key_value()
+            && cx.now.since(*since) > ANSWER_WITHIN
+        {
+            let text = format!("{waiter:?} has had no answer since {since:?}");
+            return Err(Violation::new("answers", text));
+        }
+        Ok(said)
+    }
+
+    /// It coordinates no more. Returns who still waits.
+    pub(super) fn end(self) -> impl Iterator<Item = W> {
+        self.asked.into_values().map(|(_, waiter)| waiter)
+    }
+}
