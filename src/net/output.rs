@@ -11,7 +11,7 @@ use std::task::Context;
 use bytes::{Buf, Bytes};
 
 use super::sendfile;
-use super::stream::{Stream, TLS_PIECE_BYTES};
+use super::stream::Stream;
 use crate::broker::reply::{FileSlice, Holding, Response};
 use crate::wire::writer::Piece;
 
@@ -19,6 +19,8 @@ use crate::wire::writer::Piece;
 const SLICES_MAX: usize = 32;
 /// What one turn writes.
 const TURN_BYTES: u64 = 1 << 20;
+/// What is read of a file at once for TLS: it stays in the processor's cache until it is encrypted.
+const TLS_PIECE_BYTES: u32 = 64 << 10;
 
 #[derive(Debug)]
 enum Item {

@@ -13,9 +13,6 @@ use super::buffer::SMALL;
 use super::low_water::LowWater;
 use super::sendfile;
 
-/// What is read of a file, encrypted and sent at once: few system calls, and it stays in the processor's cache meanwhile.
-pub(super) const TLS_PIECE_BYTES: u32 = 256 << 10;
-
 #[derive(Debug)]
 pub(super) enum Stream {
     Plain(TcpStream),
@@ -24,13 +21,7 @@ pub(super) enum Stream {
 
 impl Stream {
     pub(super) fn tls(stream: impl Into<TlsStream<ReadAhead>>) -> Self {
-        let mut stream = stream.into();
-        let limit = Some(TLS_PIECE_BYTES as usize);
-        match &mut stream {
-            TlsStream::Client(tls) => tls.get_mut().1.set_buffer_limit(limit),
-            TlsStream::Server(tls) => tls.get_mut().1.set_buffer_limit(limit),
-        }
-        Self::Tls(Box::new(stream))
+        Self::Tls(Box::new(stream.into()))
     }
 
     /// The socket, if files can be sent to it as they are.
