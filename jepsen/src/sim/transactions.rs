@@ -15,7 +15,7 @@
 //! of that protocol are left out, for its producers only:
 //! - an `EndTxn`, a write or a marker that arrives after the next transaction of the same epoch has begun;
 //! - an `AddPartitionsToTxn` that arrives after its transaction's `EndTxn` was sent;
-//! - an `AddPartitionsToTxn` or a verification that goes to a deposed coordinator, which would answer for an earlier transaction.
+//! - a verification that goes to a deposed coordinator, which would answer for an earlier transaction.
 
 mod broker;
 mod client;

@@ -238,7 +238,9 @@ impl Transaction {
         }
         self.check(add.producer)?;
         let is_open = self.state == State::Ongoing;
-        if is_open && add.partitions.is_subset(&self.partitions) {
+        // In version 1 the epoch does not tell transactions apart. Only a write shows that this coordinator is not deposed, and does
+        // not answer for an earlier one.
+        if is_open && version == TxnVersion::V2 && add.partitions.is_subset(&self.partitions) {
             return Ok(Step::Answer(Answer::Done));
         }
         let mut next = self.changed(State::Ongoing, now);

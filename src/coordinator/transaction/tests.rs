@@ -60,7 +60,7 @@ impl World {
             match action {
                 Action::Append(id, records) => self.unwritten.push((id, records)),
                 Action::Answer(ask, response) => {
-                    assert!(self.answers.insert(ask, response).is_none())
+                    assert!(self.answers.insert(ask, response).is_none());
                 }
                 Action::WriteMarkers(markers) => self.markers.push(markers),
                 Action::TimedOut(_) => {}
@@ -251,7 +251,8 @@ fn c4_every_request_in_every_state() {
         (Ongoing, init(None, None), Err(Concurrent), Some("PrepareAbort")),
         (Ongoing, init(Some(p(5)), None), Err(Concurrent), Some("PrepareAbort")),
         (Ongoing, init(Some(p(4)), None), Err(Fenced), None),
-        (Ongoing, add(p(5)), Ok(Answer::Done), None),
+        (Ongoing, add(p(5)), Ok(Answer::Done), Some("Ongoing")),
+        (Ongoing, Operation::Add(partitions(p(5), 0), V2), Ok(Answer::Done), None),
         (Ongoing, Operation::Add(partitions(p(5), 1), V2), Ok(Answer::Done), Some("Ongoing")),
         (Ongoing, add(p(4)), Err(Fenced), None),
         (Ongoing, verify(p(5), 0), Ok(Answer::Missing([].into())), None),

@@ -106,10 +106,7 @@ impl World<'_> {
     }
 
     fn ask(&mut self, question: Question) {
-        let may_stray = !matches!(
-            question.operation,
-            Operation::Verify(_) | Operation::Add(_, TxnVersion::V1)
-        );
+        let may_stray = !matches!(question.operation, Operation::Verify(_));
         let coordinator = match &mut self.deposed {
             Some(deposed) if may_stray && self.rng.chance(self.plan.shape.to_deposed) => deposed,
             _ => &mut self.coordinator,
