@@ -6,6 +6,7 @@ What a client has no call for is answered as `unsupported`.
 import base64
 import json
 import sys
+from typing import Any
 
 TIMEOUT = 15.0
 
@@ -14,7 +15,7 @@ class Unsupported(Exception):
     pass
 
 
-def serve(client):
+def serve(client: Any) -> None:
     for line in sys.stdin:
         request = json.loads(line)
         try:
