@@ -15,6 +15,7 @@ pub mod metadata;
 pub mod monitor;
 pub mod net;
 pub mod node;
+pub mod pattern;
 pub mod quorum;
 pub mod replica;
 pub mod security;

@@ -23,7 +23,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("clock", &[]),
     ("telemetry", &[]),
     ("metadata", &[]),
-    ("config", &["metadata"]),
+    ("pattern", &[]),
+    ("config", &["metadata", "pattern"]),
     ("security", &["config", "metadata", "clock"]),
     ("balance", &["metadata"]),
     ("throttle", &["metadata", "clock"]),
@@ -39,6 +40,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "coordinator",
         &[
             "wire",
+            "pattern",
             "replica",
             "metadata",
             "config",
@@ -50,6 +52,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "broker",
         &[
             "wire",
+            "pattern",
             "security",
             "coordinator",
             "replica",
@@ -135,6 +138,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 /// Files that decide and never act: no runtime, no I/O, no clock, no randomness.
 const PURE: &[&str] = &[
     "src/balance",
+    "src/pattern.rs",
     "src/wire/",
     "src/metadata/ids.rs",
     "src/metadata/acl.rs",

@@ -1,7 +1,6 @@
 //! What the state machines of all coordinators share (pure): the events they get, and what they may look at.
 
 pub mod deadlines;
-pub mod pattern;
 pub mod uncommitted;
 
 use std::sync::Arc;

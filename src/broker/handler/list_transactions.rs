@@ -5,9 +5,9 @@ use std::sync::Arc;
 use crate::broker::authorize::{Operation, Resource, permits};
 use crate::broker::context::Context;
 use crate::coordinator::core::Unserved;
-use crate::coordinator::core::pattern::Pattern;
 use crate::coordinator::transaction::request::{Answer, ListFilter, Listed, Request, TxnError};
 use crate::coordinator::transaction::state::State;
+use crate::pattern::Pattern;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,

@@ -3,7 +3,7 @@
 use ottla_storage::producer_state::ProducerError;
 
 use crate::coordinator::core::Unserved;
-use crate::coordinator::core::pattern::InvalidPattern;
+use crate::pattern::InvalidPattern;
 
 /// Why a request on a group is refused; each is an error code of the protocol.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use ottla_storage::producer_state::TxnVersion;
 
 use super::state::{Producer, State, Transaction};
-use crate::coordinator::core::pattern::Pattern;
 use crate::coordinator::core::{TopicPartition, Unserved};
+use crate::pattern::Pattern;
 
 /// `transactional.id`.
 pub type TransactionalId = Arc<str>;

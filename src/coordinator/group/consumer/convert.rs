@@ -13,7 +13,6 @@ use super::ConsumerGroup;
 use super::embedded;
 use super::reconcile::STABLE;
 use crate::config::group::{GroupConfig, MigrationPolicy};
-use crate::coordinator::core::pattern::Pattern;
 use crate::coordinator::group::classic::{CONSUMER, ClassicGroup, ClassicMember};
 use crate::coordinator::group::effects::{Cx, Effects};
 use crate::coordinator::group::error::GroupError;
@@ -24,6 +23,7 @@ use crate::coordinator::group::record::{
 };
 use crate::coordinator::group::request::{ConsumerHeartbeat, Partitions};
 use crate::metadata::MetadataImage;
+use crate::pattern::Pattern;
 
 /// Whether a classic group may become a consumer group for a member of the new protocol that wants to join, and that
 /// may join then: who is refused changes nothing. A group without members always may become one.

@@ -10,7 +10,6 @@ use super::reconcile::{Goal, is_reconciled, step};
 use super::subscription::Brought;
 use super::{ConsumerGroup, JOIN, LEAVE, LEAVE_FOR_A_WHILE, Timer};
 use crate::config::group::GroupConfig;
-use crate::coordinator::core::pattern::Pattern;
 use crate::coordinator::group::effects::{Cx, Effects};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::names::MemberId;
@@ -18,6 +17,7 @@ use crate::coordinator::group::record::{ConsumerMemberValue, Fact};
 use crate::coordinator::group::request::{
     AskId, ConsumerHeard, ConsumerHeartbeat, Partitions, Response,
 };
+use crate::pattern::Pattern;
 
 /// Whether a heartbeat makes sense, whatever the group. To be asked before a group is made or converted for it.
 ///

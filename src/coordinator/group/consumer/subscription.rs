@@ -16,13 +16,13 @@ use std::time::Duration;
 use ottla_storage::time::MonoMillis;
 
 use super::ConsumerGroup;
-use crate::coordinator::core::pattern::Pattern;
 use crate::coordinator::group::effects::{Cx, Effects};
 use crate::coordinator::group::record::{
     ConsumerEpochValue, ConsumerMemberValue, ConsumerRegexValue, Fact,
 };
 use crate::coordinator::group::request::Sight;
 use crate::metadata::{MetadataImage, TopicId};
+use crate::pattern::Pattern;
 
 /// How long after all patterns were resolved they are not resolved again, whatever happens.
 const RESOLVE_INTERVAL_MIN: Duration = Duration::from_secs(10);
