@@ -12,6 +12,7 @@ pub mod assign_replicas;
 mod audit;
 pub mod authorize;
 pub mod backlog;
+pub mod client_metrics;
 pub mod contact;
 pub mod context;
 pub mod controller_channel;
@@ -49,6 +50,7 @@ use crate::security::Security;
 use crate::throttle::Throttle;
 use admin::Admin;
 use aside::Aside;
+use client_metrics::ClientMetrics;
 use contact::Contact;
 use fetch_session::SessionCache;
 use metrics::Metrics;
@@ -106,6 +108,8 @@ pub struct Broker {
     pub registration: watch::Sender<Option<BrokerEpoch>>,
     /// What clients have used of their quotas.
     pub quotas: Quotas,
+    /// The metrics that clients push.
+    pub client_metrics: ClientMetrics,
     sessions: Mutex<SessionCache>,
     workers: Workers,
     aside: Aside,
@@ -145,6 +149,7 @@ impl Broker {
             id: config.node_id,
             security,
             quotas: Quotas::new(config.quota),
+            client_metrics: ClientMetrics::new(config.broker.telemetry_size_max),
             metrics: Metrics::new(config.live.slow_request_ms),
             live: watch::Sender::new(config.live.clone()),
             config,

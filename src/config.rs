@@ -25,6 +25,7 @@ pub mod sasl;
 pub mod security;
 mod security_keys;
 mod source;
+pub mod subscription;
 mod suggest;
 pub mod tls;
 mod topic;

@@ -6,6 +6,7 @@
 //!   nodes count nothing twice.
 
 mod catalog;
+mod clients;
 mod cluster;
 mod counters;
 pub mod dump;
@@ -138,6 +139,7 @@ impl Monitor {
         cluster::of_node(page, broker);
         groups::of_node(page, groups);
         logs::of_directories(page, broker);
+        clients::write(page, broker);
     }
 
     fn of_partitions(&self, page: &mut Page, groups: &[GroupLag]) {

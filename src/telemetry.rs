@@ -3,6 +3,7 @@
 //! `OTTLA_LOG` sets levels per module (`info,ottla::net=debug`), `OTTLA_LOG_FORMAT=json` the form. Levels can be changed later,
 //! see [`levels`].
 
+pub mod clients;
 pub mod counters;
 pub mod histogram;
 pub mod levels;

@@ -152,6 +152,7 @@ const PURE: &[&str] = &[
     "src/controller/decide",
     "src/controller/sessions",
     "src/broker/lifecycle.rs",
+    "src/broker/client_metrics/",
     "src/broker/quota/bucket.rs",
     "src/security/authorizer",
     "src/security/messages.rs",

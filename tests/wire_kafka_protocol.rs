@@ -133,6 +133,8 @@ foreign_recode! {
         DescribeProducers DescribeProducersRequest DescribeProducersResponse,
         DescribeTransactions DescribeTransactionsRequest DescribeTransactionsResponse,
         ListTransactions ListTransactionsRequest ListTransactionsResponse,
+        GetTelemetrySubscriptions GetTelemetrySubscriptionsRequest GetTelemetrySubscriptionsResponse,
+        PushTelemetry PushTelemetryRequest PushTelemetryResponse,
     }
     Controller ControllerApi {
         AlterPartition AlterPartitionRequest AlterPartitionResponse,

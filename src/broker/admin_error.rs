@@ -1,6 +1,7 @@
 //! The controller's refusals in the protocol's words: every variant is named, so a new one does not
 //! compile until it has a code.
 
+use crate::config::subscription::SubscriptionError;
 use crate::controller::command::{
     AllocateError, AlterConfigsError, AlterPartitionError, AssignReplicaError, ChangeBrokerError,
     CreatePartitionsError, CreateTopicError, DeleteTopicError, ElectionError, ReassignError,
@@ -100,6 +101,9 @@ impl From<&AlterConfigsError> for ErrorCode {
             | AlterConfigsError::BrokerName { .. }
             | AlterConfigsError::UnsupportedResource { .. }
             | AlterConfigsError::GroupName
+            | AlterConfigsError::Subscription(
+                SubscriptionError::NoName | SubscriptionError::UnknownKey { .. } | SubscriptionError::Interval(_),
+            )
             | AlterConfigsError::ReadOnly { .. }
             | AlterConfigsError::Unused { .. } => Self::InvalidRequest,
             AlterConfigsError::UnknownTopic { .. } => Self::UnknownTopicOrPartition,
@@ -114,6 +118,7 @@ impl From<&AlterConfigsError> for ErrorCode {
             // kafka-configs.sh says of UNSUPPORTED_VERSION that the cluster lacks the API, and nothing else.
             | AlterConfigsError::Level { .. }
             | AlterConfigsError::Group(_)
+            | AlterConfigsError::Subscription(SubscriptionError::Value(_) | SubscriptionError::Pattern { .. })
             | AlterConfigsError::Value(_)
             | AlterConfigsError::ValueTooLong { .. } => Self::InvalidConfig,
             AlterConfigsError::NoRoom { .. } | AlterConfigsError::NobodyLeft => Self::InvalidReplicationFactor,

@@ -96,6 +96,7 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
                 Err(error) => tracing::error!(%error, "dynamic settings have no effect"),
             }
         }
+        broker.client_metrics.metadata_changed(&delta, &image);
         if was_first {
             broker.replicas.resume_directory_moves();
         }
@@ -249,7 +250,9 @@ fn is_about_broker(broker: BrokerId, delta: &MetadataDelta) -> bool {
     delta.configs.iter().any(|resource| match resource {
         ConfigResource::Cluster => true,
         ConfigResource::Broker(id) => *id == broker,
-        ConfigResource::Topic(_) | ConfigResource::Group(_) => false,
+        ConfigResource::Topic(_) | ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => {
+            false
+        }
     })
 }
 

@@ -70,6 +70,10 @@ impl ConnectionContext {
 pub struct Learned {
     /// Whether the client has named librdkafka, or a binding of it, as its software.
     pub(crate) is_librdkafka: Cell<bool>,
+    /// The name and the version of the client's software, if it has told them.
+    pub(crate) software: RefCell<Option<(String, String)>>,
+    /// Ends with the connection: a weak reference tells whether that is still open.
+    pub(crate) alive: Arc<()>,
     /// Whether its last fetch was a follower's.
     pub(crate) is_follower: Cell<bool>,
     /// How many more of its fetches are expected to need the disk.

@@ -201,7 +201,10 @@ fn is_long(cx: &Context, body: &Body) -> bool {
         | ApiKey::DescribeProducers
         | ApiKey::DescribeTransactions
         | ApiKey::ListTransactions
-        | ApiKey::ListGroups => true,
+        | ApiKey::ListGroups
+        // These match patterns, decompress, and share a lock with the page of metrics.
+        | ApiKey::GetTelemetrySubscriptions
+        | ApiKey::PushTelemetry => true,
         _ if body.frame.len() >= LONG_REQUEST_SIZE => true,
         ApiKey::Metadata => handler::metadata::is_long(cx, body),
         ApiKey::OffsetFetch => {
@@ -433,6 +436,12 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             handle!(cx, body, describe_transactions::DescribeTransactionsRequest)
         }
         ApiKey::ListTransactions => handle!(cx, body, list_transactions::ListTransactionsRequest),
+        ApiKey::GetTelemetrySubscriptions => handle!(
+            cx,
+            body,
+            get_telemetry_subscriptions::GetTelemetrySubscriptionsRequest
+        ),
+        ApiKey::PushTelemetry => handle!(cx, body, push_telemetry::PushTelemetryRequest),
         // Another broker sends the requests of many transactions over one connection.
         ApiKey::AddPartitionsToTxn
             if cx.version >= handler::add_partitions_to_txn::OF_BROKERS_SINCE =>

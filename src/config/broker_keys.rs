@@ -1160,6 +1160,15 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         doc: "The kernel's send buffer per connection; -1 leaves it to the system.",
     },
     ConfigKey {
+        name: "telemetry.max.bytes",
+        kind: Kind::Int,
+        default: Some("1048576"),
+        valid: Valid::AtLeast(1),
+        update: Update::ReadOnly,
+        effect: Effect::Used,
+        doc: "The most bytes of metrics that a client may push at once, compressed and decompressed.",
+    },
+    ConfigKey {
         name: "transaction.max.timeout.ms",
         kind: Kind::Int,
         default: Some("900000"),

@@ -1,10 +1,12 @@
-//! What `DescribeConfigs` answers for a topic, a broker or a consumer group: values with their sources and synonyms.
+//! What `DescribeConfigs` answers for a topic, a broker, a consumer group or a subscription: values with their sources and synonyms.
 //!
 //! A secret's text never leaves this file.
 
 use crate::config::key::{ConfigKey, Kind};
 use crate::config::layers::Found;
-use crate::config::{ConfigSource, Layers, Overrides, broker_keys, group_keys, topic, topic_keys};
+use crate::config::{
+    ConfigSource, Layers, Overrides, broker_keys, group_keys, subscription, topic, topic_keys,
+};
 
 /// One value as it is shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,6 +110,24 @@ pub fn group_entries(layers: &Layers<'_>, own: Option<&Overrides>) -> Vec<Config
         shown(&entry.key, value, source, answers, false)
     };
     group_keys::GROUP_KEYS.iter().map(entry).collect()
+}
+
+/// Every config of a subscription to clients' metrics, by name. A default is no synonym here, as in Kafka.
+pub fn subscription_entries(own: Option<&Overrides>) -> Vec<ConfigEntry> {
+    let entry = |key: &ConfigKey| {
+        let Some(text) = own.and_then(|own| own.get(key.name)) else {
+            let value = key.default.map(str::to_owned);
+            return shown(key, value, ConfigSource::Default, Vec::new(), false);
+        };
+        let source = ConfigSource::ClientMetrics;
+        let found = Found {
+            name: key.name.to_owned(),
+            text: text.clone(),
+            source,
+        };
+        shown(key, Some(text.clone()), source, vec![found], false)
+    };
+    subscription::keys().iter().map(entry).collect()
 }
 
 /// What takes effect where nothing is configured: tools read these as numbers.

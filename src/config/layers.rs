@@ -33,6 +33,8 @@ pub enum ConfigSource {
     Logger,
     /// An override of the consumer group.
     Group,
+    /// Set for the subscription to clients' metrics.
+    ClientMetrics,
 }
 
 impl ConfigSource {
@@ -45,6 +47,7 @@ impl ConfigSource {
             Self::Static => 4,
             Self::Default => 5,
             Self::Logger => 6,
+            Self::ClientMetrics => 7,
             Self::Group => 8,
         }
     }

@@ -154,6 +154,8 @@ pub struct BrokerConfig {
     pub fetch_size_max: u32,
     /// Incremental fetch sessions kept.
     pub fetch_sessions_max: u32,
+    /// The most that a client pushes of its metrics at once, in bytes.
+    pub telemetry_size_max: u32,
     /// Whether consumers are sent to a replica in their rack, and may read from one that does not lead.
     pub reads_nearby: bool,
     /// Partitions in one `DescribeTopicPartitions` response.
@@ -602,6 +604,7 @@ impl Typed<'_> {
             fetch_sessions_max: self
                 .number("max.incremental.fetch.session.cache.slots")
                 .unwrap_or(0),
+            telemetry_size_max: self.number("telemetry.max.bytes").unwrap_or(1),
             reads_nearby: self
                 .text("replica.selector.class")
                 .is_some_and(|class| class == RACK_AWARE_SELECTOR),

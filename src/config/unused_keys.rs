@@ -256,7 +256,6 @@ static UNUSED_KEYS: &[ConfigKey] = &[
     unused("ssl.provider", Kind::String, None),
     unused("ssl.secure.random.implementation", Kind::String, None),
     unused("ssl.trustmanager.algorithm", Kind::String, Some("PKIX")),
-    unused("telemetry.max.bytes", Kind::Int, Some("1048576")),
     unused("transaction.abort.timed.out.transaction.cleanup.interval.ms", Kind::Int, Some("10000")),
     unused("transaction.remove.expired.transaction.cleanup.interval.ms", Kind::Int, Some("3600000")),
     unused("transaction.state.log.load.buffer.size", Kind::Int, Some("5242880")),

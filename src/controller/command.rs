@@ -17,6 +17,7 @@ use ottla_storage::ids::DirectoryId;
 use crate::config::TopicConfigError;
 use crate::config::group_keys::GroupConfigError;
 use crate::config::key::ValueError;
+use crate::config::subscription::SubscriptionError;
 use crate::metadata::acl::{Acl, AclFilter};
 use crate::metadata::image::FeatureRange;
 use crate::metadata::record::EndpointRecord;
@@ -509,6 +510,8 @@ pub enum NamedResource {
     Broker(String),
     /// A consumer group, whether it exists or not.
     Group(String),
+    /// A subscription to clients' metrics, whether it exists or not.
+    ClientMetrics(String),
     /// The loggers of one broker, which sees to them itself.
     Loggers(String),
     /// Something that has no dynamic configs here.
@@ -630,6 +633,9 @@ pub enum AlterConfigsError {
     /// A group's config isn't legal.
     #[error(transparent)]
     Group(#[from] GroupConfigError),
+    /// A subscription to clients' metrics isn't legal.
+    #[error(transparent)]
+    Subscription(#[from] SubscriptionError),
     /// The cluster's level does not know what is configured.
     #[error(
         "{what} need level {needed} of ottla.version, and the cluster works at {level}: run `ottla cluster upgrade` once \

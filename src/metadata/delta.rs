@@ -130,9 +130,10 @@ impl MetadataDelta {
         self.configs = resources
             .filter(|resource| match resource {
                 ConfigResource::Topic(id) => !self.topics_deleted.contains_key(id),
-                ConfigResource::Broker(_) | ConfigResource::Cluster | ConfigResource::Group(_) => {
-                    true
-                }
+                ConfigResource::Broker(_)
+                | ConfigResource::Cluster
+                | ConfigResource::Group(_)
+                | ConfigResource::ClientMetrics(_) => true,
             })
             .collect();
     }

@@ -25,7 +25,7 @@ pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this build works with.
 pub const FEATURE_MIN: u16 = 1;
 /// The highest: the format versions of entries and snapshots are levels of this feature.
-pub const FEATURE_MAX: u16 = 5;
+pub const FEATURE_MAX: u16 = 6;
 /// The level from which on consumer groups can have configs.
 pub const GROUP_CONFIGS_SINCE: u16 = 2;
 /// The level from which on partitions can move to other brokers: every controller and every leader counts their replicas alike.
@@ -34,6 +34,8 @@ pub const REASSIGNMENTS_SINCE: u16 = 3;
 pub const SECURITY_SINCE: u16 = 4;
 /// The level from which on there are transactions: every broker keeps aborted records from `read_committed` consumers.
 pub const TRANSACTIONS_SINCE: u16 = 5;
+/// The level from which on there are subscriptions to clients' metrics.
+pub const CLIENT_METRICS_SINCE: u16 = 6;
 
 /// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -116,6 +118,16 @@ pub enum Record {
 }
 
 impl Record {
+    const fn is_subscription(&self) -> bool {
+        matches!(
+            self,
+            Self::Config {
+                resource: Resource::ClientMetrics(_),
+                ..
+            }
+        )
+    }
+
     const fn is_security(&self) -> bool {
         matches!(
             self,
@@ -129,12 +141,17 @@ impl Record {
 
 /// What versions below [`SECURITY_SINCE`] can't hold.
 const NO_SECURITY: EncodeError = EncodeError::Unknown("users, ACLs or quotas");
+/// What versions below [`CLIENT_METRICS_SINCE`] can't hold.
+const NO_SUBSCRIPTIONS: EncodeError = EncodeError::Unknown("subscriptions to clients' metrics");
 
-/// Refuses facts that readers of a level's format version do not know. Version 4 only appended variants, so the others have the same
-/// bytes in versions 2 to 4.
+/// Refuses facts that readers of a level's format version do not know. Versions 4 and 6 only appended variants, so the others have the
+/// same bytes from version 2 on.
 pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeError> {
     if level < SECURITY_SINCE && records.iter().any(Record::is_security) {
         return Err(NO_SECURITY);
+    }
+    if level < CLIENT_METRICS_SINCE && records.iter().any(Record::is_subscription) {
+        return Err(NO_SUBSCRIPTIONS);
     }
     Ok(())
 }
@@ -150,6 +167,8 @@ pub enum Resource {
     Cluster,
     /// A consumer group, by name: it need not exist. Since version 2.
     Group(String),
+    /// A subscription to clients' metrics, by name: it is its configs. Since version 6.
+    ClientMetrics(String),
 }
 
 /// A broker's registration.

@@ -267,6 +267,12 @@ metrics! {
         GroupUnknown: gauge [group] ottla_group_lag_unknown_partitions
             = "Partitions left out of the group's lag because their leader did not answer, or can't tell the age.";
     }
+    "Metrics that clients push" {
+        PushingClients: gauge [] ottla_telemetry_clients
+            = "Client instances whose metrics this node shows, under names that begin with ottla_pushed_.";
+        DroppedPoints: counter [] ottla_telemetry_dropped_points_total
+            = "Pushed data points that were beyond a limit of number or size.";
+    }
     "Topics, on /metrics/partitions" {
         TopicRecordsIn: counter [topic] ottla_topic_records_in_total kafka_server_brokertopicmetrics_messagesin_total
             = "Records appended as leader.";

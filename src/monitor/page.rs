@@ -1,5 +1,6 @@
 //! Samples in the text format of Prometheus, version 0.0.4. They may come in any order; the page has each name in one piece.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write as _};
 use std::time::Duration;
 
@@ -61,6 +62,9 @@ struct Family {
 pub(super) struct Page {
     /// By metric.
     families: Vec<Vec<Family>>,
+    wanted: Names,
+    /// Families that the catalog does not have.
+    pushed: String,
 }
 
 impl Page {
@@ -77,6 +81,8 @@ impl Page {
         };
         Self {
             families: Metric::ALL.iter().map(families).collect(),
+            wanted,
+            pushed: String::new(),
         }
     }
 
@@ -98,6 +104,21 @@ impl Page {
         self.line(metric, "_count", &[label], &histogram.count());
     }
 
+    /// Adds all samples of a metric that clients have pushed: each is its labels, as they stand between the braces, and its value.
+    pub(super) fn pushed(&mut self, name: &str, samples: &BTreeMap<String, f64>) {
+        if self.wanted.has(name) {
+            let text = &mut self.pushed;
+            // Without a type: two clients may not agree on it.
+            let _ = writeln!(
+                text,
+                "# HELP {name} Pushed by clients.\n# TYPE {name} untyped"
+            );
+            for (labels, value) in samples {
+                let _ = writeln!(text, "{name}{{{labels}}} {value:?}");
+            }
+        }
+    }
+
     fn line(&mut self, metric: Metric, suffix: &str, labels: Labels<'_>, value: &dyn Display) {
         for family in &mut self.families[metric as usize] {
             // Writing to a string can't fail.
@@ -110,6 +131,7 @@ impl Page {
             .into_iter()
             .flatten()
             .map(|family| family.text)
+            .chain([self.pushed])
             .collect()
     }
 }
@@ -141,7 +163,7 @@ impl Family {
 }
 
 /// Writes a label value. A group's name may be any text.
-struct Escaped<'a>(&'a mut String);
+pub(super) struct Escaped<'a>(pub(super) &'a mut String);
 
 impl fmt::Write for Escaped<'_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {

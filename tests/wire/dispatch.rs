@@ -249,6 +249,9 @@ dispatch! {
             DescribeTransactionsRequest DescribeTransactionsResponse,
         ListTransactions list_transactions
             ListTransactionsRequest ListTransactionsResponse,
+        GetTelemetrySubscriptions get_telemetry_subscriptions
+            GetTelemetrySubscriptionsRequest GetTelemetrySubscriptionsResponse,
+        PushTelemetry push_telemetry PushTelemetryRequest PushTelemetryResponse,
     }
     Controller ControllerApi {
         AlterPartition alter_partition AlterPartitionRequest AlterPartitionResponse,

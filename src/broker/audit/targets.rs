@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::broker::handler::acl_fields;
-use crate::broker::handler::config_resource::{BROKER, GROUP, TOPIC};
-use crate::config::{broker_keys, group_keys, topic_keys};
+use crate::broker::handler::config_resource::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
+use crate::config::{broker_keys, group_keys, subscription, topic_keys};
 use crate::controller::command::LOGGERS;
 use crate::metadata::credential::ScramHash;
 use crate::security::shortened;
@@ -369,6 +369,7 @@ fn joined(parts: impl Iterator<Item = String>) -> String {
 fn setting(kind: i8, key: &str, value: Option<&str>) -> String {
     let is_public = kind == LOGGERS
         || topic_keys::find(key).is_some()
+        || subscription::find(key).is_some()
         || group_keys::GROUP_KEYS
             .iter()
             .any(|known| known.key.name == key)
@@ -390,6 +391,7 @@ fn configs<'a>(
             BROKER if name.is_empty() => cluster(),
             BROKER | LOGGERS => format!("Broker:{name}"),
             GROUP => format!("Group:{name}"),
+            CLIENT_METRICS => format!("ClientMetrics:{name}"),
             other => format!("{other}:{name}"),
         };
         target(resource, changes.remove(&(kind, name)), error)

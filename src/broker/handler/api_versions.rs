@@ -4,6 +4,7 @@ use crate::broker::context::Context;
 use crate::broker::reply::Reply;
 use crate::broker::transactions;
 use crate::metadata::record::{FEATURE, FEATURE_MAX, FEATURE_MIN};
+use crate::security::shortened;
 use crate::wire::api::ApiKey;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::api_versions::{
@@ -39,6 +40,13 @@ pub(crate) async fn handle<'r>(
         .learned
         .is_librdkafka
         .set(names.into_iter().any(|name| is_librdkafka(name)));
+    if cx.version >= SOFTWARE_NAME_SINCE {
+        let [name, version] = names.map(|name| shortened(name).to_owned());
+        cx.connection
+            .learned
+            .software
+            .replace(Some((name, version)));
+    }
     // A client that has come to another node than it meant must learn its cluster anew (KIP-1242).
     let image = cx.broker.metadata.load();
     if let Some(cluster_id) = &request.cluster_id
@@ -49,7 +57,17 @@ pub(crate) async fn handle<'r>(
             ..ApiVersionsResponse::default()
         };
     }
-    let api_keys = ApiKey::ALL.iter().copied().map(advertised).collect();
+    // A client that sees these asks at once and logs the answer, even if nothing is wanted of it (decision 0027).
+    let wants_metrics = cx.broker.client_metrics.has_subscriptions();
+    let is_shown = |api: &ApiKey| {
+        wants_metrics
+            || !matches!(
+                api,
+                ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry
+            )
+    };
+    let shown = ApiKey::ALL.iter().copied().filter(is_shown);
+    let api_keys = shown.map(advertised).collect();
     let level = level(image.feature_level());
     let mut response = ApiVersionsResponse {
         api_keys,

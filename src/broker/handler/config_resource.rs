@@ -9,7 +9,7 @@ use crate::wire::error_code::ErrorCode;
 pub(crate) const TOPIC: i8 = 2;
 /// A broker's number.
 pub(crate) const BROKER: i8 = 4;
-/// The number of a subscription to clients' metrics: there are none.
+/// The number of a subscription to clients' metrics.
 pub(crate) const CLIENT_METRICS: i8 = 16;
 /// A consumer group's number.
 pub(crate) const GROUP: i8 = 32;
@@ -20,6 +20,7 @@ pub(crate) fn named(kind: i8, name: &str) -> NamedResource {
         TOPIC => NamedResource::Topic(name.to_owned()),
         BROKER => NamedResource::Broker(name.to_owned()),
         GROUP => NamedResource::Group(name.to_owned()),
+        CLIENT_METRICS => NamedResource::ClientMetrics(name.to_owned()),
         LOGGERS => NamedResource::Loggers(name.to_owned()),
         kind => NamedResource::Other {
             kind,
@@ -37,9 +38,10 @@ pub(crate) fn check_access(
     let (resource, refusal) = match resource {
         NamedResource::Topic(name) => (Resource::Topic(name), ErrorCode::TopicAuthorizationFailed),
         NamedResource::Group(name) => (Resource::Group(name), ErrorCode::GroupAuthorizationFailed),
-        NamedResource::Broker(_) | NamedResource::Loggers(_) | NamedResource::Other { .. } => {
-            (Resource::Cluster, ErrorCode::ClusterAuthorizationFailed)
-        }
+        NamedResource::Broker(_)
+        | NamedResource::ClientMetrics(_)
+        | NamedResource::Loggers(_)
+        | NamedResource::Other { .. } => (Resource::Cluster, ErrorCode::ClusterAuthorizationFailed),
     };
     if authorize(cx, operation, resource) {
         Ok(())

@@ -1,4 +1,4 @@
-//! `DescribeConfigs`: values with where they come from, of topics, consumer groups, this broker and its loggers.
+//! `DescribeConfigs`: values with where they come from, of topics, consumer groups, subscriptions, this broker and its loggers.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ use crate::config::describe::{self, ConfigEntry};
 use crate::config::{Layers, StaticConfig};
 use crate::controller::command::{AlterConfigsError, NamedResource};
 use crate::controller::decide::check_name;
-use crate::metadata::BrokerId;
+use crate::metadata::{BrokerId, ConfigResource};
 use crate::security::access::STATUS_RESOURCE;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::describe_configs::{
@@ -80,6 +80,7 @@ fn entries(cx: &Context, resource: &NamedResource) -> Result<Vec<ConfigEntry>, R
         NamedResource::Broker(name) if name.is_empty() => Ok(cluster_defaults(cx)),
         NamedResource::Broker(name) => broker(cx, name),
         NamedResource::Group(name) => group(cx, name),
+        NamedResource::ClientMetrics(name) => subscription(cx, name),
         NamedResource::Loggers(broker) => loggers::entries(cx, broker),
         NamedResource::Other {
             kind: STATUS_RESOURCE,
@@ -117,6 +118,18 @@ fn group(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
     Ok(describe::group_entries(
         &layers,
         image.group_overrides(name),
+    ))
+}
+
+fn subscription(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
+    if name.is_empty() {
+        let message = "Client metrics subscription name must not be empty";
+        return Err((ErrorCode::InvalidRequest, Some(message.into())));
+    }
+    let image = cx.broker.metadata.image();
+    let resource = ConfigResource::ClientMetrics(name.into());
+    Ok(describe::subscription_entries(
+        image.configs().find(&resource),
     ))
 }
 

@@ -67,6 +67,10 @@ fn names(image: &MetadataImage, kind: i8) -> Vec<String> {
             });
             groups.collect()
         }
+        CLIENT_METRICS => {
+            let subscriptions = image.configs().subscriptions();
+            subscriptions.map(|(name, _)| name.to_owned()).collect()
+        }
         _ => Vec::new(),
     }
 }

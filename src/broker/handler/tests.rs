@@ -252,7 +252,8 @@ fn api_versions_sends_a_client_of_another_node_away() {
             if code == ErrorCode::None {
                 let level = response.finalized_features[0].max_version_level;
                 assert_eq!(level, i16::try_from(FEATURE_MAX).unwrap());
-                assert_eq!(response.api_keys.len(), ApiKey::ALL.len());
+                // Without a subscription, the two APIs of clients' metrics are left out.
+                assert_eq!(response.api_keys.len(), ApiKey::ALL.len() - 2);
             }
         }
     });

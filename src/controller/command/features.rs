@@ -90,6 +90,14 @@ pub enum FeatureErrorKind {
         "Users, ACLs and quotas would be deleted, and nobody would be denied anything: remove them first, or ask for an unsafe downgrade."
     )]
     LosesSecurity,
+    /// The same for subscriptions to clients' metrics.
+    #[error(
+        "{count} subscriptions to clients' metrics would be deleted: remove them first, or ask for an unsafe downgrade."
+    )]
+    LosesSubscriptions {
+        /// How many there are.
+        count: usize,
+    },
     /// Transactions were used, and a release that works at the lower level takes their records for plain ones.
     #[error(
         "Transactions were used, and an older release would show aborted records to every consumer: ask for an unsafe downgrade if that does no harm."

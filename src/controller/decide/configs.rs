@@ -8,8 +8,9 @@
 use std::sync::Arc;
 
 use crate::config::key::{Effect, Kind, list_items};
+use crate::config::subscription::SubscriptionError;
 use crate::config::topic_keys::{self, TopicKey};
-use crate::config::{Layers, LiveConfig, TopicConfig, broker_keys, group_keys};
+use crate::config::{Layers, LiveConfig, TopicConfig, broker_keys, group_keys, subscription};
 use crate::controller::command::{
     AlterConfigs, AlterConfigsError, AlterResource, ConfigChange, ConfigOp, LOGGERS, NamedResource,
     OperationTooLarge, occurrences,
@@ -20,7 +21,9 @@ use crate::controller::decide::spread::BALANCE;
 use crate::controller::decide::topics::check_name;
 use crate::controller::decide::{Decision, Settings, check_leaving};
 use crate::metadata::image::{ASSIGNMENTS, Assignments, BrokerImage, CLUSTER_ID};
-use crate::metadata::record::{GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE, Record};
+use crate::metadata::record::{
+    CLIENT_METRICS_SINCE, GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE, Record,
+};
 use crate::metadata::{BrokerId, ConfigResource, MetadataImage, Overrides, PartitionImage};
 
 /// Kafka's limit: a value's length was once a 16-bit number.
@@ -131,6 +134,7 @@ fn alter_one(
             new
         }
         ConfigResource::Group(_) => group_keys::check(&new, &settings.consumer_groups)?,
+        ConfigResource::ClientMetrics(_) => subscription::check(&new)?,
     };
     let facts = difference(&resource, &old, &new);
     let assignments = new.get(ASSIGNMENTS);
@@ -223,6 +227,17 @@ fn resolve(
             }),
             _ => Ok(ConfigResource::Group(name.as_str().into())),
         },
+        NamedResource::ClientMetrics(name) if name.is_empty() => {
+            Err(SubscriptionError::NoName.into())
+        }
+        NamedResource::ClientMetrics(name) => match image.feature_level() {
+            level if level < CLIENT_METRICS_SINCE => Err(AlterConfigsError::Level {
+                what: "Subscriptions to clients' metrics",
+                needed: CLIENT_METRICS_SINCE,
+                level,
+            }),
+            _ => Ok(ConfigResource::ClientMetrics(name.as_str().into())),
+        },
         NamedResource::Loggers(_) => Err(AlterConfigsError::UnsupportedResource { kind: LOGGERS }),
         NamedResource::Other { kind, .. } => {
             Err(AlterConfigsError::UnsupportedResource { kind: *kind })
@@ -298,8 +313,8 @@ fn current_list(
             let entry = broker_keys::find(key)?;
             (entry.kind, layers.broker_value(&entry).0)
         }
-        // None of them is a list.
-        ConfigResource::Group(_) => return None,
+        // A group has no lists, and Kafka does not append to those of a subscription.
+        ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => return None,
     };
     (kind == Kind::List).then(|| {
         old.get(key)

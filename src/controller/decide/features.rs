@@ -12,8 +12,8 @@ use crate::controller::command::{
 use crate::controller::decide::{Decision, Settings};
 use crate::metadata::image::{Assignments, FeatureRange};
 use crate::metadata::record::{
-    FEATURE, FEATURE_MAX, FEATURE_MIN, GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE, Record,
-    SECURITY_SINCE, TRANSACTIONS_SINCE,
+    CLIENT_METRICS_SINCE, FEATURE, FEATURE_MAX, FEATURE_MIN, GROUP_CONFIGS_SINCE,
+    REASSIGNMENTS_SINCE, Record, SECURITY_SINCE, TRANSACTIONS_SINCE,
 };
 use crate::metadata::{ConfigResource, MetadataImage, TRANSACTION_TOPIC};
 
@@ -118,11 +118,21 @@ fn update_one(
             if count > 0 && wanted < REASSIGNMENTS_SINCE {
                 return Err(FeatureErrorKind::Limited { count });
             }
-            let (count, removals) = beyond(image, wanted);
+            let (count, removals) = beyond(image, |resource| {
+                wanted < GROUP_CONFIGS_SINCE && matches!(resource, ConfigResource::Group(_))
+            });
             if count > 0 && change == FeatureChange::SafeDowngrade {
                 return Err(FeatureErrorKind::Loses { count });
             }
             records = removals;
+            let (count, removals) = beyond(image, |resource| {
+                wanted < CLIENT_METRICS_SINCE
+                    && matches!(resource, ConfigResource::ClientMetrics(_))
+            });
+            if count > 0 && change == FeatureChange::SafeDowngrade {
+                return Err(FeatureErrorKind::LosesSubscriptions { count });
+            }
+            records.extend(removals);
             if wanted < SECURITY_SINCE {
                 let removals: Vec<Record> = image.security_records(false).collect();
                 if !removals.is_empty() && change == FeatureChange::SafeDowngrade {
@@ -144,16 +154,16 @@ fn moving(image: &MetadataImage) -> usize {
         .count()
 }
 
-/// How many groups have configs although a level knows none, and what removes these.
-fn beyond(image: &MetadataImage, level: u16) -> (usize, Vec<Record>) {
-    if level >= GROUP_CONFIGS_SINCE {
-        return (0, Vec::new());
-    }
+/// How many resources have configs although a level does not know their kind, and what removes these.
+fn beyond(
+    image: &MetadataImage,
+    is_unknown: impl Fn(&ConfigResource) -> bool,
+) -> (usize, Vec<Record>) {
     let all = image.configs().iter();
-    let groups = all.filter(|(resource, _)| matches!(resource, ConfigResource::Group(_)));
+    let unknown = all.filter(|(resource, _)| is_unknown(resource));
     let mut count = 0;
     let mut removals = Vec::new();
-    for (resource, values) in groups {
+    for (resource, values) in unknown {
         count += 1;
         removals.extend(values.keys().map(|key| Record::Config {
             resource: resource.to_record(),

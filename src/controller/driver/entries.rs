@@ -83,7 +83,7 @@ pub(super) fn estimated_size(record: &Record) -> usize {
             value,
         } => {
             let name = match resource {
-                Resource::Group(name) => name.len(),
+                Resource::Group(name) | Resource::ClientMetrics(name) => name.len(),
                 Resource::Topic(_) | Resource::Broker(_) | Resource::Cluster => 0,
             };
             name + key.len() + value.as_ref().map_or(0, String::len)

@@ -27,6 +27,8 @@ pub enum ConfigResource {
     Cluster,
     /// A consumer group, whether it exists or not.
     Group(Arc<str>),
+    /// A subscription to clients' metrics.
+    ClientMetrics(Arc<str>),
 }
 
 impl ConfigResource {
@@ -36,6 +38,7 @@ impl ConfigResource {
             Resource::Broker(id) => BrokerId::from_wire(*id).map(Self::Broker),
             Resource::Cluster => Some(Self::Cluster),
             Resource::Group(name) => Some(Self::Group(name.as_str().into())),
+            Resource::ClientMetrics(name) => Some(Self::ClientMetrics(name.as_str().into())),
         }
     }
 
@@ -46,6 +49,7 @@ impl ConfigResource {
             Self::Broker(id) => Resource::Broker(id.get()),
             Self::Cluster => Resource::Cluster,
             Self::Group(name) => Resource::Group(name.to_string()),
+            Self::ClientMetrics(name) => Resource::ClientMetrics(name.to_string()),
         }
     }
 }
@@ -74,6 +78,14 @@ impl ConfigsImage {
     pub fn brokers(&self) -> impl Iterator<Item = BrokerId> {
         self.iter().filter_map(|(resource, _)| match resource {
             ConfigResource::Broker(id) => Some(*id),
+            _ => None,
+        })
+    }
+
+    /// The subscriptions to clients' metrics, with their names.
+    pub fn subscriptions(&self) -> impl Iterator<Item = (&str, &Overrides)> {
+        self.iter().filter_map(|(resource, values)| match resource {
+            ConfigResource::ClientMetrics(name) => Some((&**name, values)),
             _ => None,
         })
     }
@@ -130,6 +142,10 @@ fn item_digest(resource: &ConfigResource, key: &str, value: &str) -> u64 {
         ConfigResource::Cluster => digest.signed(-1),
         ConfigResource::Group(name) => {
             digest.signed(-2);
+            digest.text(name);
+        }
+        ConfigResource::ClientMetrics(name) => {
+            digest.signed(-3);
             digest.text(name);
         }
     }

@@ -108,6 +108,7 @@ const GOLDEN_V2: &[u8] = include_bytes!("golden-v2.bin");
 const GOLDEN_V3: &[u8] = include_bytes!("golden-v3.bin");
 const GOLDEN_V4: &[u8] = include_bytes!("golden-v4.bin");
 const GOLDEN_V5: &[u8] = include_bytes!("golden-v5.bin");
+const GOLDEN_V6: &[u8] = include_bytes!("golden-v6.bin");
 
 /// One of each fact that version 4 has added.
 pub(crate) fn security_records() -> Vec<Record> {
@@ -169,6 +170,27 @@ fn version_4_has_users_acls_and_quotas_and_no_older_one_takes_them() {
         for level in 0..SECURITY_SINCE {
             assert_eq!(entry(vec![record.clone()]).encode(level), Err(NO_SECURITY));
         }
+    }
+}
+
+#[test]
+fn version_6_has_subscriptions_and_no_older_one_takes_them() {
+    let entry = |records| Entry {
+        decided_on: 3,
+        records,
+    };
+    let subscription = Record::Config {
+        resource: Resource::ClientMetrics("g".to_owned()),
+        key: "k".to_owned(),
+        value: Some("v".to_owned()),
+    };
+    let mut newest = Entry::decode(GOLDEN_V5).unwrap();
+    newest.records.push(subscription.clone());
+    assert_eq!(Entry::decode(GOLDEN_V6).unwrap(), newest);
+    assert_eq!(newest.encode(6).unwrap(), GOLDEN_V6);
+    for level in 0..CLIENT_METRICS_SINCE {
+        let encoded = entry(vec![subscription.clone()]).encode(level);
+        assert_eq!(encoded, Err(NO_SUBSCRIPTIONS));
     }
 }
 

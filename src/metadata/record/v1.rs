@@ -124,6 +124,7 @@ impl TryFrom<Newest> for Record {
                     Any::Broker(id) => Resource::Broker(id),
                     Any::Cluster => Resource::Cluster,
                     Any::Group(_) => return Err(EncodeError::Unknown("configs of groups")),
+                    Any::ClientMetrics(_) => return Err(super::NO_SUBSCRIPTIONS),
                 },
                 key,
                 value,

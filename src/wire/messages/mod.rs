@@ -94,6 +94,8 @@ pub mod fetch;
 #[rustfmt::skip]
 pub mod find_coordinator;
 #[rustfmt::skip]
+pub mod get_telemetry_subscriptions;
+#[rustfmt::skip]
 pub mod heartbeat;
 #[rustfmt::skip]
 pub mod incremental_alter_configs;
@@ -125,6 +127,8 @@ pub mod offset_fetch;
 pub mod offset_for_leader_epoch;
 #[rustfmt::skip]
 pub mod produce;
+#[rustfmt::skip]
+pub mod push_telemetry;
 #[rustfmt::skip]
 pub mod sasl_authenticate;
 #[rustfmt::skip]

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::config::group_keys::GroupConfigError;
-use crate::metadata::record::{FEATURE, FEATURE_MAX, GROUP_CONFIGS_SINCE};
+use crate::metadata::record::{CLIENT_METRICS_SINCE, FEATURE, FEATURE_MAX, GROUP_CONFIGS_SINCE};
+use crate::metadata::snapshot;
 
 fn knowing(id: u8, max: u16) -> RegisterBroker {
     RegisterBroker {
@@ -151,4 +152,35 @@ fn a_groups_config_is_one_of_its_own_keys() {
             GroupConfigError::UnknownKey { .. }
         ))
     ));
+}
+
+#[test]
+fn subscriptions_need_their_level_and_go_only_with_an_unsafe_downgrade() {
+    let subscribe = |world: &mut World| {
+        let ops = vec![("metrics".to_owned(), ConfigOp::Set(Some("*".to_owned())))];
+        let command = AlterConfigs {
+            resources: vec![AlterResource {
+                resource: NamedResource::ClientMetrics("g".to_owned()),
+                change: ConfigChange::Incremental(ops),
+            }],
+            validate_only: false,
+        };
+        match world.run(Command::AlterConfigs(command)) {
+            Outcome::AlterConfigs(mut outcome) => outcome.remove(0),
+            other => panic!("{other:?}"),
+        }
+    };
+    let mut world = World::with_brokers(settings(), 1);
+    configure_group(&mut world).unwrap();
+    subscribe(&mut world).unwrap();
+    let loaded = snapshot::decode(&snapshot::encode(&world.image).unwrap()).unwrap();
+    assert_eq!(loaded.configs().subscriptions().count(), 1);
+    let lower = CLIENT_METRICS_SINCE - 1;
+    let refused = update(&mut world, lower, FeatureChange::SafeDowngrade).unwrap_err();
+    assert!(refused.contains("1 subscriptions"), "{refused}");
+    update(&mut world, lower, FeatureChange::UnsafeDowngrade).unwrap();
+    assert_eq!(world.image.configs().subscriptions().count(), 0);
+    assert!(world.image.group_overrides("g").is_some());
+    let refused = subscribe(&mut world);
+    assert!(matches!(refused, Err(AlterConfigsError::Level { .. })));
 }

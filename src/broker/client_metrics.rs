@@ -1,0 +1,126 @@
+//! The metrics that clients push (KIP-714): the subscriptions in force, and what each client instance has sent.
+//!
+//! - A data core only asks whether there are subscriptions. The lock is taken by threads for long requests and by those of pages.
+//! - A payload is decompressed and decoded without the lock.
+//! - All of it is in this node's memory only. A client that goes on at another node starts its sums from 0 there.
+
+mod instances;
+mod otlp;
+mod series;
+mod terms;
+#[cfg(test)]
+mod tests;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use arc_swap::ArcSwap;
+
+use crate::clock;
+use crate::config::subscription::Subscription;
+use crate::metadata::{ConfigResource, MetadataDelta, MetadataImage};
+use crate::security::shortened;
+use crate::telemetry::clients::ClientInstance;
+use instances::Instances;
+pub(super) use instances::{Push, Refusal};
+pub(super) use terms::Client;
+use terms::{Subscriptions, Terms};
+
+/// One per broker.
+#[derive(Debug)]
+pub struct ClientMetrics {
+    /// `telemetry.max.bytes`.
+    size_max: usize,
+    subscriptions: ArcSwap<Subscriptions>,
+    instances: Mutex<Instances>,
+    dropped_count: AtomicU64,
+}
+
+impl ClientMetrics {
+    pub(super) fn new(size_max: u32) -> Self {
+        Self {
+            size_max: usize::try_from(size_max).unwrap_or(usize::MAX),
+            subscriptions: ArcSwap::default(),
+            instances: Mutex::default(),
+            dropped_count: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn metadata_changed(&self, delta: &MetadataDelta, image: &MetadataImage) {
+        let mut changed = delta.configs.iter();
+        if !changed.any(|resource| matches!(resource, ConfigResource::ClientMetrics(_))) {
+            return;
+        }
+        let all = image
+            .configs()
+            .subscriptions()
+            .filter_map(|(name, configs)| {
+                // The controller that checked it may be of another release.
+                Subscription::new(configs)
+                    .inspect_err(
+                        |error| tracing::error!(name, %error, "a subscription has no effect"),
+                    )
+                    .ok()
+            });
+        self.subscriptions.store(Arc::new(Subscriptions {
+            version: image.version(),
+            all: all.collect(),
+        }));
+    }
+
+    pub(super) fn has_subscriptions(&self) -> bool {
+        !self.subscriptions.load().all.is_empty()
+    }
+
+    /// What a client is to push.
+    pub(super) fn subscribe(&self, client: Client) -> Result<Arc<Terms>, Refusal> {
+        let mut instances = self.instances();
+        instances.subscribe(clock::mono(), &self.subscriptions.load(), client)
+    }
+
+    /// Takes a client's metrics in.
+    pub(super) fn push(&self, client: Client, push: &Push<'_>) -> Result<(), Refusal> {
+        let key = client.key();
+        let terms = {
+            let mut instances = self.instances();
+            let subscriptions = self.subscriptions.load();
+            instances.admit(clock::mono(), &subscriptions, client, push, self.size_max)?
+        };
+        let (points, unread_count) = otlp::points(push, self.size_max, &terms)?;
+        let dropped_count = unread_count + self.instances().store(clock::wall(), &key, points);
+        self.dropped_count
+            .fetch_add(dropped_count, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// The clients that have metrics here, by instance id. Not for a data core.
+    pub fn snapshot(&self) -> Vec<ClientInstance> {
+        let pushed = {
+            let mut instances = self.instances();
+            instances.pushed(clock::mono(), &self.subscriptions.load())
+        };
+        let shown = pushed
+            .into_iter()
+            .map(|(client, at, series)| ClientInstance {
+                instance_id: client.instance_id.clone(),
+                client_id: client.id.clone().unwrap_or_default(),
+                principal: shortened(&client.principal).to_owned(),
+                host: client.address.clone(),
+                software: format!("{} {}", client.software_name, client.software_version),
+                pushed_at_ms: at.as_millis(),
+                metrics: series.metrics(),
+            });
+        shown.collect()
+    }
+
+    /// How many pushed data points were beyond a limit.
+    pub fn dropped_count(&self) -> u64 {
+        self.dropped_count.load(Ordering::Relaxed)
+    }
+
+    fn instances(&self) -> MutexGuard<'_, Instances> {
+        self.instances
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,117 @@
+//! The series of one client instance: the values of its last push, and the sums of its deltas.
+//!
+//! - They are bounded in number and in bytes. A series counts for what it takes in memory or on a page, roughly.
+//! - Every value is finite.
+
+use std::collections::BTreeMap;
+
+use crate::telemetry::clients::PushedMetric;
+
+/// A Java consumer has about seven for each of its partitions.
+pub(super) const COUNT_MAX: usize = 4_000;
+/// What a series, and each of its labels, takes besides its texts.
+const OVERHEAD_SIZE: usize = 96;
+
+/// What tells series apart.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SeriesId {
+    pub(super) name: String,
+    /// By name, none twice.
+    pub(super) labels: Vec<(String, String)>,
+}
+
+impl SeriesId {
+    fn size(&self) -> usize {
+        let labels = self.labels.iter();
+        let labels = labels.map(|(name, value)| OVERHEAD_SIZE + name.len() + value.len());
+        OVERHEAD_SIZE + self.name.len() + labels.sum::<usize>()
+    }
+}
+
+/// One value of a push.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Point {
+    pub(super) id: SeriesId,
+    pub(super) value: f64,
+    /// Whether it is what was added since the last push.
+    pub(super) is_delta: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    value: f64,
+    is_sum: bool,
+    /// What the series counts for.
+    size: usize,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Series {
+    samples: BTreeMap<SeriesId, Sample>,
+    size: usize,
+}
+
+impl Series {
+    pub(super) const fn size(&self) -> usize {
+        self.size
+    }
+
+    /// The series after a push, within `room` bytes, and how many points were dropped. Each series counts for `client_size` more.
+    ///
+    /// A gauge that the push lacks is gone. A sum stays while there is room: a client may leave out a delta of 0.
+    pub(super) fn after(&self, points: Vec<Point>, client_size: usize, room: usize) -> (Self, u64) {
+        let (mut next, mut dropped_count) = (Self::default(), 0);
+        for point in points {
+            let before = next
+                .samples
+                .get(&point.id)
+                .or_else(|| self.samples.get(&point.id));
+            let before = before.filter(|before| before.is_sum && point.is_delta);
+            let sample = Sample {
+                value: point.value + before.map_or(0.0, |before| before.value),
+                is_sum: point.is_delta,
+                size: client_size + point.id.size(),
+            };
+            // An average of no samples is NaN.
+            if sample.value.is_finite() && !next.put(point.id, sample, room) {
+                dropped_count += 1;
+            }
+        }
+        for (id, sample) in &self.samples {
+            if sample.is_sum && !next.samples.contains_key(id) {
+                next.put(id.clone(), *sample, room);
+            }
+        }
+        (next, dropped_count)
+    }
+
+    /// Those whose names are wanted.
+    pub(super) fn only(&self, is_wanted: impl Fn(&str) -> bool) -> Self {
+        let mut kept = Self::default();
+        for (id, sample) in self.samples.iter().filter(|(id, _)| is_wanted(&id.name)) {
+            kept.put(id.clone(), *sample, self.size);
+        }
+        kept
+    }
+
+    pub(super) fn metrics(&self) -> Vec<PushedMetric> {
+        let metrics = self.samples.iter().map(|(id, sample)| PushedMetric {
+            name: id.name.clone(),
+            labels: id.labels.iter().cloned().collect(),
+            value: sample.value,
+        });
+        metrics.collect()
+    }
+
+    /// Whether there was room.
+    fn put(&mut self, id: SeriesId, sample: Sample, room: usize) -> bool {
+        if !self.samples.contains_key(&id) {
+            if self.samples.len() >= COUNT_MAX || self.size + sample.size > room {
+                return false;
+            }
+            self.size += sample.size;
+        }
+        self.samples.insert(id, sample);
+        true
+    }
+}

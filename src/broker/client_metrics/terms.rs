@@ -1,0 +1,103 @@
+//! What the subscriptions together ask of one client. Every node comes to the same terms, so a client can change nodes without asking again.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use crate::config::subscription::{INTERVAL_MS_DEFAULT, Selector, Subscription};
+use crate::metadata::ImageVersion;
+
+/// Among prefixes: every metric.
+const ALL: &str = "*";
+
+/// The subscriptions of the cluster.
+#[derive(Debug, Default)]
+pub(super) struct Subscriptions {
+    /// Of the image in which one of them last changed.
+    pub(super) version: ImageVersion,
+    pub(super) all: Vec<Subscription>,
+}
+
+/// Who asks or pushes.
+#[derive(Clone, Debug)]
+pub(crate) struct Client {
+    pub(crate) instance_id: String,
+    pub(crate) principal: Arc<str>,
+    /// `client.id`.
+    pub(crate) id: Option<String>,
+    pub(crate) software_name: String,
+    pub(crate) software_version: String,
+    pub(crate) address: String,
+    pub(crate) port: String,
+    /// Dangles once the connection has ended.
+    pub(crate) connection: Weak<()>,
+}
+
+/// Instance id and principal. An instance id is no secret: who names another's must not get at that one's series.
+pub(super) type Key = (String, Arc<str>);
+
+impl Client {
+    pub(super) fn key(&self) -> Key {
+        (self.instance_id.clone(), self.principal.clone())
+    }
+
+    /// Bytes of the texts that are shown with each of its series.
+    pub(super) fn size(&self) -> usize {
+        let id = self.id.as_deref().unwrap_or_default();
+        let software = self.software_name.len() + self.software_version.len();
+        self.instance_id.len() + self.principal.len() + id.len() + software
+    }
+
+    fn value(&self, selector: Selector) -> Option<&str> {
+        match selector {
+            Selector::InstanceId => Some(&self.instance_id),
+            Selector::ClientId => self.id.as_deref(),
+            Selector::SoftwareName => Some(&self.software_name),
+            Selector::SoftwareVersion => Some(&self.software_version),
+            Selector::SourceAddress => Some(&self.address),
+            Selector::SourcePort => Some(&self.port),
+        }
+    }
+}
+
+/// What a client is to push.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Terms {
+    /// The subscription id: it changes with the two other fields.
+    pub(crate) id: i32,
+    /// Prefixes of names, or `*` alone.
+    pub(crate) metrics: Vec<String>,
+    pub(crate) interval_ms: u32,
+}
+
+impl Terms {
+    /// All metrics of the subscriptions that match, at the shortest of their intervals.
+    pub(super) fn new(subscriptions: &Subscriptions, client: &Client) -> Self {
+        let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS_DEFAULT);
+        for subscription in &subscriptions.all {
+            if subscription.matches(|selector| client.value(selector)) {
+                metrics.extend(subscription.metrics.iter().map(String::as_str));
+                interval_ms = interval_ms.min(subscription.interval_ms);
+            }
+        }
+        if metrics.contains(ALL) {
+            metrics = [ALL].into();
+        }
+        let metrics: Vec<String> = metrics.into_iter().map(str::to_owned).collect();
+        let text = format!("{},{interval_ms},{}", client.instance_id, metrics.join(","));
+        Self {
+            id: crc32fast::hash(text.as_bytes()).cast_signed(),
+            metrics,
+            interval_ms,
+        }
+    }
+
+    pub(super) fn interval(&self) -> Duration {
+        Duration::from_millis(self.interval_ms.into())
+    }
+
+    pub(super) fn wants(&self, name: &str) -> bool {
+        let mut prefixes = self.metrics.iter();
+        prefixes.any(|prefix| prefix == ALL || name.starts_with(prefix.as_str()))
+    }
+}

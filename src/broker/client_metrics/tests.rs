@@ -1,0 +1,398 @@
+//! The rules of asking and pushing on a clock that the test moves, and what becomes of payloads.
+
+use ottla_storage::batch::{Compression, CompressionLevels};
+use ottla_storage::time::{MonoMillis, WallMillis};
+use proptest::prelude::*;
+use prost::Message as _;
+
+use super::series::{Point, Series, SeriesId};
+use super::*;
+use crate::metadata::ImageVersion;
+
+const PAYLOAD_SIZE_MAX: usize = 1 << 20;
+
+/// Metrics, interval and match of a subscription.
+type Configs<'a> = [&'a str; 3];
+
+#[derive(Default)]
+struct World {
+    instances: Instances,
+    subscriptions: Subscriptions,
+    now_ms: u64,
+    connection: Arc<()>,
+}
+
+impl World {
+    fn with(all: &[Configs<'_>]) -> Self {
+        let mut world = Self::default();
+        world.configure(all);
+        world
+    }
+
+    fn configure(&mut self, all: &[Configs<'_>]) {
+        let subscription = |values: &Configs<'_>| {
+            let keys = ["metrics", "interval.ms", "match"].map(str::to_owned);
+            Subscription::new(&keys.into_iter().zip(values.map(str::to_owned)).collect()).unwrap()
+        };
+        self.subscriptions = Subscriptions {
+            version: ImageVersion(self.subscriptions.version.0 + 1),
+            all: all.iter().map(subscription).collect(),
+        };
+    }
+
+    /// Its client id is its instance id.
+    fn client(&self, id: &str) -> Client {
+        Client {
+            instance_id: id.to_owned(),
+            principal: "User:a".into(),
+            id: Some(id.to_owned()),
+            software_name: "test".to_owned(),
+            software_version: "1".to_owned(),
+            address: "127.0.0.1".to_owned(),
+            port: "1".to_owned(),
+            connection: Arc::downgrade(&self.connection),
+        }
+    }
+
+    fn ask(&mut self, id: &str) -> Result<Arc<Terms>, Refusal> {
+        let (now, client) = (MonoMillis::from_millis(self.now_ms), self.client(id));
+        self.instances.subscribe(now, &self.subscriptions, client)
+    }
+
+    /// An empty push with the client's current subscription id.
+    fn proper(&self, id: &str) -> Push<'static> {
+        Push {
+            subscription_id: Terms::new(&self.subscriptions, &self.client(id)).id,
+            is_terminating: false,
+            compression: Some(Compression::None),
+            payload: &[],
+        }
+    }
+
+    fn admit(&mut self, client: Client, push: &Push<'_>) -> Result<(), Refusal> {
+        let now = MonoMillis::from_millis(self.now_ms);
+        let admitted = self
+            .instances
+            .admit(now, &self.subscriptions, client, push, 10);
+        admitted.map(drop)
+    }
+
+    fn push(&mut self, id: &str, push: &Push<'_>) -> Result<(), Refusal> {
+        self.admit(self.client(id), push)
+    }
+
+    /// Pushes points; how many were dropped.
+    fn store(&mut self, id: &str, points: Vec<Point>) -> u64 {
+        self.push(id, &self.proper(id)).unwrap();
+        let key = self.client(id).key();
+        self.instances.store(WallMillis::ZERO, &key, points)
+    }
+
+    /// `instance name=value` of every series.
+    fn shown(&mut self) -> Vec<String> {
+        let now = MonoMillis::from_millis(self.now_ms);
+        let mut shown = Vec::new();
+        for (client, _, series) in self.instances.pushed(now, &self.subscriptions) {
+            let lines = lines(&series).into_iter();
+            shown.extend(lines.map(|line| format!("{} {line}", client.instance_id)));
+        }
+        shown
+    }
+}
+
+fn lines(series: &Series) -> Vec<String> {
+    let metrics = series.metrics().into_iter();
+    metrics
+        .map(|metric| format!("{}={}", metric.name, metric.value))
+        .collect()
+}
+
+fn gauge(name: &str, value: f64) -> Point {
+    Point {
+        id: SeriesId {
+            name: name.to_owned(),
+            labels: Vec::new(),
+        },
+        value,
+        is_delta: false,
+    }
+}
+
+fn delta(name: &str, value: f64) -> Point {
+    Point {
+        is_delta: true,
+        ..gauge(name, value)
+    }
+}
+
+#[test]
+fn terms_are_the_union_of_what_matches_at_the_shortest_interval() {
+    let mut world = World::with(&[
+        ["b.,a.", "2000", "client_id=x|y|z"],
+        ["c.,a.", "1000", "client_id=y"],
+        ["*", "3600000", "client_id=z|slow"],
+    ]);
+    for (id, metrics, interval_ms) in [
+        ("x", "a.,b.", 2000),
+        ("y", "a.,b.,c.", 1000),
+        ("z", "*", 2000),
+        ("slow", "*", 300_000),
+        ("other", "", 300_000),
+    ] {
+        let terms = world.ask(id).unwrap();
+        assert_eq!(
+            (&*terms.metrics.join(","), terms.interval_ms),
+            (metrics, interval_ms)
+        );
+    }
+}
+
+#[test]
+fn a_client_keeps_to_its_interval_but_for_its_first_and_last_push() {
+    let mut world = World::with(&[["*", "1000", ""]]);
+    let push = world.proper("a");
+    world.ask("a").unwrap();
+    assert_eq!(world.ask("a"), Err(Refusal::TooEarly));
+    assert_eq!(world.push("a", &push), Ok(()));
+    world.now_ms = 900;
+    assert_eq!(world.push("a", &push), Err(Refusal::TooEarly));
+    assert_eq!(world.ask("a"), Err(Refusal::TooEarly));
+    world.now_ms = 999;
+    assert_eq!(
+        world.push("a", &push),
+        Ok(()),
+        "by its own clock it is in time"
+    );
+    let last = Push {
+        is_terminating: true,
+        ..push
+    };
+    assert_eq!(world.push("a", &last), Ok(()));
+    world.now_ms = 5000;
+    assert_eq!(world.push("a", &push), Err(Refusal::Terminated));
+}
+
+#[test]
+fn a_client_may_ask_again_at_once_where_that_helps() {
+    let mut world = World::with(&[["*", "1000", ""]]);
+    let outdated = world.proper("a");
+    world.push("a", &outdated).unwrap();
+    world.configure(&[["*", "2000", ""]]);
+    let codec = Push {
+        compression: None,
+        ..world.proper("b")
+    };
+    let large = Push {
+        payload: &[0; 11],
+        ..world.proper("c")
+    };
+    for (id, push, refusal, may_ask) in [
+        ("a", outdated, Refusal::UnknownSubscription, true),
+        ("b", codec, Refusal::UnknownCompression, true),
+        ("c", large, Refusal::TooLarge, false),
+    ] {
+        assert_eq!(world.push(id, &push), Err(refusal));
+        assert_eq!(world.ask(id).is_ok(), may_ask, "{refusal:?}");
+        assert_eq!(world.ask(id), Err(Refusal::TooEarly));
+    }
+}
+
+#[test]
+fn another_principal_does_not_get_at_an_instance_by_its_id() {
+    let mut world = World::with(&[["*", "1000", ""]]);
+    world.store("a", vec![gauge("m", 1.0)]);
+    let other = Client {
+        principal: "User:b".into(),
+        ..world.client("a")
+    };
+    let last = Push {
+        is_terminating: true,
+        ..world.proper("a")
+    };
+    world.admit(other.clone(), &last).unwrap();
+    world
+        .instances
+        .store(WallMillis::ZERO, &other.key(), Vec::new());
+    assert_eq!(world.shown(), ["a m=1"]);
+    world.now_ms = 1000;
+    assert_eq!(world.push("a", &world.proper("a")), Ok(()));
+}
+
+#[test]
+fn series_go_with_their_subscription() {
+    let mut world = World::with(&[["a.,b.", "1000", ""]]);
+    world.store(
+        "x",
+        vec![delta("a.1", 1.0), delta("b.1", 2.0), gauge("c.1", 3.0)],
+    );
+    assert_eq!(world.shown(), ["x a.1=1", "x b.1=2"]);
+    world.configure(&[["b.", "1000", ""]]);
+    assert_eq!(world.shown(), ["x b.1=2"]);
+    world.configure(&[]);
+    assert!(world.shown().is_empty());
+}
+
+#[test]
+fn an_instance_expires_after_three_intervals_or_a_minute_without_a_connection() {
+    for (is_connected, lifetime_ms) in [(true, 300_000), (false, 60_000)] {
+        let mut world = World::with(&[["*", "100000", ""]]);
+        world.store("a", vec![gauge("m", 1.0)]);
+        if !is_connected {
+            world.connection = Arc::default();
+        }
+        world.now_ms = lifetime_ms - 1;
+        assert_eq!(world.shown(), ["a m=1"]);
+        world.now_ms = lifetime_ms;
+        assert!(world.shown().is_empty());
+    }
+}
+
+#[test]
+fn a_full_cache_forgets_first_who_has_no_series() {
+    let mut world = World::with(&[["*", "1000", ""]]);
+    world.store("pusher", vec![gauge("m", 1.0)]);
+    world.now_ms = 1;
+    world.ask("oldest").unwrap();
+    world.now_ms = 2;
+    for number in 1..instances::COUNT_MAX {
+        world.ask(&number.to_string()).unwrap();
+    }
+    assert_eq!(world.ask("1"), Err(Refusal::TooEarly));
+    assert!(world.ask("oldest").is_ok(), "it was forgotten");
+    assert_eq!(world.shown(), ["pusher m=1"]);
+}
+
+#[test]
+fn the_bytes_of_an_instance_and_of_all_are_bounded_and_come_back() {
+    let mut world = World::with(&[["*", "1000", ""]]);
+    // Two of these fit one instance.
+    let size = instances::INSTANCE_SIZE_MAX / 2 - 1000;
+    let points = || {
+        ["a", "b", "c"]
+            .map(|name| gauge(&name.repeat(size), 1.0))
+            .to_vec()
+    };
+    for number in 0..instances::SIZE_MAX / instances::INSTANCE_SIZE_MAX {
+        assert_eq!(world.store(&number.to_string(), points()), 1);
+    }
+    assert_eq!(world.store("late", points()), 3);
+    world.now_ms = 60_000;
+    assert_eq!(world.store("late", points()), 1);
+}
+
+#[test]
+fn deltas_add_up_and_gauges_are_those_of_the_last_push() {
+    let after = |series: &Series, points| series.after(points, 0, usize::MAX).0;
+    let first = vec![
+        delta("a", 1.0),
+        delta("b", 2.0),
+        gauge("c", 3.0),
+        gauge("d", 4.0),
+    ];
+    let series = after(&Series::default(), first);
+    let series = after(&series, vec![delta("a", 5.0), gauge("c", 6.0)]);
+    assert_eq!(lines(&series), ["a=6", "b=2", "c=6"]);
+    let series = after(
+        &series,
+        vec![delta("a", f64::INFINITY), gauge("c", f64::NAN)],
+    );
+    assert_eq!(lines(&series), ["a=6", "b=2"]);
+}
+
+#[test]
+fn sums_that_are_not_pushed_any_more_make_room() {
+    let points = |prefix: &str| {
+        let numbers = 0..series::COUNT_MAX;
+        numbers
+            .map(|number| delta(&format!("{prefix}{number}"), 1.0))
+            .collect()
+    };
+    let (old, _) = Series::default().after(points("old"), 0, usize::MAX);
+    let (new, dropped_count) = old.after(points("new"), 0, usize::MAX);
+    assert_eq!((new.metrics().len(), dropped_count), (series::COUNT_MAX, 0));
+    assert!(lines(&new).iter().all(|line| line.starts_with("new")));
+}
+
+/// A payload of delta sums of 7, each by its name and attributes.
+fn payload(metrics: &[(&str, &[(&str, &str)])]) -> Vec<u8> {
+    let attribute = |&(key, value): &(&str, &str)| otlp::KeyValue {
+        key: key.to_owned(),
+        value: Some(otlp::AnyValue {
+            value: Some(otlp::Scalar::String(value.to_owned())),
+        }),
+    };
+    let metrics = metrics.iter().map(|&(name, attributes)| otlp::Metric {
+        name: name.to_owned(),
+        data: Some(otlp::Data::Sum(otlp::Sum {
+            data_points: vec![otlp::NumberDataPoint {
+                value: Some(otlp::Number::Int(7)),
+                attributes: attributes.iter().map(attribute).collect(),
+            }],
+            aggregation_temporality: otlp::DELTA,
+        })),
+    });
+    let scope_metrics = vec![otlp::ScopeMetrics {
+        metrics: metrics.collect(),
+    }];
+    let resource_metrics = vec![otlp::ResourceMetrics { scope_metrics }];
+    otlp::MetricsData { resource_metrics }.encode_to_vec()
+}
+
+fn read(compression: Compression, payload: &[u8]) -> Result<(Vec<Point>, u64), Refusal> {
+    let world = World::with(&[["m", "1000", ""]]);
+    let push = Push {
+        compression: Some(compression),
+        payload,
+        ..world.proper("a")
+    };
+    let terms = Terms::new(&world.subscriptions, &world.client("a"));
+    otlp::points(&push, PAYLOAD_SIZE_MAX, &terms)
+}
+
+#[test]
+fn every_codec_is_read_up_to_the_limit() {
+    for codec in Compression::ALL {
+        let packed = |plain: &[u8]| {
+            let mut out = Vec::new();
+            codec
+                .compress(plain, &CompressionLevels::default(), &mut out)
+                .unwrap();
+            out
+        };
+        let proper = packed(&payload(&[("m", &[]), ("not asked for", &[])]));
+        assert_eq!(read(codec, &proper), Ok((vec![delta("m", 7.0)], 0)));
+        let large = packed(&vec![0; PAYLOAD_SIZE_MAX + 1]);
+        assert_eq!(read(codec, &large), Err(Refusal::TooLarge));
+        assert_eq!(read(codec, &[0xff; 20]), Err(Refusal::Unreadable));
+        assert_eq!(read(codec, &[]), Ok((Vec::new(), 0)));
+    }
+}
+
+#[test]
+fn points_beyond_a_limit_are_dropped_and_counted() {
+    let long = "m".repeat(otlp::TEXT_SIZE_MAX + 1);
+    let many = [("k", "v"); otlp::ATTRIBUTE_COUNT_MAX + 1];
+    let beyond = payload(&[
+        (&long, &[]),
+        ("m", &[(&long, "v")]),
+        ("m", &[("k", &long)]),
+        ("m", &many),
+    ]);
+    assert_eq!(read(Compression::None, &beyond), Ok((Vec::new(), 4)));
+    let too_many = payload(&[("m", &[])]).repeat(series::COUNT_MAX + 2);
+    let (points, dropped_count) = read(Compression::None, &too_many).unwrap();
+    assert_eq!((points.len(), dropped_count), (series::COUNT_MAX, 2));
+}
+
+proptest! {
+    /// W1
+    #[test]
+    fn a_damaged_payload_never_panics(flips in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 1..6)) {
+        let mut bytes = payload(&[("m.1", &[("topic", "t")]), ("m.2", &[])]);
+        for (at, byte) in flips {
+            let at = at.index(bytes.len());
+            bytes[at] = byte;
+        }
+        let _ = read(Compression::None, &bytes);
+    }
+}

@@ -1,0 +1,44 @@
+//! `GetTelemetrySubscriptions`: which metrics a client is to push and how often, and its instance id if it has none.
+
+use uuid::Uuid;
+
+use crate::broker::context::Context;
+use crate::broker::handler::telemetry::client;
+use crate::wire::messages::get_telemetry_subscriptions::{
+    GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
+};
+
+/// zstd, lz4, gzip and snappy. A client takes the first that it has.
+const COMPRESSION_TYPES: [i8; 4] = [4, 3, 1, 2];
+
+#[allow(clippy::unused_async, reason = "every handler is called the same way")]
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: GetTelemetrySubscriptionsRequest,
+) -> GetTelemetrySubscriptionsResponse<'r> {
+    let instance = match request.client_instance_id {
+        none if none.is_nil() => Uuid::new_v4(),
+        given => given,
+    };
+    let size_max = cx.broker.config.broker.telemetry_size_max;
+    match cx.broker.client_metrics.subscribe(client(cx, instance)) {
+        Ok(terms) => GetTelemetrySubscriptionsResponse {
+            client_instance_id: instance,
+            subscription_id: terms.id,
+            accepted_compression_types: COMPRESSION_TYPES.to_vec(),
+            push_interval_ms: terms.interval_ms.cast_signed(),
+            telemetry_max_bytes: size_max.cast_signed(),
+            delta_temporality: true,
+            requested_metrics: terms
+                .metrics
+                .iter()
+                .map(|name| name.clone().into())
+                .collect(),
+            ..GetTelemetrySubscriptionsResponse::default()
+        },
+        Err(refusal) => GetTelemetrySubscriptionsResponse {
+            error_code: refusal.into(),
+            ..GetTelemetrySubscriptionsResponse::default()
+        },
+    }
+}

@@ -1,0 +1,37 @@
+//! `PushTelemetry`: a client's metrics.
+
+use ottla_storage::batch::Compression;
+
+use crate::broker::client_metrics::Push;
+use crate::broker::context::Context;
+use crate::broker::handler::telemetry::client;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::push_telemetry::{PushTelemetryRequest, PushTelemetryResponse};
+
+/// Kafka reserves the ids 0 and 1.
+const RESERVED_ID_MAX: u128 = 1;
+
+#[allow(clippy::unused_async, reason = "every handler is called the same way")]
+pub(crate) async fn handle(
+    cx: &Context,
+    request: PushTelemetryRequest<'_>,
+) -> PushTelemetryResponse {
+    let instance = request.client_instance_id;
+    let mut codecs = Compression::ALL.into_iter();
+    let push = Push {
+        subscription_id: request.subscription_id,
+        is_terminating: request.terminating,
+        compression: codecs.find(|codec| codec.id() == i16::from(request.compression_type)),
+        payload: &request.metrics,
+    };
+    let error_code = if instance.as_u128() <= RESERVED_ID_MAX {
+        ErrorCode::InvalidRequest
+    } else {
+        let pushed = cx.broker.client_metrics.push(client(cx, instance), &push);
+        pushed.map_or_else(ErrorCode::from, |()| ErrorCode::None)
+    };
+    PushTelemetryResponse {
+        throttle_time_ms: 0,
+        error_code,
+    }
+}

@@ -1,0 +1,45 @@
+//! What the two APIs of clients' metrics share: who asks, and the codes of refusals. As in Kafka, they need no permission.
+
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use uuid::Uuid;
+
+use crate::broker::client_metrics::{Client, Refusal};
+use crate::broker::context::Context;
+use crate::security::shortened;
+use crate::wire::error_code::ErrorCode;
+
+/// What Kafka takes for the software of a client that has not named it.
+const UNKNOWN: &str = "unknown";
+
+pub(super) fn client(cx: &Context, instance: Uuid) -> Client {
+    let connection = &cx.connection;
+    let software = connection.learned.software.borrow().clone();
+    let (software_name, software_version) =
+        software.unwrap_or_else(|| (UNKNOWN.to_owned(), UNKNOWN.to_owned()));
+    Client {
+        instance_id: URL_SAFE_NO_PAD.encode(instance.as_bytes()),
+        principal: connection.principal.clone(),
+        id: cx.client_id.as_deref().map(|id| shortened(id).to_owned()),
+        software_name,
+        software_version,
+        address: connection.peer.ip().to_canonical().to_string(),
+        port: connection.peer.port().to_string(),
+        connection: Arc::downgrade(&connection.learned.alive),
+    }
+}
+
+impl From<Refusal> for ErrorCode {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Terminated => Self::InvalidRequest,
+            Refusal::TooEarly => Self::ThrottlingQuotaExceeded,
+            Refusal::UnknownSubscription => Self::UnknownSubscriptionId,
+            Refusal::UnknownCompression => Self::UnsupportedCompressionType,
+            Refusal::TooLarge => Self::TelemetryTooLarge,
+            Refusal::Unreadable => Self::InvalidRecord,
+        }
+    }
+}
