@@ -17,6 +17,7 @@ KIND_OF = {
     "leaderEpoch": lambda n: n, "replicaDirectoryId": lambda id: id if id == ZERO else "<id>",
     "finalizedFeaturesEpoch": "<epoch>", "logAppendTimeMs": lambda n: n if n < 0 else "<time>",
     "memberId": lambda id: member(id), "leader": lambda id: member(id),
+    "clientInstanceId": lambda id: id if id == ZERO else "<id>", "subscriptionId": lambda id: "<id>" if id else id,
     **dict.fromkeys(("timestamp", "lastTimestamp", "transactionStartTimeMs"), lambda ms: "<now>" if is_recent(ms) else ms),
 }
 NAMES = {"name", "topic", "topicName", "resourceName", "groupId", "group", "key", "transactionalId"}

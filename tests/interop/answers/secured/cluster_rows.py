@@ -3,9 +3,11 @@
 What would change the cluster for the rows that follow is a dry run, or names something that is not there.
 """
 
+from cases import ZERO
 from people import PEOPLE, TOPIC, Json, acl
 from quota_cases import change, entity
 from stage import Stage, codes, exactly, plain, values
+from telemetry_cases import instance
 from topic_rows import FOUR, HIDDEN, SEEN
 from user_cases import upsertion
 
@@ -90,6 +92,14 @@ def list_config_resources(stage: Stage, v: int) -> None:
         **codes(answer), "names": [name for name in values(answer, "resourceName") if name in FOUR]})
 
 
+def get_telemetry_subscriptions(stage: Stage, v: int) -> None:
+    stage.everybody("without an id", {"clientInstanceId": ZERO})
+
+
+def push_telemetry(stage: Stage, v: int) -> None:
+    stage.everybody("unknown subscription", lambda n: {"clientInstanceId": instance(n)})
+
+
 def describe_acls(stage: Stage, v: int) -> None:
     stage.everybody("one", exactly(BINDING))
 
@@ -133,4 +143,5 @@ def alter_users(stage: Stage, v: int) -> None:
 ROWS = {18: api_versions, 17: sasl_handshake, 36: sasl_authenticate, 22: init_producer_id, 60: describe_cluster,
         55: describe_quorum, 35: describe_log_dirs, 34: alter_log_dirs, 43: elect_leaders, 45: alter_reassignments,
         46: list_reassignments, 57: update_features, 64: unregister_broker, 74: list_config_resources, 29: describe_acls,
-        30: create_acls, 31: delete_acls, 48: describe_quotas, 49: alter_quotas, 50: describe_users, 51: alter_users}
+        30: create_acls, 31: delete_acls, 48: describe_quotas, 49: alter_quotas, 50: describe_users, 51: alter_users,
+        71: get_telemetry_subscriptions, 72: push_telemetry}

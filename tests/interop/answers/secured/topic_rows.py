@@ -10,7 +10,7 @@ from stage import Stage, codes, values
 SEEN, HIDDEN = "seen-topic", "hidden-topic"
 #: Two topics that exist and two that don't: one request shows all four answers.
 FOUR = [SEEN, HIDDEN, "seen-missing", "hidden-missing"]
-TOPIC_CONFIGS, BROKER_CONFIGS, LOGGERS, GROUP_CONFIGS = 2, 4, 8, 32
+TOPIC_CONFIGS, BROKER_CONFIGS, LOGGERS, SUBSCRIPTIONS, GROUP_CONFIGS = 2, 4, 8, 16, 32
 
 
 def prepare(stage: Stage) -> None:
@@ -204,7 +204,8 @@ def delete_records(stage: Stage, v: int) -> None:
 def resources(**more: object) -> dict[str, list[Json]]:
     """What has configs, by label."""
     kinds = {"topics": [(TOPIC_CONFIGS, name) for name in FOUR], "brokers": [(BROKER_CONFIGS, "1"), (BROKER_CONFIGS, "")],
-             "loggers": [(LOGGERS, "1")], "groups": [(GROUP_CONFIGS, name) for name in ("seen-idle", "hidden-idle")]}
+             "loggers": [(LOGGERS, "1")], "groups": [(GROUP_CONFIGS, name) for name in ("seen-idle", "hidden-idle")],
+             "subscriptions": [(SUBSCRIPTIONS, "metrics")]}
     return {label: [{"resourceType": kind, "resourceName": name, **more} for kind, name in named] for label, named in kinds.items()}
 
 
@@ -222,7 +223,8 @@ def alter_configs(stage: Stage, v: int) -> None:
     how = {"configOperation": 0} if stage.key == 44 else {}
     changes = {"topics": [{"name": "retention.ms", "value": "-1", **how}], "loggers": [],
                "brokers": [{"name": "log.retention.ms", "value": "1000000", **how}],
-               "groups": [{"name": "consumer.heartbeat.interval.ms", "value": "6000", **how}]}
+               "groups": [{"name": "consumer.heartbeat.interval.ms", "value": "6000", **how}],
+               "subscriptions": [{"name": "metrics", "value": "*", **how}]}
     for label, configs in changes.items():
         # Kafka refuses to replace the defaults of all brokers: it keeps min.insync.replicas there.
         named = [one for one in resources(configs=configs)[label] if one["resourceName"] or stage.key == 44]
