@@ -3,6 +3,7 @@
 //! A frame comes in from `net`, `dispatch` finds its handler, and a handler asks a replica or the
 //! controller. What a request waits for is bounded, and it waits on the core that it came to.
 
+pub mod activity;
 pub mod admin;
 mod admin_error;
 pub mod alter_partition;
@@ -31,6 +32,7 @@ pub mod peers;
 pub mod purgatory;
 pub mod quota;
 mod recently_live;
+pub mod relay;
 pub mod reply;
 mod timer;
 pub mod transactions;
@@ -38,7 +40,7 @@ pub mod vouch;
 mod wait;
 mod workers;
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use tokio::sync::{Semaphore, watch};
 
@@ -47,7 +49,9 @@ use crate::coordinator::{Coordinators, GroupMachine, TransactionMachine};
 use crate::metadata::{BrokerEpoch, BrokerId, ImageVersion, Publisher};
 use crate::replica::Replicas;
 use crate::security::Security;
+use crate::telemetry::callers::Callers;
 use crate::throttle::Throttle;
+use activity::Activity;
 use admin::Admin;
 use aside::Aside;
 use client_metrics::ClientMetrics;
@@ -102,6 +106,10 @@ pub struct Broker {
     pub security: Arc<Security>,
     /// Counts and times of requests.
     pub metrics: Metrics,
+    /// Requests and bytes by client.
+    pub callers: Arc<Callers>,
+    /// Who computes rates and lag for `ottla top`.
+    pub activity: OnceLock<Weak<dyn Activity>>,
     /// The version of the metadata that this broker's replicas have taken in.
     pub applied: watch::Sender<ImageVersion>,
     /// The registration of this process, once it has one.
@@ -159,6 +167,8 @@ impl Broker {
             coordinators,
             transactions,
             peers: OnceLock::new(),
+            callers: Arc::default(),
+            activity: OnceLock::new(),
             purgatory: Purgatory::new(PARKED_FETCHES_MAX),
             pulses: Pulses::default(),
             pauses,

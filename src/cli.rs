@@ -18,6 +18,7 @@ mod consume;
 mod credentials;
 mod debug;
 mod dev;
+mod embedded;
 mod group;
 mod log;
 mod log_dirs;
@@ -28,6 +29,7 @@ mod producer;
 mod quorum;
 mod quota;
 mod reassign;
+mod top;
 mod topic;
 mod txn;
 mod user;
@@ -77,6 +79,10 @@ enum Command {
     Produce(produce::Options),
     /// Read records
     Consume(consume::Options),
+    /// Search a topic by key, text or JSON field, newest records first
+    Find(consume::find::Options),
+    /// Topics, partitions, clients and groups by rate, live
+    Top(top::Options),
     /// Consumer groups: who reads what, how far, and from where on
     #[command(subcommand)]
     Group(group::Command),
@@ -144,6 +150,9 @@ struct Connect {
 
 impl Connect {
     fn client(&self) -> anyhow::Result<Client> {
+        if let Some(relay) = embedded::relay() {
+            return Ok(Client::relayed(relay, self.timeout));
+        }
         let security = self.credentials.security()?;
         Ok(Client::new(self.bootstrap.clone(), self.timeout, security))
     }
@@ -177,23 +186,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> Exit
     let outcome = match Cli::parse_from(arguments).command {
         Command::Node(command) => node::run(command, disks),
         Command::Dev(options) => block_on(dev::run(options)),
-        Command::Topic(command) => block_on(topic::run(command)),
-        Command::Produce(options) => block_on(produce::run(options)),
-        Command::Consume(options) => block_on(consume::run(options)),
-        Command::Group(command) => block_on(group::run(command)),
-        Command::Txn(command) => block_on(txn::run(command)),
-        Command::Producer(command) => block_on(producer::run(command)),
-        Command::User(command) => block_on(user::run(command)),
-        Command::Acl(command) => block_on(acl::run(command)),
-        Command::Quota(command) => block_on(quota::run(command)),
-        Command::Broker(command) => block_on(broker::run(command)),
-        Command::Reassign(command) => block_on(reassign::run(command)),
-        Command::Cluster(command) => block_on(cluster::run(command)),
-        Command::Quorum(command) => block_on(quorum::run(command)),
-        Command::Bench(command) => block_on(bench::run(command)),
-        Command::Debug(command) => block_on(debug::run(command)),
         Command::Log(command) => log::run(&command),
         Command::Completions(options) => completions::run(&options),
+        command => block_on(ask_cluster(command)),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -204,6 +199,32 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> Exit
             let message = message(&error);
             say(&format!("error: {message}{}", client::if_denied(&message)));
             ExitCode::FAILURE
+        }
+    }
+}
+
+/// Runs a command that is a client of a cluster.
+async fn ask_cluster(command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::Topic(command) => topic::run(command).await,
+        Command::Produce(options) => produce::run(options).await,
+        Command::Consume(options) => consume::run(options).await,
+        Command::Find(options) => consume::find::run(options).await,
+        Command::Top(options) => top::run(options).await,
+        Command::Group(command) => group::run(command).await,
+        Command::Txn(command) => txn::run(command).await,
+        Command::Producer(command) => producer::run(command).await,
+        Command::User(command) => user::run(command).await,
+        Command::Acl(command) => acl::run(command).await,
+        Command::Quota(command) => quota::run(command).await,
+        Command::Broker(command) => broker::run(command).await,
+        Command::Reassign(command) => reassign::run(command).await,
+        Command::Cluster(command) => cluster::run(command).await,
+        Command::Quorum(command) => quorum::run(command).await,
+        Command::Bench(command) => bench::run(command).await,
+        Command::Debug(command) => debug::run(command).await,
+        Command::Node(_) | Command::Dev(_) | Command::Log(_) | Command::Completions(_) => {
+            anyhow::bail!("this command needs a process of its own")
         }
     }
 }
@@ -231,7 +252,9 @@ fn block_on(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()
 /// A message for people. A closed standard error is no reason to fail.
 fn say(message: &str) {
     use std::io::Write;
-    let _ = writeln!(std::io::stderr().lock(), "{message}");
+    if embedded::say(message).is_none() {
+        let _ = writeln!(std::io::stderr().lock(), "{message}");
+    }
 }
 
 #[cfg(test)]
@@ -264,6 +287,8 @@ mod tests {
             "topic offsets t",
             "produce t",
             "consume t",
+            "find t",
+            "top",
             "group list",
             "group describe g",
             "group delete g",

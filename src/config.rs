@@ -35,7 +35,7 @@ mod units;
 mod unused_keys;
 
 pub use group::GroupConfig;
-pub use http::{DEFAULT_HTTP, HttpConfig};
+pub use http::{ConsoleMode, DEFAULT_HTTP, HttpConfig};
 pub use layers::{ConfigSource, Layers, Overrides};
 pub(crate) use listener::Bracketed;
 pub use listener::{Endpoint, Listener, Peer, SecurityProtocol};

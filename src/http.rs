@@ -1,11 +1,13 @@
-//! The HTTP listener: metrics, health and dumps, on a thread of its own.
+//! The HTTP listener: the console, metrics, health and dumps, on a thread of its own.
 //!
 //! - A connection carries one request and has a time limit; their number is bounded.
 //! - Probes are answered on this thread. Pages are made on others, so a large page or a slow disk holds up no probe.
 
+mod console;
 mod guard;
 mod hosts;
 mod routes;
+mod sessions;
 
 use std::convert::Infallible;
 use std::io;
@@ -22,7 +24,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use crate::config::HttpConfig;
+use crate::config::{ConsoleMode, HttpConfig};
+use crate::console::Console;
 use crate::monitor::Monitor;
 use crate::net::Listener;
 use crate::security::{Security, tls};
@@ -44,6 +47,7 @@ pub struct HttpServer {
     pub address: SocketAddr,
     /// `http` or `https`.
     pub scheme: &'static str,
+    pub has_console: bool,
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
@@ -55,7 +59,7 @@ impl HttpServer {
     pub fn start(
         listener: Listener,
         hosts: Vec<String>,
-        monitor: Arc<Monitor>,
+        (monitor, console): (Arc<Monitor>, Arc<Console>),
         (config, security): (HttpConfig, Arc<Security>),
     ) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -69,10 +73,15 @@ impl HttpServer {
             TcpListener::from_std(socket)?
         };
         let scheme = if config.has_tls { "https" } else { "http" };
+        let has_console = config.console != ConsoleMode::Off;
+        if has_console {
+            runtime.spawn(monitor.clone().record_lag());
+        }
         let routes = Arc::new(Routes::new(
             Hosts::new(hosts),
             Guard { security, config },
             monitor,
+            console,
         ));
         let (stop, stopped) = oneshot::channel();
         let run = move || {
@@ -91,6 +100,7 @@ impl HttpServer {
         Ok(Self {
             address,
             scheme,
+            has_console,
             running: Some((stop, thread)),
         })
     }
@@ -154,8 +164,8 @@ async fn serve(socket: TcpStream, peer: SocketAddr, routes: Arc<Routes>) {
 async fn answer(socket: impl AsyncRead + AsyncWrite + Unpin, client: &Client, routes: &Routes) {
     let peer = client.address;
     let service = service_fn(move |request: hyper::Request<_>| async move {
-        let (head, _) = request.into_parts();
-        Ok::<_, Infallible>(routes.answer(&head, client).await)
+        let (head, body) = request.into_parts();
+        Ok::<_, Infallible>(routes.answer(&head, body, client).await)
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

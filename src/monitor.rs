@@ -1,10 +1,11 @@
 //! What a node shows of itself: metrics, health, and its state for a bug report (docs/monitoring.md).
 //!
-//! - Everything is computed when it is asked for, from counters and published views. No data core waits for it.
+//! - Everything but the history of lag is computed when it is asked for, from counters and published views. No data core waits for it.
 //! - It answers from the beginning of a start, with what exists by then.
 //! - Each partition is reported by its leader, each group by its coordinator, the cluster by its controller: sums over
 //!   nodes count nothing twice.
 
+mod activity;
 mod catalog;
 mod clients;
 mod cluster;
@@ -12,10 +13,12 @@ mod counters;
 pub mod dump;
 mod groups;
 mod health;
+mod history;
 mod lag;
 mod logs;
 mod page;
 mod process;
+mod rates;
 mod replication;
 mod requests;
 
@@ -63,6 +66,7 @@ pub struct Monitor {
     is_stopping: AtomicBool,
     window: Mutex<requests::Window>,
     closed_sizes: ArcSwap<logs::ClosedSizes>,
+    samples: activity::Samples,
 }
 
 impl Monitor {
@@ -78,6 +82,7 @@ impl Monitor {
             is_stopping: AtomicBool::new(false),
             window: Mutex::default(),
             closed_sizes: ArcSwap::default(),
+            samples: activity::Samples::default(),
         }
     }
 
@@ -87,7 +92,8 @@ impl Monitor {
     }
 
     /// The node belongs to a quorum, and has a broker.
-    pub fn joined(&self, broker: Arc<Broker>) {
+    pub fn joined(self: &Arc<Self>, broker: Arc<Broker>) {
+        let _ = broker.activity.set(Arc::<Self>::downgrade(self));
         let _ = self.broker.set(broker);
     }
 
@@ -103,10 +109,15 @@ impl Monitor {
 
     /// The groups that this node coordinates, with their lag. It asks other nodes, and waits a second for them at most.
     pub async fn groups(&self) -> Vec<GroupLag> {
-        match self.broker.get().filter(|_| self.listeners.get().is_some()) {
-            Some(broker) => lag::of_groups(broker, &self.carriers).await,
+        match self.serving_broker() {
+            Some(broker) => lag::of_groups(broker, &self.carriers, |_| true).await,
             None => Vec::new(),
         }
+    }
+
+    /// The broker, once clients are served.
+    pub fn serving_broker(&self) -> Option<&Arc<Broker>> {
+        self.broker.get().filter(|_| self.listeners.get().is_some())
     }
 
     /// A page in the text format of Prometheus. It may wait for a disk.

@@ -22,6 +22,7 @@ use crate::broker::{Broker, alter_partition, assign_replicas};
 use crate::clock;
 use crate::config::layers::MIN_INSYNC_REPLICAS;
 use crate::config::{Endpoint, Listener as ListenerConfig, NodeConfig};
+use crate::console::{Console, Runner};
 use crate::fetcher::Fetchers;
 use crate::metadata::{BrokerEpoch, MetadataImage, Publisher};
 use crate::monitor::Monitor;
@@ -230,6 +231,7 @@ pub struct Node {
     quorum: QuorumThread,
     directories: Directories,
     monitor: Arc<Monitor>,
+    console: Arc<Console>,
     _http: http::Http,
     _systemd: Systemd,
 }
@@ -251,7 +253,8 @@ impl Node {
         let systemd = Systemd::start(monitor.clone()).map_err(StartError::Thread)?;
         let listeners = bind(&config, &ending)?;
         let quorum_listener = bind_quorum(&config, &ending)?;
-        let http = http::start(&config, &monitor, &security, &ending)?;
+        let console = Arc::new(Console::new(&config, monitor.clone(), &security.to_quorum));
+        let http = http::start(&config, (&monitor, &console), &security, &ending)?;
         let endpoints = advertised(&config, &listeners);
         let map = Arc::new(ReplicaMap::default());
         let directories = Directories::start(&config, &disks.storage, &map)?;
@@ -364,6 +367,7 @@ impl Node {
             quorum,
             directories,
             monitor,
+            console,
             _http: http,
             _systemd: systemd,
         };
@@ -391,6 +395,11 @@ impl Node {
     /// Where clients connect: the first listener, with the port that it got.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Lets the console run commands.
+    pub fn open_console(&self, runner: Runner) {
+        self.console.open(runner);
     }
 
     /// What it was told at start.

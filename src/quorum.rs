@@ -435,6 +435,16 @@ pub fn node_id(broker: BrokerId) -> NodeId {
     NodeId(u64::from(broker.get().unsigned_abs()))
 }
 
+/// Where another broker's node is called.
+pub fn peer_of(broker: &crate::broker::Broker, other: BrokerId) -> Option<ottla_raft::Peer> {
+    let (mut quorum, id) = (broker.admin.quorum.metrics(), node_id(other));
+    let member = quorum
+        .voters
+        .remove(&id)
+        .or_else(|| quorum.observers.remove(&id))?;
+    Some(ottla_raft::Peer { id, member })
+}
+
 fn listener_config(policy: Arc<Policy>) -> ListenerConfig {
     ListenerConfig {
         policy,

@@ -47,7 +47,7 @@ use view::{Published, View, Watch};
 use worker::WorkQueue;
 
 use crate::metadata::{BrokerId, ImageVersion, PartitionEpoch, PartitionIndex, TopicId};
-use crate::telemetry::traffic::TopicTraffic;
+use crate::telemetry::traffic::ReplicaTraffic;
 
 pub use replicas::{PartitionChange, ReplicaMap, Replicas};
 
@@ -86,7 +86,7 @@ pub(crate) struct OpenedLog {
 pub struct Replica {
     key: ReplicaKey,
     topic: Arc<str>,
-    traffic: Arc<TopicTraffic>,
+    traffic: Arc<ReplicaTraffic>,
     follower_ends: FollowerEnds,
     published: Arc<Published>,
     config: ArcSwap<PartitionConfig>,
@@ -118,7 +118,7 @@ impl Replica {
         Arc::new_cyclic(|replica| {
             let published = Arc::new(Published::new(initial));
             let core = Partition::new(me, config.settings);
-            let traffic = outbound.counters.traffic.of(&topic);
+            let traffic = Arc::new(ReplicaTraffic::new(outbound.counters.traffic.of(&topic)));
             let driver = Driver::new(
                 replica.clone(),
                 directories,
@@ -158,8 +158,8 @@ impl Replica {
         &self.topic
     }
 
-    /// The counters of its topic.
-    pub fn traffic(&self) -> &TopicTraffic {
+    /// The counters of its records and bytes.
+    pub fn traffic(&self) -> &ReplicaTraffic {
         &self.traffic
     }
 

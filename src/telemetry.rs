@@ -3,6 +3,8 @@
 //! `OTTLA_LOG` sets levels per module (`info,ottla::net=debug`), `OTTLA_LOG_FORMAT=json` the form. Levels can be changed later,
 //! see [`levels`].
 
+pub mod activity;
+pub mod callers;
 pub mod clients;
 pub mod counters;
 pub mod histogram;

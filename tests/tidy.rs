@@ -85,8 +85,16 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "console",
+        &[
+            "monitor", "quorum", "broker", "security", "wire", "config", "metadata",
+        ],
+    ),
+    (
         "http",
-        &["monitor", "net", "security", "config", "metadata"],
+        &[
+            "console", "monitor", "net", "security", "config", "metadata", "clock",
+        ],
     ),
     (
         "fetcher",
@@ -103,6 +111,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "security",
             "http",
+            "console",
             "monitor",
             "quorum",
             "fetcher",
@@ -126,6 +135,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "net",
             "config",
             "node",
+            "console",
             "monitor",
             "balance",
             "clock",
@@ -160,6 +170,9 @@ const PURE: &[&str] = &[
     "src/security/subject",
     "src/security/token",
     "src/replica/core",
+    "src/console/commands.rs",
+    "src/monitor/history.rs",
+    "src/monitor/rates.rs",
     "src/coordinator/core",
     "src/coordinator/group.rs",
     "src/coordinator/group/",
@@ -447,7 +460,8 @@ fn packages_hold_what_a_build_needs() {
     ];
     let is_source = |name: &str| {
         let is_rust = Path::new(name).extension().is_some_and(|kind| kind == "rs");
-        name.starts_with("src/") && is_rust && !is_test_file(name)
+        name.starts_with("src/console/web/")
+            || name.starts_with("src/") && is_rust && !is_test_file(name)
     };
     let strays: Vec<_> = names
         .lines()

@@ -4,6 +4,7 @@
 //! - Each thread is like a core without connections. Requests that wait for something are set aside there as well.
 //! - A connection has one request here at a time: later ones are not started before it is answered.
 
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,6 +26,9 @@ const QUEUE_COUNT_MAX: usize = 128;
 /// What a handler is called with.
 type Handle = fn(Context, Body) -> Reply;
 
+/// Work that needs a core.
+type Job = Box<dyn FnOnce(Rc<Core>) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
+
 /// The threads of a broker. They start when they are needed, and end with this.
 #[derive(Debug, Default)]
 pub(super) struct Aside {
@@ -33,7 +37,7 @@ pub(super) struct Aside {
 
 #[derive(Clone, Debug)]
 struct Thread {
-    requests: mpsc::Sender<Asked>,
+    requests: mpsc::Sender<Job>,
     /// Requests that it has.
     count: Arc<AtomicUsize>,
 }
@@ -79,21 +83,16 @@ impl Aside {
             body,
             answer,
         };
-        let asked = match cx.broker.aside.idlest() {
+        match cx.broker.aside.idlest() {
             Ok(thread) => {
-                thread.count.fetch_add(1, Ordering::AcqRel);
-                match thread.requests.send(asked).await {
-                    Ok(()) => None,
-                    Err(refused) => Some(refused.0),
-                }
+                thread
+                    .post(Box::new(|core| Box::pin(asked.settle(core))))
+                    .await;
             }
             Err(error) => {
                 tracing::warn!(%error, "could not start a thread for long requests");
-                Some(asked)
+                return handle(cx, asked.body).settled().await;
             }
-        };
-        if let Some(asked) = asked {
-            return handle(cx, asked.body).settled().await;
         }
         match answered.await {
             Ok(Ended::Ready(response)) => Reply::Ready(response),
@@ -101,6 +100,26 @@ impl Aside {
             Ok(Ended::Close(reason)) => Reply::Close(reason),
             Err(_) => unreachable!("whoever panics ends the process"),
         }
+    }
+
+    /// Runs `work` on one of the threads, until it is done or nobody waits for it. `None` if there is no thread.
+    pub(super) async fn run<T: Send + 'static, F: Future<Output = T> + 'static>(
+        &self,
+        work: impl FnOnce(Rc<Core>) -> F + Send + 'static,
+    ) -> Option<T> {
+        let (mut answer, answered) = oneshot::channel();
+        let job = move |core| async move {
+            let done = tokio::select! {
+                done = work(core) => done,
+                () = answer.closed() => return,
+            };
+            let _ = answer.send(done);
+        };
+        self.idlest()
+            .ok()?
+            .post(Box::new(|core| Box::pin(job(core))))
+            .await;
+        answered.await.ok()
     }
 
     /// The thread that has the fewest requests, or a new one while all are busy.
@@ -120,6 +139,14 @@ impl Aside {
 }
 
 impl Thread {
+    async fn post(&self, job: Job) {
+        // The thread ends only after the last sender.
+        if let Ok(room) = self.requests.reserve().await {
+            self.count.fetch_add(1, Ordering::AcqRel);
+            room.send(job);
+        }
+    }
+
     fn start() -> std::io::Result<Self> {
         let (requests, asked) = mpsc::channel(QUEUE_COUNT_MAX);
         let count = Arc::<AtomicUsize>::default();
@@ -135,12 +162,12 @@ impl Thread {
     }
 }
 
-async fn answer_all(mut requests: mpsc::Receiver<Asked>, count: Arc<AtomicUsize>) {
+async fn answer_all(mut requests: mpsc::Receiver<Job>, count: Arc<AtomicUsize>) {
     let core = Core::start();
-    while let Some(asked) = requests.recv().await {
+    while let Some(job) = requests.recv().await {
         let (core, count) = (core.clone(), count.clone());
         tokio::task::spawn_local(async move {
-            asked.settle(core).await;
+            job(core).await;
             count.fetch_sub(1, Ordering::AcqRel);
         });
     }

@@ -43,6 +43,8 @@ pub enum CarryClass {
     Admin,
     /// Those for the lag of consumer groups, to the leaders of partitions.
     Backlog,
+    /// Those of the console's users, to any broker.
+    Relay,
 }
 
 /// A carried call's answer, on its way.

@@ -22,6 +22,7 @@ use super::metrics::RequestKind;
 use super::quota::{Meter, amount};
 use super::reply::{CloseReason, Holding, Reply, Served, Service};
 use crate::metadata::quota::QuotaKey;
+use crate::telemetry::callers::CallerTraffic;
 use crate::wire::api::ApiKey;
 use crate::wire::frame::encode_request;
 use crate::wire::header::{RequestHeader, decode_response_header};
@@ -37,6 +38,8 @@ pub struct Dispatcher {
     connection: Rc<ConnectionContext>,
     /// The last request's, because the next one's is the same.
     client_id: RefCell<Option<Rc<str>>>,
+    /// The counters of that client id, from its first answered request on.
+    traffic: RefCell<Option<Arc<CallerTraffic>>>,
 }
 
 impl Dispatcher {
@@ -47,6 +50,7 @@ impl Dispatcher {
             core,
             connection: Rc::new(connection),
             client_id: RefCell::new(None),
+            traffic: RefCell::new(None),
         }
     }
 
@@ -54,6 +58,7 @@ impl Dispatcher {
         let mut client_id = self.client_id.borrow_mut();
         if client_id.as_deref() != header.client_id.as_deref() {
             *client_id = header.client_id.as_deref().map(Rc::from);
+            self.traffic.take();
         }
         Context {
             broker: self.broker.clone(),
@@ -91,6 +96,16 @@ impl Service for Dispatcher {
             .metrics
             .count(kind, served, peer, client_id.as_deref());
         if matches!(kind, RequestKind::Api(api) if api != ApiKey::WriteTxnMarkers) {
+            let of_client = || {
+                let client_id = client_id.as_deref().unwrap_or_default();
+                self.broker
+                    .callers
+                    .of(&self.connection.principal, client_id, peer.ip())
+            };
+            let mut traffic = self.traffic.borrow_mut();
+            traffic
+                .get_or_insert_with(of_client)
+                .served(served.request_bytes, served.response_bytes);
             let meter = Meter {
                 broker: &self.broker,
                 connection: &self.connection,
@@ -108,6 +123,7 @@ impl Service for Dispatcher {
         connection.principal = principal;
         // The quotas that it knew were another user's.
         connection.allowance = Arc::default();
+        self.traffic.take();
     }
 
     fn throttle(&self) -> Option<Duration> {
@@ -116,7 +132,7 @@ impl Service for Dispatcher {
 }
 
 /// Bytes of a frame's size.
-const SIZE_BYTES: usize = 4;
+pub(super) const SIZE_BYTES: usize = 4;
 
 impl Dispatcher {
     /// The response to a request, both without their sizes; `None` if a client's connection would be closed.

@@ -2,6 +2,7 @@
 
 mod access_status;
 pub(super) mod acl_fields;
+mod activity;
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;
 pub(crate) mod alter_client_quotas;

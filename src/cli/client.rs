@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use crate::console::Relay;
 use crate::wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 
 pub(crate) use self::address::HostPort;
@@ -89,6 +90,13 @@ impl Client {
             brokers: BTreeMap::new(),
             security,
         }
+    }
+
+    /// A client inside a node, whose requests take `relay`.
+    pub(crate) fn relayed(relay: Relay, timeout: Duration) -> Self {
+        let (host, port) = relay.own_address();
+        let own = HostPort { host, port };
+        Self::new(vec![own], timeout, Arc::new(Security::relayed(relay)))
     }
 
     /// A client like this one that asks one broker only.

@@ -3,6 +3,7 @@
 mod calls;
 mod cursor;
 mod fetch;
+pub(super) mod find;
 mod format;
 mod group;
 mod json;

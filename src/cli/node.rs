@@ -87,6 +87,7 @@ pub(super) fn run(command: Command, disks: &Disks) -> Result<()> {
         Err(StartError::Ended(Ending::Asked)) => return Ok(()),
         Err(error) => return Err(error.into()),
     };
+    node.open_console(super::embedded::run);
     announce(&node)?;
     match node.wait() {
         ending @ (Ending::Asked | Ending::Decommissioned) => {

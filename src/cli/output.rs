@@ -37,6 +37,9 @@ pub(crate) trait Report: Serialize {
 
 /// Prints one report on the standard output.
 pub(crate) fn print(report: &impl Report, format: OutputFormat) -> anyhow::Result<()> {
+    if let Some(printed) = super::embedded::print(report) {
+        return Ok(printed?);
+    }
     let mut out = Stdout::lock();
     match format {
         OutputFormat::Table => report.write_table(&mut out),

@@ -411,13 +411,22 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         doc: "Host names under which the HTTP listener answers, besides the node's own; *.example.com allows a domain, * all.",
     },
     ConfigKey {
+        name: "http.console",
+        kind: Kind::String,
+        default: Some("auto"),
+        valid: Valid::OneOf(&["auto", "read", "write", "off"]),
+        update: Update::ReadOnly,
+        effect: Effect::Used,
+        doc: "What the console allows. auto: what the signed-in user may; without users, reading from the node's own machine.",
+    },
+    ConfigKey {
         name: "http.listener",
         kind: Kind::String,
         default: Some(super::DEFAULT_HTTP),
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Where metrics and health are served: HOST:PORT, or off.",
+        doc: "Where the console, metrics and health are served: HOST:PORT, or off.",
     },
     ConfigKey {
         name: "inter.broker.listener.name",

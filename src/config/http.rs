@@ -7,6 +7,18 @@ use super::node::Typed;
 /// Where a node serves HTTP unless it is told otherwise.
 pub const DEFAULT_HTTP: &str = "127.0.0.1:9644";
 
+/// `http.console`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConsoleMode {
+    /// With logins, as `Write`. Without, as `Read`, and for the node's own machine only.
+    Auto,
+    /// Nobody changes anything.
+    Read,
+    /// Everybody does what the ACLs allow.
+    Write,
+    Off,
+}
+
 /// Where HTTP is served, and under which names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(
@@ -27,6 +39,9 @@ pub struct HttpConfig {
     pub is_health_anonymous: bool,
     /// The same for metrics.
     pub are_metrics_anonymous: bool,
+    pub console: ConsoleMode,
+    /// Whether a client certificate signs in to the console. The setting for all listeners is not enough: those with SASL ignore it.
+    pub console_takes_certificates: bool,
 }
 
 impl HttpConfig {
@@ -66,6 +81,17 @@ impl HttpConfig {
         }
         Ok(Some(Self {
             has_tls: secure.is_some(),
+            console: match typed.text("http.console").as_deref() {
+                Some("read") => ConsoleMode::Read,
+                Some("write") => ConsoleMode::Write,
+                Some("off") => ConsoleMode::Off,
+                _ => ConsoleMode::Auto,
+            },
+            console_takes_certificates: typed
+                .0
+                .fixed
+                .text("listener.name.http.ssl.client.auth")
+                .is_some(),
             is_health_anonymous: anonymous.iter().any(|name| name == "health"),
             are_metrics_anonymous: anonymous.iter().any(|name| name == "metrics"),
             host,

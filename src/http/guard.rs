@@ -8,12 +8,12 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hyper::HeaderMap;
-use hyper::header::AUTHORIZATION;
+use hyper::header::{AUTHORIZATION, HeaderValue};
 
 use crate::config::HttpConfig;
 use crate::metadata::acl::Operation;
 use crate::security::authorizer::{Caller, Resource};
-use crate::security::users::Refusal;
+use crate::security::users::{Identity, Refusal};
 use crate::security::{Security, principal};
 
 /// The other end of a connection.
@@ -58,14 +58,10 @@ impl Guard {
             Kind::Metrics => self.config.are_metrics_anonymous,
             Kind::Other => false,
         };
-        let principal = match self.principal(headers, client).await {
-            Ok(principal) => principal,
-            Err(refusal) => {
-                tracing::warn!(peer = %client.address, reason = %refusal, "authentication failed over HTTP");
-                tokio::time::sleep(self.security.http.failure_delay).await;
-                return Verdict::Unauthenticated;
-            }
+        let Ok(identity) = self.identify(headers, client).await else {
+            return Verdict::Unauthenticated;
         };
+        let principal = identity.map(|identity| identity.principal);
         let verdict = principal.map_or(Verdict::Unauthenticated, |principal| {
             self.authorize(&principal, client, kind, is_open)
         });
@@ -106,19 +102,37 @@ impl Guard {
         self.security.has_logins
     }
 
-    /// `None` if the client has to log in and has not tried.
-    async fn principal(
+    /// Who a client is that does not log in. `None` if it has to.
+    pub(super) fn without_login(&self, client: &Client) -> Option<Arc<str>> {
+        let anonymous = || (!self.security.has_logins).then(|| principal::ANONYMOUS.into());
+        client.certified.clone().or_else(anonymous)
+    }
+
+    /// `None` if the client has to log in and has not tried. A wrong login is logged and delayed.
+    pub(super) async fn identify(
         &self,
         headers: &HeaderMap,
         client: &Client,
-    ) -> Result<Option<Arc<str>>, Refusal> {
-        if !self.security.has_logins {
-            let anonymous = || principal::ANONYMOUS.into();
-            return Ok(Some(client.certified.clone().unwrap_or_else(anonymous)));
-        }
-        let Some(header) = headers.get(AUTHORIZATION) else {
-            return Ok(client.certified.clone());
+    ) -> Result<Option<Identity>, Refusal> {
+        let Some(header) = headers
+            .get(AUTHORIZATION)
+            .filter(|_| self.security.has_logins)
+        else {
+            let principal = self.without_login(client);
+            return Ok(principal.map(|principal| Identity {
+                principal,
+                expires: None,
+            }));
         };
+        let identity = self.log_in(header).await;
+        if let Err(refusal) = &identity {
+            tracing::warn!(peer = %client.address, reason = %refusal, "authentication failed over HTTP");
+            tokio::time::sleep(self.security.http.failure_delay).await;
+        }
+        identity.map(Some)
+    }
+
+    async fn log_in(&self, header: &HeaderValue) -> Result<Identity, Refusal> {
         let malformed =
             || Refusal("the Authorization header is neither Basic nor Bearer".to_owned());
         let parts = header
@@ -126,8 +140,8 @@ impl Guard {
             .ok()
             .and_then(|header| header.split_once(' '));
         let (scheme, value) = parts.ok_or_else(malformed)?;
-        let identity = if scheme.eq_ignore_ascii_case("bearer") {
-            self.security.check_token(value.trim()).await?
+        if scheme.eq_ignore_ascii_case("bearer") {
+            self.security.check_token(value.trim()).await
         } else {
             let text = BASE64
                 .decode(value.trim())
@@ -137,8 +151,7 @@ impl Guard {
                 .filter(|_| scheme.eq_ignore_ascii_case("basic"))
                 .ok_or_else(malformed)?;
             let (user, password) = text.split_once(':').ok_or_else(malformed)?;
-            self.security.check_password(user, password).await?
-        };
-        Ok(Some(identity.principal))
+            self.security.check_password(user, password).await
+        }
     }
 }

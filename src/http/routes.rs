@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body_util::Full;
+use hyper::body::Incoming;
 use hyper::header::{
     ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
 };
@@ -11,8 +12,10 @@ use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::console::ConsoleRoutes;
 use super::guard::{Client, Guard, Kind, Verdict};
 use super::hosts::Hosts;
+use crate::console::Console;
 use crate::monitor::dump::DUMPS;
 use crate::monitor::{Health, Monitor, Names, Scope};
 
@@ -21,19 +24,21 @@ const PAGES_MAX: usize = 3;
 const TEXT: &str = "text/plain; charset=utf-8";
 const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 const INDEX: &str = "\
+/                    in a browser: the console
 /metrics             metrics of this node, for Prometheus
 /metrics/partitions  those by topic and partition
 /livez               the process answers
 /startupz            it has started and recovered its logs
 /readyz              it is in sync: the next node may be restarted";
 
-type Response = hyper::Response<Full<Bytes>>;
+pub(super) type Response = hyper::Response<Full<Bytes>>;
 
 #[derive(Debug)]
 pub(super) struct Routes {
     hosts: Hosts,
     pub(super) guard: Guard,
     monitor: Arc<Monitor>,
+    console: ConsoleRoutes,
     /// Each kind has its own permits: alerts and bundles do not wait for slow readers of large pages.
     node_pages: Arc<Semaphore>,
     partition_pages: Arc<Semaphore>,
@@ -41,9 +46,9 @@ pub(super) struct Routes {
 }
 
 /// A page that holds its permit until it is sent.
-struct Page {
-    text: String,
-    _permit: OwnedSemaphorePermit,
+pub(super) struct Page {
+    pub(super) text: String,
+    pub(super) _permit: OwnedSemaphorePermit,
 }
 
 impl AsRef<[u8]> for Page {
@@ -53,20 +58,38 @@ impl AsRef<[u8]> for Page {
 }
 
 impl Routes {
-    pub(super) fn new(hosts: Hosts, guard: Guard, monitor: Arc<Monitor>) -> Self {
+    pub(super) fn new(
+        hosts: Hosts,
+        guard: Guard,
+        monitor: Arc<Monitor>,
+        console: Arc<Console>,
+    ) -> Self {
         Self {
             hosts,
             guard,
             monitor,
+            console: ConsoleRoutes::new(console),
             node_pages: Arc::new(Semaphore::new(PAGES_MAX)),
             partition_pages: Arc::new(Semaphore::new(PAGES_MAX)),
             dumps: Arc::new(Semaphore::new(PAGES_MAX)),
         }
     }
 
-    pub(super) async fn answer(&self, request: &Parts, client: &Client) -> Response {
+    pub(super) async fn answer(
+        &self,
+        request: &Parts,
+        body: Incoming,
+        client: &Client,
+    ) -> Response {
         if let Err(reason) = self.hosts.check(&request.headers) {
             return text(StatusCode::FORBIDDEN, &reason);
+        }
+        if let Some(answer) = self
+            .console
+            .answer(&self.guard, request, body, client)
+            .await
+        {
+            return answer;
         }
         if ![Method::GET, Method::HEAD].contains(&request.method) {
             let mut refusal = text(StatusCode::METHOD_NOT_ALLOWED, "use GET or HEAD");
@@ -197,7 +220,7 @@ fn text(status: StatusCode, text: &str) -> Response {
     response(status, TEXT, format!("{text}\n").into())
 }
 
-fn response(status: StatusCode, content_type: &'static str, body: Bytes) -> Response {
+pub(super) fn response(status: StatusCode, content_type: &'static str, body: Bytes) -> Response {
     let mut response = Response::new(Full::new(body));
     *response.status_mut() = status;
     for (name, value) in [

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_raft::Peer;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -13,7 +12,7 @@ use crate::broker::controller_channel::{Carry as _, CarryClass};
 use crate::broker::{Broker, backlog};
 use crate::coordinator::group::request::{Survey, Surveyed, TopicPartition};
 use crate::metadata::{BrokerId, MetadataImage, PartitionIndex};
-use crate::quorum::{Carriers, node_id};
+use crate::quorum::{Carriers, peer_of};
 use crate::wire::backlog::{Backlog, POSITIONS_MAX, Position, decode_answer, encode_call};
 
 /// The time limit for all lookups: below the timeout of a scraper that comes every second.
@@ -27,9 +26,14 @@ pub struct GroupLag {
     pub(super) backlogs: Vec<Backlog>,
 }
 
-pub(super) async fn of_groups(broker: &Arc<Broker>, carriers: &Carriers) -> Vec<GroupLag> {
+pub(super) async fn of_groups(
+    broker: &Arc<Broker>,
+    carriers: &Carriers,
+    is_wanted: impl Fn(&Surveyed) -> bool,
+) -> Vec<GroupLag> {
     let (image, deadline) = (broker.metadata.image(), Instant::now() + WITHIN);
     let mut groups = survey(broker, &image, deadline).await;
+    groups.retain(|one| is_wanted(&one.group));
     // Each position with its place: which group, which of its offsets.
     let mut by_leader = BTreeMap::<BrokerId, Vec<_>>::new();
     for (group, lag) in groups.iter().enumerate() {
@@ -109,12 +113,7 @@ async fn ask(
     if leader == broker.id {
         return backlog::look_up(broker, positions).await;
     }
-    let (mut quorum, id) = (broker.admin.quorum.metrics(), node_id(leader));
-    let member = quorum
-        .voters
-        .remove(&id)
-        .or_else(|| quorum.observers.remove(&id))?;
-    let (peer, call) = (Peer { id, member }, encode_call(&positions));
+    let (peer, call) = (peer_of(&broker, leader)?, encode_call(&positions));
     let answer = carriers
         .carry(&peer, CarryClass::Backlog, &call, WITHIN)
         .await;

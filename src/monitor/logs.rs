@@ -7,6 +7,7 @@ use ottla_storage::Offset;
 use super::catalog::Metric;
 use super::page::{Labels, Page};
 use crate::broker::Broker;
+use crate::replica::stats::Extent;
 use crate::replica::view::View;
 use crate::replica::{Replica, ReplicaKey, Replicas};
 
@@ -35,31 +36,41 @@ pub(super) fn of_directories(page: &mut Page, broker: &Broker) {
 }
 
 pub(super) fn of_partitions(page: &mut Page, broker: &Broker, known: &ClosedSizes) -> ClosedSizes {
+    for_each_log(broker, known, |replica, extent, size| {
+        let labels: Labels<'_> = &[replica.topic(), &replica.key().partition];
+        page.add(Metric::LogStart, labels, extent.start);
+        page.add(Metric::LogEnd, labels, extent.end);
+        if let Some(size) = size {
+            page.add(Metric::LogSize, labels, size);
+        }
+    })
+}
+
+/// Visits each replica with the offsets and the bytes of its log. Returns what the next call should know.
+pub(super) fn for_each_log(
+    broker: &Broker,
+    known: &ClosedSizes,
+    mut visit: impl FnMut(&Replica, &Extent, Option<u64>),
+) -> ClosedSizes {
     let (mut sizes, image) = (ClosedSizes::new(), broker.metadata.image());
     for replica in broker.replicas.all() {
         let Some(extent) = broker.replicas.extent(&replica, &image) else {
             continue;
         };
-        let labels: Labels<'_> = &[replica.topic(), &replica.key().partition];
-        page.add(Metric::LogStart, labels, extent.start);
-        page.add(Metric::LogEnd, labels, extent.end);
         let size = match &*replica.view_owned() {
-            View::Led(led) => led.log.size_bytes(),
-            View::Followed(followed) => followed.log.size_bytes(),
+            View::Led(led) => Some(led.log.size_bytes()),
+            View::Followed(followed) => Some(followed.log.size_bytes()),
             View::Closed | View::Refused(_) => {
                 let key = (replica.key(), extent.start);
-                let Some(size) = known
+                let size = known
                     .get(&key)
                     .copied()
-                    .or_else(|| size_on_disk(broker, &replica))
-                else {
-                    continue;
-                };
-                sizes.insert(key, size);
+                    .or_else(|| size_on_disk(broker, &replica));
+                sizes.extend(size.map(|size| (key, size)));
                 size
             }
         };
-        page.add(Metric::LogSize, labels, size);
+        visit(&replica, &extent, size);
     }
     sizes
 }

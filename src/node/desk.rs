@@ -16,7 +16,7 @@ use crate::broker::context::ConnectionContext;
 use crate::broker::controller_service::{ControllerService, encode};
 use crate::broker::core::Core;
 use crate::broker::dispatch::{Dispatcher, is_for_controller};
-use crate::broker::{Broker, backlog};
+use crate::broker::{Broker, backlog, relay};
 use crate::metadata::{BrokerEpoch, BrokerId};
 use crate::quorum::{BrokerConnection, CallAnswer, ServeBrokers};
 use crate::wire::envelope::{Answer, ForwardCall};
@@ -70,6 +70,10 @@ impl BrokerConnection for Caller {
     fn backlog(&self, body: BytesMut) -> CallAnswer {
         let broker = self.broker.clone();
         Box::pin(async move { backlog::answer(broker, &body).await })
+    }
+
+    fn relay(&self, body: BytesMut) -> CallAnswer {
+        Box::pin(relay::answer(self.broker.clone(), body.into()))
     }
 
     fn forward(&self, body: BytesMut) -> CallAnswer {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{Endings, StartError, hostname, names};
 use crate::config::{Bracketed, NodeConfig};
+use crate::console::Console;
 use crate::http::HttpServer;
 use crate::monitor::Monitor;
 use crate::net::{Listener, SocketOptions};
@@ -25,8 +26,9 @@ impl Http {
         match self {
             Self::Off => {}
             Self::Serving(server) => {
+                let console = if server.has_console { "console, " } else { "" };
                 tracing::info!(
-                    "metrics and health at {}://{}",
+                    "{console}metrics and health at {}://{}",
                     server.scheme,
                     server.address
                 );
@@ -40,7 +42,7 @@ impl Http {
 
 pub(super) fn start(
     config: &NodeConfig,
-    monitor: &Arc<Monitor>,
+    (monitor, console): (&Arc<Monitor>, &Arc<Console>),
     security: &Arc<Security>,
     endings: &Endings,
 ) -> Result<Http, StartError> {
@@ -79,7 +81,7 @@ pub(super) fn start(
     HttpServer::start(
         listener,
         hosts,
-        monitor.clone(),
+        (monitor.clone(), console.clone()),
         (http.clone(), security.clone()),
     )
     .map(Http::Serving)

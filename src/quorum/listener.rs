@@ -44,6 +44,9 @@ pub trait BrokerConnection {
 
     /// Answers a call for the lag of consumer groups, given its body.
     fn backlog(&self, body: BytesMut) -> CallAnswer;
+
+    /// Answers a request of a user of another node's console, given the call's body.
+    fn relay(&self, body: BytesMut) -> CallAnswer;
 }
 
 /// What the connections answer from. The quorum's start fills it in.
@@ -166,6 +169,16 @@ impl Service for Visit {
                     _ => calls.forward(frame),
                 };
                 Reply::held(async move { answer(correlation_id, &answered.await) })
+            }
+            PrivateApi::Relay => {
+                frame.advance(start);
+                match self.calls().map(|calls| calls.relay(frame)) {
+                    // Many users share the connection.
+                    Some(answered) => {
+                        Reply::waiting(async move { answer(correlation_id, &answered.await) })
+                    }
+                    None => answer(correlation_id, b""),
+                }
             }
             PrivateApi::Consensus | PrivateApi::Snapshot => {
                 let Some(raft) = self.doors.0.raft.get().cloned() else {

@@ -104,7 +104,7 @@ impl Peers {
         let mut links = self.0.links.lock().unwrap_or_else(PoisonError::into_inner);
         let link = links.entry((whom, api)).or_insert_with_key(|(whom, api)| {
             let limits = match api {
-                PrivateApi::Forward => FORWARD_LIMITS,
+                PrivateApi::Forward | PrivateApi::Relay => FORWARD_LIMITS,
                 _ => LIMITS,
             };
             Arc::new(Link::new(
@@ -206,6 +206,7 @@ impl Carry for Carriers {
             CarryClass::Lifecycle => PrivateApi::Broker,
             CarryClass::Admin => PrivateApi::Forward,
             CarryClass::Backlog => PrivateApi::Backlog,
+            CarryClass::Relay => PrivateApi::Relay,
         };
         Box::pin(async move {
             let answer = self.0.call(self.0.member(peer), api, body, within);

@@ -28,7 +28,7 @@ use super::view::Published;
 use super::{OpenFailure, OpenedLog, Producers, Replica};
 use crate::metadata::{BrokerId, ImageVersion, PartitionEpoch};
 use crate::telemetry::counters::Counters;
-use crate::telemetry::traffic::TopicTraffic;
+use crate::telemetry::traffic::ReplicaTraffic;
 
 mod append;
 mod follow;
@@ -118,7 +118,7 @@ pub(crate) struct Driver {
     proposals: IsrProposals,
     clock: Arc<dyn Clock>,
     counters: Arc<Counters>,
-    traffic: Arc<TopicTraffic>,
+    traffic: Arc<ReplicaTraffic>,
     /// The part that waits for the log to be open.
     part: Option<Part>,
     /// How far the partition was committed when the log was opened.
@@ -173,7 +173,7 @@ impl Driver {
         published: Arc<Published>,
         core: Partition,
         config: Arc<PartitionConfig>,
-        traffic: Arc<TopicTraffic>,
+        traffic: Arc<ReplicaTraffic>,
         outbound: &Outbound,
     ) -> Self {
         Self {

@@ -93,6 +93,9 @@ pub enum Step {
     Done(Vec<u8>, Identity),
 }
 
+/// A user's stored password for each SCRAM mechanism. It is another one after every change.
+pub type Passwords = [Option<Arc<crate::metadata::credential::Credential>>; 2];
+
 /// Everybody who can log in at one listener.
 #[derive(Debug, Default)]
 pub struct Users {
@@ -103,6 +106,15 @@ pub struct Users {
 }
 
 impl Users {
+    /// Looks a principal up in the metadata as they are now.
+    pub fn passwords(&self) -> impl Fn(&str) -> Passwords + use<> {
+        let image = self.metadata.image();
+        move |principal| {
+            let user = principal::user_name(principal);
+            ScramHash::ALL.map(|hash| image.users().find(user?, hash).cloned())
+        }
+    }
+
     /// The mechanisms that clients are told of.
     pub fn mechanisms(&self) -> impl Iterator<Item = Mechanism> {
         self.config

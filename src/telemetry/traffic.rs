@@ -1,4 +1,4 @@
-//! Records and bytes that go into and out of this node's logs, by topic and in total.
+//! Records and bytes that go into and out of this node's logs, by partition, by topic and in total.
 //!
 //! The replicas of a topic share its counters, so none goes back when one partition moves away. They end with the last replica.
 
@@ -44,6 +44,52 @@ pub struct TopicTraffic {
     pub topic: Arc<str>,
     pub flows: Flows,
     node: Arc<Traffic>,
+}
+
+/// The traffic of one replica, which also counts for its topic.
+#[derive(Debug)]
+pub struct ReplicaTraffic {
+    topic: Arc<TopicTraffic>,
+    records_in: Counter,
+    bytes_in: Counter,
+    bytes_out: Counter,
+}
+
+impl ReplicaTraffic {
+    pub fn new(topic: Arc<TopicTraffic>) -> Self {
+        Self {
+            topic,
+            records_in: Counter::default(),
+            bytes_in: Counter::default(),
+            bytes_out: Counter::default(),
+        }
+    }
+
+    /// Counts what was appended as leader.
+    pub fn appended(&self, records: u64, bytes: u64) {
+        self.records_in.add(records);
+        self.bytes_in.add(bytes);
+        self.add(|flows| &flows.records_in, records);
+        self.add(|flows| &flows.bytes_in, bytes);
+    }
+
+    /// Counts what was sent to a consumer.
+    pub fn consumed(&self, bytes: u64) {
+        if bytes > 0 {
+            self.bytes_out.add(bytes);
+            self.add(|flows| &flows.bytes_out, bytes);
+        }
+    }
+
+    /// Counts for the topic and the node only.
+    pub fn add(&self, flow: Flow, count: u64) {
+        self.topic.add(flow, count);
+    }
+
+    /// Records in, bytes in, bytes out.
+    pub fn counts(&self) -> [u64; 3] {
+        [&self.records_in, &self.bytes_in, &self.bytes_out].map(Counter::get)
+    }
 }
 
 impl Traffic {

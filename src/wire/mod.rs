@@ -16,6 +16,7 @@ pub mod messages;
 pub mod private;
 pub mod reader;
 pub mod records;
+pub mod relay;
 pub mod versioned;
 pub mod writer;
 

@@ -27,16 +27,19 @@ pub enum PrivateApi {
     Forward = 30_004,
     /// What consumer groups have not read of the partitions that the addressee leads.
     Backlog = 30_005,
+    /// A request of a user of another node's console.
+    Relay = 30_006,
 }
 
 impl PrivateApi {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Hello,
         Self::Consensus,
         Self::Snapshot,
         Self::Broker,
         Self::Forward,
         Self::Backlog,
+        Self::Relay,
     ];
 
     fn from_code(code: i16) -> Option<Self> {

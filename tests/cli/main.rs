@@ -16,6 +16,7 @@ mod dev;
 mod fake;
 mod group;
 mod login;
+mod look;
 mod member;
 mod old_broker;
 mod quota;

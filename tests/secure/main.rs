@@ -20,6 +20,7 @@ mod schema;
 
 mod administration;
 mod certificates;
+mod console;
 mod keys;
 mod logins;
 mod quotas;

@@ -14,7 +14,8 @@ pub(super) fn entries(cx: &Context) -> Vec<ConfigEntry> {
         .collect()
 }
 
-fn entry(name: &str, value: &impl serde::Serialize) -> ConfigEntry {
+/// A value as JSON.
+pub(super) fn entry(name: &str, value: &impl serde::Serialize) -> ConfigEntry {
     ConfigEntry {
         name: name.to_owned(),
         value: serde_json::to_string(value).ok(),

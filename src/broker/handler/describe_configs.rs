@@ -5,20 +5,20 @@ use std::borrow::Cow;
 use crate::broker::authorize::Operation;
 use crate::broker::context::Context;
 use crate::broker::handler::config_resource::{check_access, named};
-use crate::broker::handler::{access_status, loggers};
+use crate::broker::handler::{access_status, activity, loggers};
 use crate::config::describe::{self, ConfigEntry};
 use crate::config::{Layers, StaticConfig};
 use crate::controller::command::{AlterConfigsError, NamedResource};
 use crate::controller::decide::check_name;
 use crate::metadata::{BrokerId, ConfigResource};
 use crate::security::access::STATUS_RESOURCE;
+use crate::telemetry::activity::ACTIVITY_RESOURCE;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
     DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 
-#[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DescribeConfigsRequest<'r>,
@@ -27,13 +27,32 @@ pub(crate) async fn handle<'r>(
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
     };
-    let results = request
-        .resources
-        .into_iter()
-        .map(|resource| describe(cx, resource, shape));
+    let mut results = Vec::with_capacity(request.resources.len());
+    let mut has_activity = false;
+    for resource in request.resources {
+        let is_activity = resource.resource_type == ACTIVITY_RESOURCE;
+        let found = if !is_activity {
+            entries(cx, &named(resource.resource_type, &resource.resource_name))
+        } else if std::mem::replace(&mut has_activity, true) {
+            Err((
+                ErrorCode::InvalidRequest,
+                Some("Ask for one section at a time.".into()),
+            ))
+        } else {
+            let names = resource
+                .configuration_keys
+                .iter()
+                .flatten()
+                .map(|key| &**key)
+                .collect();
+            let found = activity::entries(cx, &resource.resource_name, &names).await;
+            found.map_err(|code| (code, None))
+        };
+        results.push(describe(resource, found, shape));
+    }
     DescribeConfigsResponse {
         throttle_time_ms: 0,
-        results: results.collect(),
+        results,
     }
 }
 
@@ -44,12 +63,11 @@ struct Shape {
     documentation: bool,
 }
 
-fn describe<'r>(
-    cx: &Context,
-    resource: DescribeConfigsResource<'r>,
+fn describe(
+    resource: DescribeConfigsResource<'_>,
+    found: Result<Vec<ConfigEntry>, Refusal>,
     shape: Shape,
-) -> DescribeConfigsResult<'r> {
-    let found = entries(cx, &named(resource.resource_type, &resource.resource_name));
+) -> DescribeConfigsResult<'_> {
     let (error_code, error_message, entries) = match found {
         Ok(entries) => (ErrorCode::None, None, entries),
         Err((code, message)) => (code, message, Vec::new()),

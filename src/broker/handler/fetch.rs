@@ -507,7 +507,7 @@ fn count(target: &Target, read: &PartitionRead, is_follower: bool) {
     if is_follower {
         traffic.add(|flows| &flows.replication_bytes_out, bytes);
     } else {
-        traffic.add(|flows| &flows.bytes_out, bytes);
+        traffic.consumed(bytes);
     }
 }
 

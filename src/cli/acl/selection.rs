@@ -12,6 +12,9 @@ use crate::metadata::acl::{
     WILDCARD,
 };
 
+/// What the ACLs of one command may take in memory: flags multiply. It is enough for 100 000 of them.
+const SIZE_MAX: usize = 16 << 20;
+
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct Selection {
@@ -80,7 +83,7 @@ impl Selection {
             bail!("say what, with --operation, --producer or --consumer");
         }
         let hosts = self.hosts()?;
-        let mut acls = BTreeSet::new();
+        let (mut acls, mut size) = (BTreeSet::new(), 0);
         for (resource_type, pattern_type, name) in self.resources() {
             check_name(pattern_type, name)?;
             if resource_type == ResourceType::Topic && name.contains(',') {
@@ -93,6 +96,10 @@ impl Selection {
             for operation in operations {
                 words::check_fit(operation, resource_type)?;
                 for (permission, principal) in self.principals() {
+                    size += hosts.len() * (size_of::<Acl>() + name.len() + principal.len());
+                    if size > SIZE_MAX {
+                        bail!("that would be too many ACLs: name fewer at once, or use --prefixed");
+                    }
                     acls.extend(hosts.iter().map(|host| Acl {
                         resource_type,
                         pattern_type,

@@ -1,9 +1,11 @@
 //! One connection to one broker, in the versions that both sides know.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use crate::console::{Relay, RelayError};
 use crate::net::peer::{PeerConnection, PeerError, PeerLimits};
 use crate::wire::api::ApiKey;
 use crate::wire::frame::encode_request;
@@ -110,6 +112,34 @@ impl Connection {
 
     fn failed(&self, api: ApiKey, error: PeerError) -> ClientError {
         failed(&self.address, &self.security, api, error)
+    }
+}
+
+/// A request from inside a node. Nodes of the cluster serve the newest versions.
+pub(super) async fn call_relayed<R: Call>(
+    relay: &Relay,
+    address: &HostPort,
+    request: &R,
+    within: Duration,
+) -> Result<Answer<R>, ClientError> {
+    let (api, address) = (R::API, address.clone());
+    let version = api.served().max.min(request.newest());
+    let frame = frame(request, version, 0).map_err(|cause| ClientError::Encode { api, cause })?;
+    let frame = frame.into_bytes().unwrap_or_default();
+    let without_size = frame.get(4..).unwrap_or_default();
+    match relay
+        .call((&address.host, address.port), without_size, within)
+        .await
+    {
+        Ok(answer) => Ok(Answer::new(address, version, answer.into())),
+        Err(RelayError::NotSent(why)) => Err(ClientError::Connect {
+            address,
+            cause: io::Error::other(why),
+        }),
+        Err(RelayError::Unanswered(why)) => Err(ClientError::Closed {
+            address,
+            cause: io::Error::other(why),
+        }),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::wire::messages::sasl_handshake::SaslHandshakeRequest;
 
 use super::address::HostPort;
 use super::call::{Answer, Call};
-use super::connection::Connection;
+use super::connection::{self, Connection};
 use super::error::ClientError;
 use super::security::Security;
 
@@ -55,6 +55,10 @@ impl Link {
         request: &R,
         held: Duration,
     ) -> Result<Answer<R>, ClientError> {
+        if let Some(relay) = &self.security.relay {
+            return connection::call_relayed(relay, &self.address, request, self.timeout + held)
+                .await;
+        }
         let connection = self.connected().await?;
         let version = connection.version_of(request)?;
         let answer = connection.call(request, version, self.timeout + held).await;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::address::HostPort;
 use super::error::ClientError;
+use crate::console::Relay;
 use crate::net::peer::{PeerConnection, PeerError, PeerLimits};
 use crate::security::ClientSecurity;
 use crate::security::client::Login;
@@ -24,6 +25,8 @@ pub(crate) struct Security {
     logins: Vec<Login>,
     /// Which of them worked last.
     current: AtomicUsize,
+    /// Inside a node there are no connections: this takes the requests, in the name of the console's user.
+    pub(super) relay: Option<Relay>,
 }
 
 impl Security {
@@ -32,6 +35,14 @@ impl Security {
             tls,
             logins,
             current: AtomicUsize::new(0),
+            relay: None,
+        }
+    }
+
+    pub(super) fn relayed(relay: Relay) -> Self {
+        Self {
+            relay: Some(relay),
+            ..Self::default()
         }
     }
 

@@ -30,6 +30,8 @@ pub(super) struct View {
     quorum: Option<Quorum>,
     brokers: Vec<BrokerView>,
     bad_directories: Vec<BadDirectory>,
+    /// What `ottla cluster health` would say.
+    missing: Vec<String>,
     /// Partitions without a leader although all their brokers run.
     #[serde(skip)]
     abandoned: Vec<String>,
@@ -81,10 +83,14 @@ impl View {
             .filter(|broker| !broker.is_fenced)
             .map(|broker| broker.id)
             .collect();
-        Ok(Self {
+        let view = Self {
             bad_directories: disks::ask(client, &live).await,
             abandoned: abandoned(&metadata, &live),
             ..Self::of(cluster, quorum, counts)
+        };
+        Ok(Self {
+            missing: view.missing(None),
+            ..view
         })
     }
 
@@ -109,6 +115,7 @@ impl View {
             quorum,
             brokers,
             bad_directories: Vec::new(),
+            missing: Vec::new(),
             abandoned: Vec::new(),
         }
     }

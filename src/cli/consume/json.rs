@@ -13,9 +13,15 @@ use super::format::Shown;
 
 /// One record as one line of JSON.
 pub(crate) fn write_json(record: &Shown<'_>, out: &mut impl Write) -> io::Result<()> {
+    serde_json::to_writer(&mut *out, &json_of(record))?;
+    out.write_all(b"\n")
+}
+
+/// What that line is made of.
+pub(super) fn json_of(record: &Shown<'_>) -> impl Serialize {
     let (key, key_base64) = text_or_base64(record.key);
     let (value, value_base64) = text_or_base64(record.value);
-    let line = RecordJson {
+    RecordJson {
         topic: record.topic,
         partition: record.partition,
         offset: record.offset,
@@ -35,9 +41,7 @@ pub(crate) fn write_json(record: &Shown<'_>, out: &mut impl Write) -> io::Result
             .iter()
             .map(|&(name, value)| HeaderJson::new(name, value))
             .collect(),
-    };
-    serde_json::to_writer(&mut *out, &line)?;
-    out.write_all(b"\n")
+    }
 }
 
 #[derive(Serialize)]

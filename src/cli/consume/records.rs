@@ -10,9 +10,16 @@ use anyhow::{Context, Result, bail};
 use ottla_storage::batch::{BatchView, Batches, EndTxnMarker, Record, TimestampType};
 
 use super::format::Shown;
+use crate::cli::embedded;
 
-/// What one batch may decompress to.
-const BATCH_SIZE_MAX: usize = 256 * 1024 * 1024;
+/// What one batch may decompress to, and how many headers of a record are read. A node has less memory to spare for its console.
+fn limits() -> (usize, usize) {
+    if embedded::is_inside_node() {
+        (32 << 20, 10_000)
+    } else {
+        (256 << 20, usize::MAX)
+    }
+}
 
 /// Whose transactions were aborted, and from which offset on: sorted by offset.
 pub(super) type Aborted = Vec<(i64, i64)>;
@@ -34,6 +41,7 @@ pub(super) fn for_each_record(
 ) -> Result<()> {
     aborted.sort_unstable_by_key(|(first_offset, _)| std::cmp::Reverse(*first_offset));
     let mut aborting = BTreeSet::new();
+    let (size_max, headers_max) = limits();
     for batch in Batches::new(records) {
         let batch = match batch {
             Ok(batch) => batch,
@@ -48,7 +56,7 @@ pub(super) fn for_each_record(
         }
         let producer = header.producer_id().map(ottla_storage::ProducerId::get);
         if header.attributes().is_control() {
-            if is_abort(&batch)?
+            if is_abort(&batch, size_max)?
                 && let Some(producer) = producer
             {
                 aborting.remove(&producer);
@@ -63,12 +71,13 @@ pub(super) fn for_each_record(
         if !batch.is_crc_valid() {
             bail!("the batch at offset {base} of {topic}-{partition} is damaged: wrong checksum");
         }
-        let set = batch.records(BATCH_SIZE_MAX);
+        let set = batch.records(size_max);
         let set = set.with_context(|| format!("batch at offset {base} of {topic}-{partition}"))?;
         for record in &set {
             let record =
                 record.with_context(|| format!("batch at offset {base} of {topic}-{partition}"))?;
-            if record.offset.get() >= position && !each(&shown(topic, partition, &batch, &record))?
+            if record.offset.get() >= position
+                && !each(&shown(topic, partition, &batch, &record, headers_max))?
             {
                 return Ok(());
             }
@@ -77,8 +86,8 @@ pub(super) fn for_each_record(
     Ok(())
 }
 
-fn is_abort(batch: &BatchView<'_>) -> Result<bool> {
-    let set = batch.records(BATCH_SIZE_MAX)?;
+fn is_abort(batch: &BatchView<'_>, size_max: usize) -> Result<bool> {
+    let set = batch.records(size_max)?;
     let Some(record) = set.iter().next() else {
         return Ok(false);
     };
@@ -92,9 +101,10 @@ fn shown<'a>(
     partition: i32,
     batch: &BatchView<'_>,
     record: &Record<'a>,
+    headers_max: usize,
 ) -> Shown<'a> {
     let header = batch.header();
-    let headers = record.headers.into_iter();
+    let headers = record.headers.into_iter().take(headers_max);
     Shown {
         topic,
         partition,

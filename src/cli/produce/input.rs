@@ -90,9 +90,14 @@ fn find<'a>(line: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
 /// Starts reading; the channel closes at the end of the input. An error is the last message.
 pub(super) fn read(files: Vec<PathBuf>, ends: Ends) -> mpsc::Receiver<Chunk> {
     let (chunks, receiver) = mpsc::channel(CHUNKS_AHEAD);
+    let given = crate::cli::embedded::input();
     // Not a task: nothing waits for this thread, so a read that blocks cannot hold up the exit.
     std::thread::spawn(move || {
-        if let Err(error) = read_all(&files, ends, &chunks) {
+        let read = match given {
+            Some(given) => lines(given.as_slice(), ends, &chunks).context("read the input"),
+            None => read_all(&files, ends, &chunks),
+        };
+        if let Err(error) = read {
             let _ = chunks.blocking_send(Err(error));
         }
     });

@@ -17,7 +17,8 @@ impl Progress {
     pub(super) fn of(files: &[PathBuf]) -> Self {
         let stdin = files.is_empty() || files.iter().any(|file| file == Path::new("-"));
         let is_typed = stdin && std::io::stdin().is_terminal();
-        let is_hidden = is_typed || !std::io::stderr().is_terminal();
+        let is_hidden =
+            is_typed || crate::cli::embedded::relay().is_some() || !std::io::stderr().is_terminal();
         let sizes = files
             .iter()
             .map(|file| std::fs::metadata(file).ok().map(|meta| meta.len()));

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
 use ottla_storage::{ProducerEpoch, ProducerId};
 
 use crate::cli::client::{Client, ClientError, Metadata, RETRY_BACKOFF, Topics};
 use crate::clock;
+use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::init_producer_id::InitProducerIdRequest;
 
 /// A topic that the broker is about to create appears within this time.
@@ -58,7 +59,12 @@ pub(super) async fn init_producer(
             tokio::time::sleep(RETRY_BACKOFF).await;
             continue;
         }
-        answer.check(response.error_code)?;
+        let checked = answer.check(response.error_code);
+        if response.error_code == ErrorCode::ClusterAuthorizationFailed {
+            checked.context("this user may write to no topic")?;
+        } else {
+            checked?;
+        }
         let id = ProducerId::from_wire(response.producer_id);
         let epoch = ProducerEpoch::from_wire(response.producer_epoch);
         return id

@@ -104,16 +104,17 @@ impl NewPassword {
     }
 
     fn read(&self) -> Result<Secret> {
-        let password = match &self.file {
-            Some(path) => read_secret(path)?,
-            None if std::io::stdin().is_terminal() => {
+        let password = match (&self.file, crate::cli::embedded::input()) {
+            (_, Some(given)) => piped(given.as_slice())?,
+            (Some(path), None) => read_secret(path)?,
+            (None, None) if std::io::stdin().is_terminal() => {
                 let password = prompt(&format!("New password of {}: ", self.name))?;
                 if password != prompt("The same again: ")? {
                     bail!("the two passwords differ; nothing was changed");
                 }
                 password
             }
-            None => piped()?,
+            (None, None) => piped(std::io::stdin())?,
         };
         if password.expose().is_empty() {
             bail!(
@@ -130,9 +131,9 @@ impl NewPassword {
 }
 
 /// The standard input, read as a password's file is.
-fn piped() -> Result<Secret> {
+fn piped(input: impl std::io::Read) -> Result<Secret> {
     let mut bytes = Vec::new();
-    let mut input = std::io::stdin().take(INPUT_BYTES_MAX as u64);
+    let mut input = input.take(INPUT_BYTES_MAX as u64);
     let read = input.read_to_end(&mut bytes);
     let count = read.context("read the new password from the standard input")?;
     let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);

@@ -12,7 +12,7 @@ use ottla_storage::{LeaderEpoch, Offset};
 use super::super::core::effect::{self, Acks, Ticket};
 use super::super::request::{Batch, Done, RequestError, Writer};
 use super::{Driver, Log, Turn};
-use crate::telemetry::traffic::TopicTraffic;
+use crate::telemetry::traffic::ReplicaTraffic;
 
 /// A batch that is to be appended with its neighbours.
 #[derive(Debug)]
@@ -95,7 +95,7 @@ fn append_one_group(
     now: WallMillis,
     policy: &Policy,
     turn: &mut Turn,
-    traffic: &TopicTraffic,
+    traffic: &ReplicaTraffic,
 ) -> usize {
     let mut count = 0;
     let mut group = log.begin();
@@ -145,8 +145,7 @@ fn append_one_group(
             let committed = log.commit(group);
             turn.appended_bytes += committed.bytes;
             let records = committed.log_end.since(committed.first_offset);
-            traffic.add(|flows| &flows.records_in, records.unwrap_or(0));
-            traffic.add(|flows| &flows.bytes_in, committed.bytes);
+            traffic.appended(records.unwrap_or(0), committed.bytes);
         }
         Err(error) => {
             drop(group);

@@ -1,0 +1,158 @@
+//! Rates and lag as a resource of `DescribeConfigs` that only ottla has. Topics and groups that the caller may not describe are left out.
+
+use std::collections::BTreeSet;
+use std::sync::Weak;
+
+use serde::Serialize;
+
+use super::access_status::entry;
+use crate::broker::activity::GroupSample;
+use crate::broker::authorize::{Operation, Resource, authorize, permits};
+use crate::broker::context::Context;
+use crate::config::describe::ConfigEntry;
+use crate::telemetry::activity::{GroupRow, LagRow, LogRow, Section};
+use crate::wire::error_code::ErrorCode;
+
+/// The longest string of the protocol. A longer row, as of a group with a huge name, is left out.
+const ROW_BYTES_MAX: usize = i16::MAX as usize;
+
+const METRICS_IN_ROW: usize = 16;
+/// Leaders are asked one after another, so the ages of records of one moment differ a little.
+const SAME_AGE_MS: u64 = 1000;
+
+/// Entries are named after their topic, group or client id. `names` are the ones that are wanted; none means all.
+pub(super) async fn entries(
+    cx: &Context,
+    section: &str,
+    names: &BTreeSet<&str>,
+) -> Result<Vec<ConfigEntry>, ErrorCode> {
+    let section = Section::named(section).ok_or(ErrorCode::InvalidRequest)?;
+    let activity = cx.broker.activity.get().and_then(Weak::upgrade);
+    let activity = activity.ok_or(ErrorCode::BrokerNotAvailable)?;
+    let is_wanted = |name: &str| names.is_empty() || names.contains(name);
+    let sees_topic = |topic: &str| permits(cx, Operation::Describe, Resource::Topic(topic));
+    let mut entries = Entries::default();
+    match section {
+        Section::Topics | Section::Partitions => {
+            let partitions = activity.partitions().await;
+            for rows in partitions.chunk_by(|one, next| one.topic == next.topic) {
+                let topic = &rows[0].topic;
+                match section {
+                    _ if !is_wanted(topic) || !sees_topic(topic) => {}
+                    Section::Topics => entries.push(topic, &sum(topic, rows)),
+                    _ => rows.iter().for_each(|row| entries.push(topic, row)),
+                }
+            }
+            for topic in cx.broker.metadata.image().topics().iter() {
+                let (name, all) = (&**topic.name(), topic.partitions());
+                let leaderless: Vec<_> = all
+                    .filter(|(_, it)| it.leader.is_none())
+                    .map(|(index, _)| index.get())
+                    .collect();
+                let row = |partition, leaderless| LogRow {
+                    topic: name.to_owned(),
+                    partition,
+                    leaderless,
+                    ..LogRow::default()
+                };
+                match section {
+                    _ if leaderless.is_empty() || !is_wanted(name) || !sees_topic(name) => {}
+                    Section::Topics => entries.push(name, &row(None, leaderless.len())),
+                    _ => leaderless
+                        .iter()
+                        .for_each(|index| entries.push(name, &row(Some(*index), 1))),
+                }
+            }
+        }
+        Section::Groups | Section::Lag => {
+            for sample in activity.groups().await.iter() {
+                let group = &sample.0.group;
+                if !is_wanted(group) || !permits(cx, Operation::Describe, Resource::Group(group)) {
+                    continue;
+                }
+                let seen: Vec<_> = sample
+                    .1
+                    .iter()
+                    .filter(|row| sees_topic(&row.topic))
+                    .collect();
+                if section == Section::Groups {
+                    entries.push(group, &summary(sample, &seen, !names.is_empty()));
+                } else {
+                    for row in seen {
+                        entries.push(group, row);
+                    }
+                }
+            }
+        }
+        _ if !authorize(cx, Operation::Describe, Resource::Cluster) => {
+            return Err(ErrorCode::ClusterAuthorizationFailed);
+        }
+        Section::Clients => {
+            for row in activity.clients().await.iter() {
+                entries.push(&row.client_id, row);
+            }
+        }
+        Section::ClientMetrics => {
+            for mut client in cx.broker.client_metrics.snapshot() {
+                // One row with all of them could be too long.
+                for some in std::mem::take(&mut client.metrics).chunks(METRICS_IN_ROW) {
+                    client.metrics = some.to_vec();
+                    entries.push(&client.client_id, &client);
+                }
+            }
+        }
+    }
+    Ok(entries.0)
+}
+
+#[derive(Default)]
+struct Entries(Vec<ConfigEntry>);
+
+impl Entries {
+    fn push(&mut self, name: &str, row: &impl Serialize) {
+        let entry = entry(name, row);
+        let fits = entry
+            .value
+            .as_ref()
+            .is_some_and(|json| json.len() <= ROW_BYTES_MAX);
+        self.0.extend(fits.then_some(entry));
+    }
+}
+
+fn sum(topic: &str, partitions: &[LogRow]) -> LogRow {
+    let mut sum = LogRow {
+        topic: topic.to_owned(),
+        ..LogRow::default()
+    };
+    for partition in partitions {
+        sum.add(partition);
+    }
+    LogRow {
+        leader: None,
+        ..sum
+    }
+}
+
+/// A group as far as the caller sees its partitions. Its rate and history are over all of them, so they need all.
+fn summary((group, all): &GroupSample, seen: &[&LagRow], has_history: bool) -> GroupRow {
+    let is_whole = seen.len() == all.len();
+    let lag: Option<Vec<u64>> = seen.iter().map(|row| row.lag).collect();
+    let behind = seen.iter().filter(|row| row.lag > Some(0));
+    let oldest = behind.clone().filter_map(|row| row.behind_ms).max();
+    GroupRow {
+        group: group.group.clone(),
+        state: group.state.clone(),
+        members: group.members,
+        lag: lag.and_then(|lags| lags.into_iter().reduce(u64::saturating_add)),
+        records_out: group.records_out.filter(|_| is_whole),
+        worst: behind
+            .filter(|row| row.behind_ms.map(|age| age.saturating_add(SAME_AGE_MS)) >= oldest)
+            .max_by_key(|row| row.lag)
+            .map(|row| LagRow::clone(row)),
+        history: if is_whole && has_history {
+            group.history.clone()
+        } else {
+            Vec::new()
+        },
+    }
+}

@@ -1,0 +1,389 @@
+//! `ottla find`: the newest records of a topic that match, or the first ones from a place on.
+//!
+//! A search ends after a time, and says where it can be resumed. Its memory is bounded by what it prints.
+
+mod filter;
+mod results;
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::str::FromStr;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use serde::Serialize;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use self::filter::Filter;
+use self::results::{Match, Results, Scan};
+use super::format::Shown;
+use super::position::{Bounds, StartAt};
+use super::printer::bytes_of;
+use super::records::{for_each_record, next_position};
+use crate::cli::client::{At, Client, ClientError, Isolation, ListedOffsets, Metadata, Topics};
+use crate::cli::output::{OutputFormat, Report, Table, print};
+use crate::cli::value::{duration, rfc3339};
+use crate::cli::{Reporting, say};
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+
+const FETCH_BYTES: i32 = 1 << 20;
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Options {
+    /// The topic to search
+    #[arg(value_name = "TOPIC")]
+    topic: String,
+    #[command(flatten)]
+    filter: filter::Flags,
+    /// Only these partitions
+    #[arg(short, long, value_name = "N,...", value_delimiter = ',')]
+    partition: Vec<i32>,
+    /// Search forwards from here: start, end, an offset, +N, -N or @TIME [default: backwards from the end]
+    #[arg(short, long, value_name = "WHERE", allow_hyphen_values = true)]
+    offset: Option<StartAt>,
+    /// Go on where the same search has stopped
+    #[arg(long, value_name = "PARTITION:OFFSET,...", value_delimiter = ',')]
+    resume: Vec<Place>,
+    /// Stop after this many records
+    #[arg(short = 'n', long, value_name = "N", default_value = "20", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    max_messages: u16,
+    /// Stop after this time
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
+    within: Duration,
+    /// Which records count
+    #[arg(long, value_name = "LEVEL", default_value = "read_uncommitted")]
+    isolation: Isolation,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+/// A partition and an offset.
+#[derive(Clone, Copy, Debug)]
+struct Place(i32, i64);
+
+impl FromStr for Place {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let place = text.split_once(':').and_then(|(partition, offset)| {
+            Some(Self(partition.parse().ok()?, offset.parse().ok()?))
+        });
+        place.ok_or("expected PARTITION:OFFSET")
+    }
+}
+
+#[derive(Debug, Serialize)]
+struct Found {
+    /// As `ottla consume --json` prints them.
+    records: Vec<Value>,
+    /// Records that were looked at.
+    searched: u64,
+    /// The time was over: a partition may have records that belong among these.
+    timed_out: bool,
+    /// Whether there is more to search.
+    has_more: bool,
+    /// For `--resume`.
+    resume: String,
+    /// Partitions that were not searched, because they have no leader.
+    leaderless: Vec<i32>,
+}
+
+pub(in crate::cli) async fn run(options: Options) -> Result<()> {
+    let deadline = Instant::now() + options.within;
+    let filter = Filter::new(&options.filter)?;
+    let mut client = options.reporting.connect.client()?;
+    let metadata = client.metadata(options.topics()).await?;
+    let (led, leaderless) = partitions(&options, &metadata)?;
+    let scans = scans(&mut client, &options, &led).await?;
+    let results = Results::new(scans, options.max_messages.into(), options.offset.is_some());
+    let mut search = Search {
+        client,
+        metadata,
+        options: &options,
+        filter,
+        results,
+        searched: 0,
+    };
+    // In turns, so that a search that runs out of time has seen the near end of every partition.
+    let mut timed_out = false;
+    while !timed_out && !search.results.open().is_empty() {
+        for partition in search.results.open() {
+            timed_out = Instant::now() >= deadline;
+            if timed_out {
+                break;
+            }
+            search.step(partition).await?;
+        }
+    }
+    let found = Found {
+        searched: search.searched,
+        timed_out,
+        has_more: search.results.has_more(),
+        resume: search
+            .results
+            .resume(options.resume.iter().map(|place| (place.0, place.1))),
+        leaderless,
+        records: search.results.into_records(),
+    };
+    let format = options.reporting.format();
+    print(&found, format)?;
+    if format == OutputFormat::Table {
+        found.explain(options.max_messages.into());
+    }
+    Ok(())
+}
+
+impl Found {
+    /// Says what the table can't: why it is empty, or that it is incomplete.
+    fn explain(&self, wanted: usize) {
+        let Self {
+            searched, resume, ..
+        } = self;
+        if self.timed_out || (self.has_more && self.records.len() < wanted) {
+            let longer = if self.timed_out {
+                "raise --within, or "
+            } else {
+                ""
+            };
+            say(&format!(
+                "stopped after {searched} records: {longer}go on with --resume {resume}"
+            ));
+        } else if self.records.is_empty() {
+            say(&format!("no match in {searched} records"));
+        }
+        if !self.leaderless.is_empty() {
+            say(&format!(
+                "partitions without a leader were not searched: {:?}",
+                self.leaderless
+            ));
+        }
+    }
+}
+
+impl Options {
+    fn topics(&self) -> Topics<'_> {
+        Topics::Named {
+            names: std::slice::from_ref(&self.topic),
+            may_create: false,
+        }
+    }
+}
+
+/// The partitions that are asked for: those with a leader, and those without.
+fn partitions(options: &Options, metadata: &Metadata) -> Result<(Vec<i32>, Vec<i32>)> {
+    let topic = &options.topic;
+    let all = &metadata.existing(topic)?.partitions;
+    if let Some(wanted) = options
+        .partition
+        .iter()
+        .find(|wanted| !all.contains_key(wanted))
+    {
+        bail!(
+            "topic {topic} has {} partitions, none numbered {wanted}",
+            all.len()
+        );
+    }
+    let wanted = all
+        .keys()
+        .filter(|index| options.partition.is_empty() || options.partition.contains(index));
+    Ok(wanted.partition(|index| all[*index].leader.is_some()))
+}
+
+/// What is to be searched of each partition.
+async fn scans(
+    client: &mut Client,
+    options: &Options,
+    partitions: &[i32],
+) -> Result<BTreeMap<i32, Scan>> {
+    let (topic, level) = (&options.topic, options.isolation);
+    let keys: Vec<_> = partitions
+        .iter()
+        .map(|index| (topic.clone(), *index))
+        .collect();
+    let starts = client.all_offsets(&keys, At::Earliest, level).await?;
+    let ends = client.all_offsets(&keys, At::Latest, level).await?;
+    let at_times = match options.offset {
+        Some(StartAt::TimestampMs(ms)) => {
+            client
+                .all_offsets(&keys, At::TimestampMs(ms), level)
+                .await?
+        }
+        _ => ListedOffsets::new(),
+    };
+    let resumed: BTreeMap<_, _> = options
+        .resume
+        .iter()
+        .map(|place| (place.0, place.1))
+        .collect();
+    let scans = keys.iter().map(|key| {
+        let of = |answers: &ListedOffsets| answers.get(key).copied().flatten();
+        let (start, end) = (of(&starts).unwrap_or(0), of(&ends).unwrap_or(0));
+        let bounds = Bounds {
+            start,
+            end,
+            at_timestamp: of(&at_times),
+        };
+        let position = resumed
+            .get(&key.1)
+            .copied()
+            .unwrap_or_else(|| options.offset.unwrap_or(StartAt::End).resolve(bounds));
+        let limit = if options.offset.is_some() { end } else { start };
+        (
+            key.1,
+            Scan::new(
+                position.min(end).max(start),
+                limit,
+                options.max_messages.into(),
+            ),
+        )
+    });
+    Ok(scans.collect())
+}
+
+struct Search<'a> {
+    client: Client,
+    metadata: Metadata,
+    options: &'a Options,
+    filter: Filter,
+    results: Results,
+    searched: u64,
+}
+
+impl Search<'_> {
+    /// Searches the next range of offsets of a partition.
+    async fn step(&mut self, partition: i32) -> Result<()> {
+        let Some(mut range) = self.results.next_range(partition) else {
+            return Ok(());
+        };
+        let mut position = range.from;
+        while position < range.to && range.wants_fetch() {
+            let Some((records, aborted)) = self.fetch(partition, position).await? else {
+                // Retention has taken these records meanwhile, and all before them.
+                range.is_gone = true;
+                break;
+            };
+            range.bytes += records.len();
+            let visit = |record: &Shown<'_>| {
+                if record.offset < range.to {
+                    self.searched += 1;
+                    range.saw(record.timestamp_ms);
+                    if self.filter.matches(record) {
+                        range.push(Match::of(record)?);
+                    }
+                }
+                Ok(record.offset < range.to && range.wants_more())
+            };
+            for_each_record(
+                &self.options.topic,
+                partition,
+                (&records, position),
+                aborted,
+                visit,
+            )?;
+            let next = next_position(&records, position);
+            position = if next > position { next } else { range.to };
+        }
+        self.results.add(partition, range, position);
+        Ok(())
+    }
+
+    /// The batches from `position` on, and the aborted transactions among them. `None` if that is not in the log any more.
+    async fn fetch(
+        &mut self,
+        partition: i32,
+        position: i64,
+    ) -> Result<Option<(Vec<u8>, Vec<(i64, i64)>)>> {
+        let (topic, isolation) = (&self.options.topic, self.options.isolation);
+        let ask = async |client: &Client, metadata: &Metadata| {
+            let refused = |code| ClientError::Partition {
+                topic: topic.clone(),
+                partition,
+                code,
+            };
+            let known = metadata.existing(topic)?;
+            let leader = known.partitions.get(&partition).and_then(|it| it.leader);
+            let link =
+                client.broker(leader.ok_or_else(|| refused(ErrorCode::LeaderNotAvailable))?)?;
+            let partitions = vec![FetchPartition {
+                partition,
+                fetch_offset: position,
+                partition_max_bytes: FETCH_BYTES,
+                ..FetchPartition::default()
+            }];
+            let request = FetchRequest {
+                max_bytes: FETCH_BYTES,
+                isolation_level: isolation.code(),
+                topics: vec![FetchTopic {
+                    topic: topic.clone().into(),
+                    topic_id: known.id,
+                    partitions,
+                }],
+                ..FetchRequest::default()
+            };
+            let answer = link.call(&request).await?;
+            let response = answer.decode()?;
+            answer.check(response.error_code)?;
+            // A broker answers a client over its quota without records, and says how long to wait.
+            let Some(data) = response
+                .responses
+                .first()
+                .and_then(|it| it.partitions.first())
+            else {
+                return Err(refused(ErrorCode::ThrottlingQuotaExceeded));
+            };
+            let visible_end = match isolation {
+                Isolation::ReadCommitted => data.last_stable_offset,
+                Isolation::ReadUncommitted => data.high_watermark,
+            };
+            match data.error_code {
+                // A new leader that has not caught up with the end that the old one named.
+                ErrorCode::None if position >= visible_end => {
+                    Err(refused(ErrorCode::OffsetNotAvailable))
+                }
+                ErrorCode::None => {
+                    let aborted = data.aborted_transactions.iter().flatten();
+                    let aborted = aborted
+                        .map(|one| (one.first_offset, one.producer_id))
+                        .collect();
+                    Ok(Some((bytes_of(data).to_vec(), aborted)))
+                }
+                ErrorCode::OffsetOutOfRange => Ok(None),
+                code => Err(refused(code)),
+            }
+        };
+        if let Ok(fetched) = ask(&self.client, &self.metadata).await {
+            return Ok(fetched);
+        }
+        let fetched = self.client.ask_brokers(self.options.topics(), ask).await?;
+        let metadata = self.client.metadata(self.options.topics()).await;
+        self.metadata = metadata.context("find the leaders")?;
+        Ok(fetched)
+    }
+}
+
+impl Report for Found {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut table = Table::new(&["PARTITION", "OFFSET", "TIME", "KEY", "VALUE"]);
+        for record in &self.records {
+            let text = |name: &str| match (&record[name], &record[format!("{name}_base64")]) {
+                (Value::String(text), _) => text.clone(),
+                (_, Value::String(encoded)) => format!("base64:{encoded}"),
+                _ => "null".to_owned(),
+            };
+            let time = record["timestamp"]
+                .as_i64()
+                .map(rfc3339)
+                .unwrap_or_default();
+            table.row([
+                &record["partition"],
+                &record["offset"],
+                &time,
+                &text("key"),
+                &text("value"),
+            ]);
+        }
+        table.write(out)
+    }
+}

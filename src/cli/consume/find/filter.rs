@@ -1,0 +1,143 @@
+//! Which records a search is for. A record must meet every condition that is given.
+
+use anyhow::{Context as _, Result};
+use regex::bytes::{Regex, RegexBuilder};
+use serde_json::Value;
+
+use crate::cli::consume::format::Shown;
+use crate::cli::value::KeyValue;
+
+/// A larger value is not parsed, and so has no fields: its tree would take many times its size.
+const JSON_BYTES_MAX: usize = 2 << 20;
+
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct Flags {
+    /// Only records with exactly this key
+    #[arg(short, long, value_name = "KEY")]
+    key: Option<String>,
+    /// Only records with this text in the key, the value or a header, in any case
+    #[arg(short, long, value_name = "TEXT")]
+    text: Option<String>,
+    /// Only JSON values in which this field has this value, such as user.id=7 or items.0.name=tea (repeatable)
+    #[arg(short, long, value_name = "PATH=VALUE")]
+    field: Vec<KeyValue>,
+}
+
+pub(super) struct Filter {
+    key: Option<Vec<u8>>,
+    text: Option<Regex>,
+    /// Each with its value as JSON, if it is that.
+    fields: Vec<(KeyValue, Option<Value>)>,
+}
+
+impl Filter {
+    pub(super) fn new(flags: &Flags) -> Result<Self> {
+        let text = flags.text.as_ref().map(|text| {
+            RegexBuilder::new(&regex::escape(text))
+                .case_insensitive(true)
+                .build()
+        });
+        Ok(Self {
+            key: flags.key.clone().map(String::into_bytes),
+            text: text.transpose().context("--text is too long")?,
+            fields: flags
+                .field
+                .iter()
+                .map(|field| (field.clone(), serde_json::from_str(&field.value).ok()))
+                .collect(),
+        })
+    }
+
+    pub(super) fn matches(&self, record: &Shown<'_>) -> bool {
+        let has_text = |text: &Regex| {
+            let headers = record
+                .headers
+                .iter()
+                .flat_map(|(name, value)| [Some(*name), *value]);
+            [record.key, record.value]
+                .into_iter()
+                .chain(headers)
+                .flatten()
+                .any(|bytes| text.is_match(bytes))
+        };
+        self.key
+            .as_deref()
+            .is_none_or(|key| record.key == Some(key))
+            && self.text.as_ref().is_none_or(has_text)
+            && (self.fields.is_empty() || record.value.is_some_and(|value| self.has_fields(value)))
+    }
+
+    fn has_fields(&self, value: &[u8]) -> bool {
+        let json =
+            (value.len() <= JSON_BYTES_MAX).then(|| serde_json::from_slice::<Value>(value).ok());
+        json.flatten().is_some_and(|json| {
+            self.fields.iter().all(|(wanted, parsed)| {
+                // `7` is the number and the string.
+                let is_equal = |found: &Value| {
+                    found.as_str() == Some(&wanted.value) || Some(found) == parsed.as_ref()
+                };
+                field(&json, &wanted.key).is_some_and(is_equal)
+            })
+        })
+    }
+}
+
+/// A name may itself hold dots.
+fn field<'a>(json: &'a Value, path: &str) -> Option<&'a Value> {
+    let child = |name: &str| {
+        json.get(name)
+            .or_else(|| json.get(name.parse::<usize>().ok()?))
+    };
+    child(path).or_else(|| {
+        let (first, rest) = path.split_once('.')?;
+        field(child(first)?, rest)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_condition_must_hold() {
+        let record = Shown {
+            topic: "t",
+            partition: 0,
+            offset: 0,
+            leader_epoch: 0,
+            timestamp_ms: 0,
+            is_log_append_time: false,
+            key: Some(b"k1"),
+            value: Some(
+                br#"{"user":{"id":7},"items":[{"name":"Tea (green)"}],"a.b":true,"zip":"7"}"#,
+            ),
+            headers: vec![(b"trace", Some(b"\xffabc"))],
+        };
+        for (key, text, field, matches) in [
+            (None, None, None, true),
+            (Some("k1"), Some("tea (G"), Some("user.id=7"), true),
+            (Some("k"), None, None, false),
+            (None, Some("ABC"), None, true),
+            (None, Some("t.a"), None, false),
+            (None, None, Some("items.0.name=Tea (green)"), true),
+            (None, None, Some("a.b=true"), true),
+            (None, None, Some("zip=7"), true),
+            (Some("k1"), None, Some("user.id=70"), false),
+            (None, None, Some("user.id.more=7"), false),
+        ] {
+            let flags = Flags {
+                key: key.map(str::to_owned),
+                text: text.map(str::to_owned),
+                field: field
+                    .into_iter()
+                    .map(|field| field.parse().unwrap())
+                    .collect(),
+            };
+            assert_eq!(
+                Filter::new(&flags).unwrap().matches(&record),
+                matches,
+                "{flags:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! A command that runs inside a node, for the console. Its streams are buffers, and its requests take a relay instead of sockets.
+
+use std::cell::RefCell;
+use std::pin::Pin;
+use std::rc::Rc;
+
+use clap::Parser as _;
+
+use super::{Cli, Denied, client, message};
+use crate::console::{Invocation, Outcome, Relay};
+
+/// More lines of messages are dropped.
+const MESSAGES_MAX: usize = 100;
+
+/// What a command has in place of a process.
+struct Surroundings {
+    relay: Relay,
+    input: Vec<u8>,
+    outcome: RefCell<Outcome>,
+}
+
+tokio::task_local! {
+    static SURROUNDINGS: Rc<Surroundings>;
+}
+
+/// The [`Runner`](crate::console::Runner) of the console.
+pub(super) fn run(
+    Invocation {
+        arguments,
+        input,
+        relay,
+    }: Invocation,
+) -> Pin<Box<dyn Future<Output = Outcome>>> {
+    Box::pin(async move {
+        let surroundings = Rc::new(Surroundings {
+            relay,
+            input,
+            outcome: RefCell::default(),
+        });
+        let error = match Cli::try_parse_from(std::iter::once("ottla".to_owned()).chain(arguments))
+        {
+            Ok(cli) => match SURROUNDINGS
+                .scope(
+                    surroundings.clone(),
+                    Box::pin(super::ask_cluster(cli.command)),
+                )
+                .await
+            {
+                Err(error) if error.downcast_ref::<Denied>().is_none() => {
+                    let message = message(&error);
+                    Some(format!("{message}{}", client::if_denied(&message)))
+                }
+                _ => None,
+            },
+            // Its first paragraph: the rest is about `--help`.
+            Err(error) => error
+                .to_string()
+                .trim_start_matches("error: ")
+                .split("\n\n")
+                .next()
+                .map(str::to_owned),
+        };
+        Outcome {
+            error,
+            ..surroundings.outcome.take()
+        }
+    })
+}
+
+pub(super) fn is_inside_node() -> bool {
+    SURROUNDINGS.try_with(|_| ()).is_ok()
+}
+
+/// The way to the brokers; `None` in a process of its own, as for all below.
+pub(super) fn relay() -> Option<Relay> {
+    SURROUNDINGS.try_with(|it| it.relay.clone()).ok()
+}
+
+/// All of the standard input.
+pub(super) fn input() -> Option<Vec<u8>> {
+    SURROUNDINGS.try_with(|it| it.input.clone()).ok()
+}
+
+/// Takes a report in place of the standard output.
+pub(super) fn print(report: &impl serde::Serialize) -> Option<serde_json::Result<()>> {
+    let keep = |it: &Rc<Surroundings>| {
+        serde_json::to_vec(report).map(|json| it.outcome.borrow_mut().report = json)
+    };
+    SURROUNDINGS.try_with(keep).ok()
+}
+
+/// Takes a message in place of the standard error.
+pub(super) fn say(message: &str) -> Option<()> {
+    let keep = |it: &Rc<Surroundings>| {
+        let messages = &mut it.outcome.borrow_mut().messages;
+        if messages.len() < MESSAGES_MAX {
+            messages.push(message.to_owned());
+        }
+    };
+    SURROUNDINGS.try_with(keep).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+
+    #[test]
+    fn the_command_line_knows_every_command_and_flag_of_the_console() {
+        let root = Cli::command();
+        for (words, flags) in crate::console::commands::all() {
+            let command = words
+                .split(' ')
+                .try_fold(&root, |command, word| command.find_subcommand(word));
+            let arguments = command.unwrap_or_else(|| panic!("{words}")).get_arguments();
+            let known: Vec<_> = arguments
+                .flat_map(|it| {
+                    it.get_all_aliases()
+                        .into_iter()
+                        .flatten()
+                        .chain(it.get_long())
+                })
+                .collect();
+            for flag in flags {
+                assert!(known.contains(&flag.as_str()), "{words} --{flag}");
+            }
+        }
+    }
+}

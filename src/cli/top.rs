@@ -1,0 +1,346 @@
+//! `ottla top`: what is going on now. Every broker reports what it leads and coordinates, and the rows are added up here.
+
+mod tables;
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, IsTerminal as _, Write as _};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::task::JoinSet;
+
+use super::client::{Client, ClientError, Link, Topics, told};
+use super::output::{CLEAR, OutputFormat, Report as _, Stdout, classify, print, printable};
+use super::{Reporting, message, say, value};
+use crate::telemetry::activity::{ACTIVITY_RESOURCE, ClientRow, GroupRow, LagRow, LogRow, Section};
+use crate::telemetry::clients::ClientInstance;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+
+/// What is shown if no section is named.
+const OVERVIEW: [Section; 4] = [
+    Section::Topics,
+    Section::Partitions,
+    Section::Clients,
+    Section::Groups,
+];
+/// Lines of a section that are no rows: the header, the count of hidden rows, a blank one.
+const LINES_AROUND: usize = 3;
+/// Topics in a warning.
+const NAMED_MAX: usize = 5;
+const TOO_OLD: &str = "it reports no rates: it is Apache Kafka, or an older ottla";
+/// A broker that hangs holds up a live view no longer than this.
+const LIVE_ANSWER_WITHIN: Duration = Duration::from_secs(3);
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Options {
+    /// What to show [default: topics, partitions, clients and groups]
+    #[arg(value_name = "WHAT")]
+    section: Option<Section>,
+    /// Only these topics, groups or client ids
+    #[arg(value_name = "NAME")]
+    names: Vec<String>,
+    /// What comes first
+    #[arg(short, long, value_name = "ORDER", default_value = "rate")]
+    sort: Order,
+    /// Rows of each table [default: what fits on the terminal, or all]
+    #[arg(short = 'n', long, value_name = "N")]
+    rows: Option<usize>,
+    /// Print once and end, as without a terminal or with --json
+    #[arg(long)]
+    once: bool,
+    /// Between two looks
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = value::duration)]
+    interval: Duration,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Order {
+    /// The busiest
+    Rate,
+    /// The largest topics, and the groups that are furthest behind
+    #[value(alias = "lag")]
+    Size,
+}
+
+/// The sections that were asked for.
+#[derive(Debug, Default, Serialize)]
+struct Top {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topics: Option<Vec<LogRow>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partitions: Option<Vec<LogRow>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    clients: Option<Vec<ClientRow>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    groups: Option<Vec<GroupRow>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag: Option<Vec<LagRow>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    client_metrics: Option<Vec<ClientInstance>>,
+    /// Why rows are missing.
+    warnings: Vec<String>,
+    #[serde(skip)]
+    rows_shown: Option<usize>,
+    #[serde(skip)]
+    has_rows: bool,
+}
+
+pub(super) async fn run(mut options: Options) -> Result<()> {
+    let format = options.reporting.format();
+    if options.once || format == OutputFormat::Json || !io::stdout().is_terminal() {
+        let mut client = options.reporting.connect.client()?;
+        let top = look(&mut client, &options).await?;
+        print(&top, format)?;
+        if format == OutputFormat::Table && !top.has_rows && !options.names.is_empty() {
+            say(&format!("nothing is known of {}", options.names.join(", ")));
+        }
+        return Ok(());
+    }
+    let timeout = &mut options.reporting.connect.timeout;
+    *timeout = LIVE_ANSWER_WITHIN.min(*timeout);
+    tokio::select! {
+        outcome = watch(&options) => outcome,
+        interrupted = tokio::signal::ctrl_c() => Ok(interrupted?),
+    }
+}
+
+/// A cluster that has answered once is asked again whatever happens.
+async fn watch(options: &Options) -> Result<()> {
+    let mut client = options.reporting.connect.client()?;
+    let mut top = Ok(look(&mut client, options).await?);
+    loop {
+        let size = rustix::termios::tcgetwinsize(io::stdout())
+            .ok()
+            .filter(|size| size.ws_row > 0);
+        let (lines, columns) =
+            size.map_or((24, 80), |size| (size.ws_row.into(), size.ws_col.into()));
+        let mut screen = Vec::new();
+        match &mut top {
+            Ok(top) => {
+                let room =
+                    usize::saturating_sub(lines, top.warnings.len() + 1) / options.sections().len();
+                let fitting = room.saturating_sub(LINES_AROUND).max(1);
+                top.rows_shown = options.rows.or(Some(fitting));
+                top.write_table(&mut screen)?;
+            }
+            Err(error) => writeln!(screen, "unreachable: {}", printable(&message(error)))?,
+        }
+        draw(&String::from_utf8_lossy(&screen), columns).map_err(classify)?;
+        tokio::time::sleep(options.interval).await;
+        top = look(&mut client, options).await;
+    }
+}
+
+fn draw(screen: &str, columns: usize) -> io::Result<()> {
+    let mut out = Stdout::lock();
+    write!(out, "{CLEAR}")?;
+    for line in screen.lines() {
+        writeln!(out, "{line:.columns$}")?;
+    }
+    out.flush()
+}
+
+impl Options {
+    fn sections(&self) -> &[Section] {
+        self.section
+            .as_ref()
+            .map_or(&OVERVIEW, std::slice::from_ref)
+    }
+}
+
+async fn look(client: &mut Client, options: &Options) -> Result<Top> {
+    let metadata = client.metadata(Topics::NONE).await?;
+    let mut asked = JoinSet::new();
+    for &section in options.sections() {
+        for &broker in metadata.brokers.keys() {
+            let (link, names) = (client.broker(broker)?, options.names.clone());
+            asked.spawn(async move { (broker, section, ask(&link, section, names).await) });
+        }
+    }
+    let mut top = Top {
+        rows_shown: options.rows,
+        ..Top::default()
+    };
+    let mut failures = Vec::new();
+    let count = asked.len();
+    for (broker, section, answer) in asked.join_all().await {
+        match answer {
+            Ok(rows) => top.take(section, &rows)?,
+            Err(error) => failures.push(format!(
+                "{} of broker {broker}: {}",
+                section.name(),
+                message(&error)
+            )),
+        }
+    }
+    failures.sort_unstable();
+    if let Some(first) = failures.first().filter(|_| failures.len() == count) {
+        bail!("{first}");
+    }
+    top.warnings = failures;
+    top.arrange(options.sort);
+    top.warnings.extend(leaderless(
+        top.topics.as_deref().or(top.partitions.as_deref()),
+    ));
+    Ok(top)
+}
+
+/// The warning that partitions are missing from the numbers, if some are.
+fn leaderless(rows: Option<&[LogRow]>) -> Option<String> {
+    let affected = rows?.iter().filter(|row| row.leaderless > 0);
+    let topics: BTreeSet<_> = affected.map(|row| row.topic.as_str()).collect();
+    let named: Vec<_> = topics.iter().copied().take(NAMED_MAX).collect();
+    let more = if topics.len() > NAMED_MAX {
+        ", ..."
+    } else {
+        ""
+    };
+    (!named.is_empty()).then(|| {
+        format!(
+            "partitions without a leader are not counted, in {}{more}",
+            named.join(", ")
+        )
+    })
+}
+
+/// The rows of one broker, each a JSON text.
+async fn ask(link: &Link, section: Section, names: Vec<String>) -> Result<Vec<String>> {
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: ACTIVITY_RESOURCE,
+            resource_name: section.name().into(),
+            configuration_keys: Some(names.into_iter().map(Into::into).collect()),
+        }],
+        ..DescribeConfigsRequest::default()
+    };
+    let answer = match link.call(&request).await {
+        Err(error @ ClientError::Closed { .. }) => {
+            return Err(error).context(format!("it has stopped, or {TOO_OLD}"));
+        }
+        answer => answer?,
+    };
+    let result = answer.decode()?.results.pop().unwrap_or_default();
+    if result.error_code == ErrorCode::InvalidRequest {
+        bail!(TOO_OLD);
+    }
+    told(result.error_code, result.error_message.as_deref())?;
+    Ok(result
+        .configs
+        .into_iter()
+        .filter_map(|entry| Some(entry.value?.into_owned()))
+        .collect())
+}
+
+impl Top {
+    fn take(&mut self, section: Section, rows: &[String]) -> Result<()> {
+        fn read<T: DeserializeOwned>(into: &mut Option<Vec<T>>, rows: &[String]) -> Result<()> {
+            let into = into.get_or_insert_default();
+            for row in rows {
+                into.push(serde_json::from_str(row).context("read a broker's rates")?);
+            }
+            Ok(())
+        }
+        self.has_rows |= !rows.is_empty();
+        match section {
+            Section::Topics => read(&mut self.topics, rows),
+            Section::Partitions => read(&mut self.partitions, rows),
+            Section::Clients => read(&mut self.clients, rows),
+            Section::Groups => read(&mut self.groups, rows),
+            Section::Lag => read(&mut self.lag, rows),
+            Section::ClientMetrics => read(&mut self.client_metrics, rows),
+        }
+    }
+
+    /// Adds up what several brokers say of one topic or client, and sorts. Rows that tie are in the order of their names.
+    fn arrange(&mut self, order: Order) {
+        let by = |rate: f64, size: f64| {
+            if order == Order::Rate {
+                [rate, size]
+            } else {
+                [size, rate]
+            }
+        };
+        for rows in [&mut self.topics, &mut self.partitions]
+            .into_iter()
+            .flatten()
+        {
+            merge(rows, |row| (row.topic.clone(), row.partition), LogRow::add);
+            sort(rows, |row| {
+                by(row.bytes_in + row.bytes_out, number(row.bytes))
+            });
+        }
+        if let Some(rows) = &mut self.clients {
+            let key = |row: &ClientRow| {
+                (
+                    row.client_id.clone(),
+                    row.principal.clone(),
+                    row.host.clone(),
+                )
+            };
+            merge(rows, key, |sum, row| {
+                sum.requests += row.requests;
+                sum.bytes_in += row.bytes_in;
+                sum.bytes_out += row.bytes_out;
+            });
+            sort(rows, |row| [row.bytes_in + row.bytes_out, row.requests]);
+        }
+        if let Some(rows) = &mut self.client_metrics {
+            // A client that has changed its broker is on both for a while: its latest push counts.
+            let key = |row: &ClientInstance| (row.client_id.clone(), row.instance_id.clone());
+            merge(rows, key, |all, row| {
+                match row.pushed_at_ms.cmp(&all.pushed_at_ms) {
+                    Ordering::Less => {}
+                    Ordering::Equal => all.metrics.extend_from_slice(&row.metrics),
+                    Ordering::Greater => all.clone_from(row),
+                }
+            });
+        }
+        // While a coordinator moves, two brokers may report a group.
+        if let Some(rows) = &mut self.groups {
+            merge(rows, |row| row.group.clone(), |_, _| {});
+            sort(rows, |row| {
+                by(row.records_out.unwrap_or(0.0), number(row.lag.unwrap_or(0)))
+            });
+        }
+        if let Some(rows) = &mut self.lag {
+            merge(
+                rows,
+                |row| (row.group.clone(), row.topic.clone(), row.partition),
+                |_, _| {},
+            );
+            sort(rows, |row| {
+                [row.lag, row.behind_ms].map(|it| number(it.unwrap_or(0)))
+            });
+        }
+    }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "only for the order of rows")]
+const fn number(count: u64) -> f64 {
+    count as f64
+}
+
+/// One row for each key, in the order of the keys.
+fn merge<T, K: Ord>(rows: &mut Vec<T>, key: impl Fn(&T) -> K, add: impl Fn(&mut T, &T)) {
+    let mut merged = BTreeMap::new();
+    for row in rows.drain(..) {
+        merged
+            .entry(key(&row))
+            .and_modify(|sum| add(sum, &row))
+            .or_insert(row);
+    }
+    rows.extend(merged.into_values());
+}
+
+fn sort<T>(rows: &mut [T], key: impl Fn(&T) -> [f64; 2]) {
+    rows.sort_by(|a, b| {
+        let (a, b) = (key(a), key(b));
+        b[0].total_cmp(&a[0]).then(b[1].total_cmp(&a[1]))
+    });
+}

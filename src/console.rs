@@ -1,0 +1,170 @@
+//! The console behind the HTTP listener: its files, and the commands that its pages run (decision 0028).
+//!
+//! - A page knows nothing that the command line does not: it runs a command from a fixed list and gets its JSON.
+//! - A1: the command's Kafka requests are answered in the user's name, by the handlers that answer that user's connections.
+//! - All commands share one thread, which starts with the first of them. So consoles take one core at most.
+
+pub mod commands;
+pub mod files;
+mod relay;
+
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::task::LocalSet;
+
+use crate::config::{NodeConfig, Peer};
+use crate::monitor::Monitor;
+use crate::quorum::Carriers;
+use crate::security::ClientSecurity;
+
+pub use relay::{Relay, RelayError};
+
+/// Commands that run, or whose answers are being sent.
+const RUNNING_MAX: usize = 16;
+const RUN_WITHIN: Duration = Duration::from_secs(15);
+
+/// A command line to be run inside the node.
+#[derive(Debug)]
+pub struct Invocation {
+    /// Without the program's name.
+    pub arguments: Vec<String>,
+    /// Its standard input.
+    pub input: Vec<u8>,
+    /// Its way to the brokers.
+    pub relay: Relay,
+}
+
+/// What a command has printed.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// Its standard output: one JSON document, or nothing.
+    pub report: Vec<u8>,
+    /// Lines of its standard error.
+    pub messages: Vec<String>,
+    /// Why it failed. There may be a report all the same.
+    pub error: Option<String>,
+}
+
+/// Runs a command. The command line lies above the node, so it is handed in.
+pub type Runner = fn(Invocation) -> Pin<Box<dyn Future<Output = Outcome>>>;
+
+/// Who uses the console.
+#[derive(Clone, Debug)]
+pub struct User {
+    pub principal: Arc<str>,
+    pub address: SocketAddr,
+}
+
+/// The console of one node.
+#[derive(Debug)]
+pub struct Console {
+    monitor: Arc<Monitor>,
+    /// Connections to other nodes that no command uses now. Each command has its own: answers come in order, and a slow one would hold up the rest.
+    idle: Mutex<Vec<Carriers>>,
+    peers: Vec<Peer>,
+    to_quorum: ClientSecurity,
+    runner: OnceLock<Runner>,
+    running: Arc<Semaphore>,
+    thread: Mutex<Option<mpsc::Sender<Job>>>,
+}
+
+type Job = (Runner, Invocation, oneshot::Sender<Outcome>);
+
+impl Console {
+    pub fn new(config: &NodeConfig, monitor: Arc<Monitor>, to_quorum: &ClientSecurity) -> Self {
+        Self {
+            monitor,
+            idle: Mutex::default(),
+            peers: config.peers.clone(),
+            to_quorum: to_quorum.clone(),
+            runner: OnceLock::new(),
+            running: Arc::new(Semaphore::new(RUNNING_MAX)),
+            thread: Mutex::default(),
+        }
+    }
+
+    /// Commands are run from now on.
+    pub fn open(&self, runner: Runner) {
+        let _ = self.runner.set(runner);
+    }
+
+    /// Runs a command once there is room; dropping the future ends it. The room stays taken while the permit is held.
+    ///
+    /// # Errors
+    /// Why the node runs no commands now.
+    pub async fn run(
+        &self,
+        user: User,
+        arguments: Vec<String>,
+        input: Vec<u8>,
+    ) -> Result<(Outcome, OwnedSemaphorePermit), String> {
+        let (runner, broker) =
+            self.runner.get().zip(self.monitor.serving_broker()).ok_or(
+                "this node does not serve yet; its log and /startupz say what it waits for",
+            )?;
+        let stopping = || "this node stops".to_owned();
+        let permit = self
+            .running
+            .clone()
+            .acquire_owned()
+            .await
+            .map_err(|_| stopping())?;
+        let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let carriers = idle().pop();
+        let carriers = carriers.unwrap_or_else(|| Carriers::new(&self.peers, &self.to_quorum));
+        let invocation = Invocation {
+            arguments,
+            input,
+            relay: Relay::new(broker.clone(), carriers.clone(), user),
+        };
+        let (answer, answered) = oneshot::channel();
+        let thread = self
+            .thread()
+            .map_err(|error| format!("start a thread: {error}"))?;
+        thread
+            .send((*runner, invocation, answer))
+            .await
+            .map_err(|_| stopping())?;
+        match tokio::time::timeout(RUN_WITHIN, answered).await {
+            Ok(outcome) => {
+                idle().push(carriers);
+                Ok((outcome.map_err(|_| stopping())?, permit))
+            }
+            Err(_) => Err(format!(
+                "no result within {} s; a change may have been made all the same",
+                RUN_WITHIN.as_secs()
+            )),
+        }
+    }
+
+    fn thread(&self) -> std::io::Result<mpsc::Sender<Job>> {
+        let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(jobs) = &*thread {
+            return Ok(jobs.clone());
+        }
+        let (sender, jobs) = mpsc::channel(RUNNING_MAX);
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        std::thread::Builder::new()
+            .name("console".to_owned())
+            .spawn(move || LocalSet::new().block_on(&runtime, run_all(jobs)))?;
+        Ok(thread.insert(sender).clone())
+    }
+}
+
+async fn run_all(mut jobs: mpsc::Receiver<Job>) {
+    while let Some((runner, invocation, mut answer)) = jobs.recv().await {
+        tokio::task::spawn_local(async move {
+            let outcome = tokio::select! {
+                outcome = runner(invocation) => outcome,
+                () = answer.closed() => return,
+            };
+            let _ = answer.send(outcome);
+        });
+    }
+}

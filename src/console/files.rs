@@ -1,0 +1,80 @@
+//! The files of `web/`, built into the binary as they are. `vendor/` is protobuf.js 8.8.1 as it is published (BSD-3-Clause).
+
+macro_rules! files {
+    ($($name:literal)*) => {
+        &[$(($name, include_bytes!(concat!("web/", $name)))),*]
+    };
+}
+
+const FILES: &[(&str, &[u8])] = files! {
+    "index.html"
+    "icon.svg"
+    "style.css"
+    "api.js"
+    "avro.js"
+    "binary.js"
+    "chart.js"
+    "decode.js"
+    "dom.js"
+    "form.js"
+    "format.js"
+    "main.js"
+    "protobuf.js"
+    "table.js"
+    "views/access.js"
+    "views/brokers.js"
+    "views/clients.js"
+    "views/columns.js"
+    "views/group.js"
+    "views/groups.js"
+    "views/messages.js"
+    "views/overview.js"
+    "views/produce.js"
+    "views/record.js"
+    "views/topic.js"
+    "views/topics.js"
+    "views/transactions.js"
+    "vendor/protobuf.min.js"
+    "vendor/protobuf.LICENSE"
+};
+
+/// The content type and the bytes of a file.
+pub fn find(name: &str) -> Option<(&'static str, &'static [u8])> {
+    let (_, bytes) = FILES.iter().find(|(known, _)| *known == name)?;
+    let content_type = match name.rsplit('.').next() {
+        Some("html") => "text/html; charset=utf-8",
+        Some("css") => "text/css; charset=utf-8",
+        Some("js") => "text/javascript; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        _ => "text/plain; charset=utf-8",
+    };
+    Some((content_type, bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_script_that_another_imports_is_built_in() {
+        let mut count = 0;
+        for (name, bytes) in FILES
+            .iter()
+            .filter(|(name, _)| !name.starts_with("vendor/"))
+        {
+            let text = std::str::from_utf8(bytes).unwrap();
+            for line in text.lines().filter(|line| line.starts_with("import ")) {
+                let path = line.split('"').nth(1).unwrap();
+                let here = name
+                    .rsplit_once('/')
+                    .map_or(String::new(), |(dir, _)| format!("{dir}/"));
+                let imported = path
+                    .strip_prefix("../")
+                    .map_or_else(|| format!("{here}{}", &path[2..]), str::to_owned);
+                assert!(find(&imported).is_some(), "{name} imports {imported}");
+                count += 1;
+            }
+        }
+        assert!(count > 0);
+    }
+}

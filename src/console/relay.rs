@@ -1,0 +1,144 @@
+//! Takes the Kafka requests of a command to a broker in the user's name: to this one directly, to others over the quorum's port.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::User;
+use crate::broker::controller_channel::{Carry as _, CarryClass, CarryError};
+use crate::broker::{Broker, relay};
+use crate::metadata::BrokerId;
+use crate::quorum::{Carriers, peer_of};
+use crate::wire::relay::RelayCall;
+
+/// The way of one user's requests.
+#[derive(Clone)]
+pub struct Relay {
+    broker: Arc<Broker>,
+    carriers: Carriers,
+    user: User,
+    /// Whose addresses the command sees.
+    listener: Arc<str>,
+}
+
+impl std::fmt::Debug for Relay {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Relay")
+            .field("user", &self.user)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Why a request has no answer.
+#[derive(Debug, thiserror::Error)]
+pub enum RelayError {
+    #[error("{0}")]
+    NotSent(String),
+    /// It may have been carried out.
+    #[error("{0}")]
+    Unanswered(String),
+}
+
+impl Relay {
+    pub(super) fn new(broker: Arc<Broker>, carriers: Carriers, user: User) -> Self {
+        let image = broker.metadata.image();
+        let names = broker
+            .config
+            .listeners
+            .iter()
+            .map(|listener| &*listener.name);
+        let mut common = names.filter(|name| {
+            image
+                .brokers()
+                .iter()
+                .all(|one| one.endpoint(name).is_some())
+        });
+        let listener = common
+            .next()
+            .unwrap_or(&broker.config.inter_broker_listener)
+            .into();
+        Self {
+            broker,
+            carriers,
+            user,
+            listener,
+        }
+    }
+
+    /// Host and port of the node that the command runs in.
+    pub fn own_address(&self) -> (String, u16) {
+        let image = self.broker.metadata.load();
+        let own = image.brokers().find(self.broker.id);
+        let endpoint = own.and_then(|own| own.endpoint(&self.listener));
+        endpoint
+            .map(|it| (it.host.clone(), it.port))
+            .unwrap_or_default()
+    }
+
+    /// The response of the broker at `address` to a request, both without their sizes.
+    ///
+    /// # Errors
+    /// [`RelayError`].
+    pub async fn call(
+        &self,
+        address: (&str, u16),
+        frame: &[u8],
+        within: Duration,
+    ) -> Result<Vec<u8>, RelayError> {
+        let not_sent = |why: &str| RelayError::NotSent(why.to_owned());
+        let to = self
+            .broker_at(address)
+            .ok_or_else(|| not_sent("no broker has this address"))?;
+        let call = RelayCall {
+            listener: (*self.listener).into(),
+            principal: (*self.user.principal).into(),
+            client: self.user.address,
+            frame,
+        };
+        let body = call
+            .encode()
+            .ok_or_else(|| not_sent("the user's name is too long"))?;
+        let answer = if to == self.broker.id {
+            let answer =
+                tokio::time::timeout(within, relay::answer(self.broker.clone(), body.into()));
+            answer
+                .await
+                .map_err(|_| RelayError::Unanswered("it did not answer in time".to_owned()))?
+        } else {
+            let peer = peer_of(&self.broker, to)
+                .ok_or_else(|| not_sent("it is no member of the quorum"))?;
+            let carriers = self.carriers.clone();
+            // A task of its own: a command that is given up must not leave half a frame on a connection that is used again.
+            let carried = tokio::spawn(async move {
+                carriers
+                    .carry(&peer, CarryClass::Relay, &body, within)
+                    .await
+            });
+            carried
+                .await
+                .map_err(|_| not_sent("this node stops"))?
+                .map_err(|error| match error {
+                    CarryError::NotSent(_) => RelayError::NotSent(error.to_string()),
+                    CarryError::Unknown(_) => RelayError::Unanswered(error.to_string()),
+                })?
+        };
+        if answer.is_empty() {
+            return Err(RelayError::Unanswered(
+                "it does not serve this request now".to_owned(),
+            ));
+        }
+        Ok(answer)
+    }
+
+    fn broker_at(&self, (host, port): (&str, u16)) -> Option<BrokerId> {
+        let image = self.broker.metadata.load();
+        let is_there = |endpoint: &crate::metadata::record::EndpointRecord| {
+            endpoint.host == host && endpoint.port == port
+        };
+        let there = image
+            .brokers()
+            .iter()
+            .filter(|one| one.endpoint(&self.listener).is_some_and(is_there));
+        // A broker that was replaced may still be registered at its successor's address.
+        there.max_by_key(|one| one.is_active()).map(|one| one.id)
+    }
+}

@@ -1,0 +1,108 @@
+// Calls to the node: signing in, running commands, and running them again while a view is open.
+
+/** @import { Report } from "./reports" */
+
+const SESSION = "ottla-session";
+
+/** Who is signed in, and whether this console changes things. */
+export const user = { principal: "", may_change: false, version: "" };
+
+/** The node wants a login. */
+export class SignedOut extends Error {}
+
+/**
+ * @param {string} name
+ * @param {unknown} body
+ * @param {Record<string, string>} [headers]
+ */
+async function call(name, body, headers = {}) {
+  const session = { "x-ottla-session": sessionStorage.getItem(SESSION) ?? "" };
+  const request = { method: "POST", body: JSON.stringify(body), headers: { "content-type": "application/json", ...session, ...headers } };
+  const response = await fetch(`console/api/${name}`, request).catch(() => {
+    throw new Error("This node does not answer. What is shown may be out of date; every other node has a console too.");
+  });
+  const isJson = response.headers.get("content-type") === "application/json";
+  const answer = isJson ? await response.json() : { error: await response.text() };
+  if (response.status === 401 && name === "run") dispatchEvent(new Event("signed-out"));
+  if (!response.ok) throw response.status === 401 ? new SignedOut(answer.error) : new Error(answer.error);
+  return answer;
+}
+
+export async function loadUser() {
+  Object.assign(user, await call("user", {}));
+}
+
+export const hasSession = () => sessionStorage.getItem(SESSION) !== null;
+
+/** @param {string} authorization */
+export async function signIn(authorization) {
+  sessionStorage.setItem(SESSION, (await call("login", {}, { authorization })).session);
+}
+
+export async function signOut() {
+  await call("logout", {}).finally(() => sessionStorage.removeItem(SESSION));
+}
+
+/** @typedef {Record<string, string | number | boolean | undefined | string[]>} Flags Those that are empty or false are left out. */
+
+/** @param {Flags} flags */
+function spell(flags) {
+  const all = Object.entries(flags).flatMap(([name, values]) => [values].flat().map((value) => ({ name, value })));
+  const given = all.filter(({ value }) => value !== undefined && value !== "" && value !== false);
+  return given.map(({ name, value }) => (value === true ? `--${name}` : `--${name}=${value}`));
+}
+
+/**
+ * Runs a command of the command line in the node, and returns its JSON.
+ * @template {string} C
+ * @param {C} command
+ * @param {string[]} [names]
+ * @param {Flags} [flags]
+ * @param {string} [input]
+ * @returns {Promise<Report<C>>}
+ */
+export async function run(command, names = [], flags = {}, input = "") {
+  const { report, error, messages } = await call("run", { command, names, flags: spell(flags), input });
+  if (error === null) return report;
+  // Where a command has failed for a row, that row says why.
+  const rows = Object.values(report ?? {}).flat();
+  const reasons = new Set([...rows.map((row) => row?.message ?? row?.error), ...messages].filter(Boolean));
+  throw new Error([error, ...[...reasons].slice(0, 5)].join(": "));
+}
+
+/**
+ * The same command as it is typed.
+ * @param {string} command
+ * @param {string[]} [names]
+ * @param {Flags} [flags]
+ */
+export function commandLine(command, names = [], flags = {}) {
+  const quoted = [...names, ...spell(flags)].map((word) => (/^[\w.,:=@+/-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`));
+  return ["ottla", command, ...quoted].join(" ");
+}
+
+/**
+ * Runs `look` now and then every `pause` ms, until `signal` ends it. It rests while the tab is hidden, and longer after slow looks.
+ * Any change that the user makes has it look at once.
+ * @param {AbortSignal} signal
+ * @param {number} pause
+ * @param {() => Promise<void>} look
+ */
+export async function poll(signal, pause, look) {
+  let before = 0;
+  while (!signal.aborted) {
+    const began = performance.now();
+    if (!document.hidden) await look();
+    const took = performance.now() - began;
+    // One slow look is a failover, and must not delay the news of it.
+    const rest = Math.max(pause, 4 * Math.min(took, before));
+    before = took;
+    const woken = new AbortController();
+    await new Promise((wake) => {
+      setTimeout(wake, rest);
+      addEventListener("changed", wake, { signal: woken.signal });
+      document.addEventListener("visibilitychange", wake, { signal: woken.signal });
+    });
+    woken.abort();
+  }
+}

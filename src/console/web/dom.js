@@ -1,0 +1,105 @@
+// The parts that views are made of. A string always becomes a text node: nothing here parses markup.
+
+import { poll } from "./api.js";
+import { clip, reason, visible } from "./format.js";
+
+/** @typedef {Node | string | number | null | undefined | false} Child */
+/** @typedef {{ signal: AbortSignal, path: string[], query: URLSearchParams }} Place Where a view is, and what ends it. */
+
+/** @param {(Child | Child[])[]} children */
+function nodes(children) {
+  const given = children.flat().filter((child) => child || child === 0);
+  return given.map((child) => (child instanceof Node ? child : document.createTextNode(visible(String(child)))));
+}
+
+/**
+ * An element. Attributes that are functions are listeners, and those that are false or missing are left out.
+ * @template {keyof HTMLElementTagNameMap} T
+ * @param {T} tag
+ * @param {Record<string, string | number | boolean | undefined | ((event: Event) => unknown)>} [attributes]
+ * @param {(Child | Child[])[]} children
+ */
+export function h(tag, attributes = {}, ...children) {
+  const element = document.createElement(tag);
+  for (const [name, value] of Object.entries(attributes)) {
+    if (typeof value === "function") element.addEventListener(name, value);
+    else if (value !== false && value !== undefined) element.setAttribute(name, value === true ? "" : String(value));
+  }
+  element.append(...nodes(children));
+  return element;
+}
+
+/**
+ * Replaces what an element holds, unless it is the same: a selection and the focus then stay.
+ * @param {Element} element
+ * @param {(Child | Child[])[]} children
+ */
+export function fill(element, ...children) {
+  const fresh = nodes(children);
+  const isSame = fresh.length === element.childNodes.length && fresh.every((node, at) => node.isEqualNode(element.childNodes[at] ?? null));
+  if (!isSame) element.replaceChildren(...fresh);
+}
+
+/** @param {(string | number)[]} path */
+export const href = (...path) => `#/${path.map(encodeURIComponent).join("/")}`;
+
+/**
+ * @param {string | number} text
+ * @param {(string | number)[]} path
+ */
+export const link = (text, ...path) => h("a", { href: href(...path) }, clip(String(text)) || "(no name)");
+
+/**
+ * @param {string} text
+ * @param {() => unknown} click
+ * @param {string} [kind]
+ */
+export const button = (text, click, kind) => h("button", { type: "button", class: kind, click }, text);
+
+/**
+ * @param {string} text
+ * @param {"good" | "warn" | "bad" | "dim"} kind
+ */
+export const badge = (text, kind) => h("span", { class: `badge ${kind}` }, text);
+
+/** @param {(Child | Child[])[]} children */
+export const stack = (...children) => h("div", { class: "stack" }, ...children);
+
+/** @param {(Child | Child[])[]} children */
+export const row = (...children) => h("div", { class: "row" }, ...children);
+
+/** An empty place for an error. */
+export const notice = () => h("div", { class: "notice bad", role: "alert" });
+
+/**
+ * Links to the parts of a view.
+ * @param {string[]} path
+ * @param {string[]} names
+ * @param {string} current
+ */
+export function tabs(path, names, current) {
+  const tab = (/** @type {string} */ name) => h("a", { href: href(...path, name.toLowerCase()), "aria-current": name.toLowerCase() === current && "page" }, name);
+  return h("nav", { "aria-label": "Sections" }, names.map(tab));
+}
+
+/** A row of named figures. */
+export function facts() {
+  const node = h("dl", { class: "facts" });
+  /** @param {Record<string, Child>} figures */
+  const set = (figures) => fill(node, Object.entries(figures).map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));
+  return { node, set };
+}
+
+/**
+ * A box that `look` keeps up to date. What goes wrong is shown in it, and so is the command that tells the same.
+ * @param {Place} place
+ * @param {{ title?: string, actions?: Child[], command?: string, pause?: number }} about
+ * @param {() => Promise<string[] | void>} look May return warnings.
+ * @param {Child[]} children
+ */
+export function panel({ signal }, { title, actions = [], command, pause = 2000 }, look, ...children) {
+  const trouble = notice();
+  const head = (title || actions.some(Boolean)) && row(title && h("h2", {}, title), actions);
+  void poll(signal, pause, () => look().then((warnings) => fill(trouble, warnings?.slice(0, 3).join("; ")), (error) => fill(trouble, reason(error))));
+  return h("section", { class: "panel stack" }, head, trouble, children, command && h("code", { class: "command" }, clip(command)));
+}

@@ -1,0 +1,83 @@
+// Forms, and the dialogs in which things are changed.
+
+import { button, fill, h, notice, row } from "./dom.js";
+import { clip, reason } from "./format.js";
+
+/** @import { Child } from "./dom.js" */
+/** @typedef {(name: string) => string} Values What the field of that name holds. */
+
+/**
+ * @param {string} label
+ * @param {string} name
+ * @param {Record<string, string | number | boolean>} [attributes] With `rows` the field has several lines.
+ */
+export function field(label, name, attributes = {}) {
+  const input = h(attributes.rows ? "textarea" : "input", { name, autocomplete: "off", autocapitalize: "off", spellcheck: "false", ...attributes });
+  input.value = String(attributes.value ?? "");
+  return h("label", {}, h("span", {}, label), input);
+}
+
+/**
+ * @param {string} label
+ * @param {string} name
+ * @param {[value: string, text: string][]} options
+ * @param {string | null} [chosen]
+ */
+export function choice(label, name, options, chosen) {
+  return h("label", {}, h("span", {}, label), h("select", { name }, options.map(([value, text]) => h("option", { value, selected: value === chosen }, text))));
+}
+
+/** @param {HTMLFormElement} form */
+export function valuesOf(form) {
+  const data = new FormData(form);
+  return /** @type {Values} */ ((name) => String(data.get(name) ?? ""));
+}
+
+/**
+ * A form that is sent once at a time, and shows what went wrong.
+ * @param {Child[]} children
+ * @param {Child[]} buttons
+ * @param {(values: Values) => Promise<unknown>} submit
+ */
+export function form(children, buttons, submit) {
+  const trouble = notice();
+  const node = h("form", { class: "fields" }, children, trouble, row(buttons));
+  node.addEventListener("submit", async (event) => {
+    event.preventDefault();
+    if (node.ariaBusy) return;
+    node.ariaBusy = "true";
+    fill(trouble);
+    await submit(valuesOf(node)).catch((error) => fill(trouble, reason(error)));
+    node.ariaBusy = null;
+  });
+  return node;
+}
+
+/**
+ * Opens a dialog. It closes when `submit` has succeeded, unless that returns "stay".
+ * @param {{ title: string, action: string, danger?: boolean }} about
+ * @param {Child[]} children
+ * @param {(values: Values) => Promise<unknown>} submit
+ */
+export function dialog({ title, action, danger }, children, submit) {
+  const send = h("button", { class: danger ? "danger" : "primary" }, action);
+  const node = h("dialog", { "aria-label": title });
+  node.addEventListener("close", () => node.remove());
+  const fields = form([h("h2", {}, clip(title)), ...children], [send, button("Close", () => node.close())], async (values) => {
+    const outcome = await submit(values);
+    dispatchEvent(new Event("changed"));
+    if (outcome !== "stay") node.close();
+  });
+  node.append(fields);
+  document.body.append(node);
+  node.showModal();
+  return { fields, send };
+}
+
+/**
+ * A button that asks before it destroys something.
+ * @param {string} action
+ * @param {string} question
+ * @param {() => Promise<unknown>} destroy
+ */
+export const destroyer = (action, question, destroy) => button(action, () => dialog({ title: question, action, danger: true }, [], destroy), "danger");

@@ -1,0 +1,111 @@
+// The frame of every page: signing in, the menu, and which view the address names.
+
+import { SignedOut, hasSession, loadUser, signIn, signOut, user } from "./api.js";
+import { badge, button, fill, h, href, notice } from "./dom.js";
+import { field, form } from "./form.js";
+import { clip, reason, toBase64 } from "./format.js";
+import { access } from "./views/access.js";
+import { broker, brokers } from "./views/brokers.js";
+import { clients } from "./views/clients.js";
+import { group } from "./views/group.js";
+import { groups } from "./views/groups.js";
+import { overview } from "./views/overview.js";
+import { topic } from "./views/topic.js";
+import { topics } from "./views/topics.js";
+import { transaction, transactions } from "./views/transactions.js";
+
+/** @import { Place } from "./dom.js" */
+
+/** @type {{ title: string, all: (place: Place) => Node, one?: (place: Place, name: string) => Node }[]} */
+const VIEWS = [
+  { title: "Overview", all: overview },
+  { title: "Topics", all: topics, one: topic },
+  { title: "Groups", all: groups, one: group },
+  { title: "Transactions", all: transactions, one: transaction },
+  { title: "Brokers", all: brokers, one: broker },
+  { title: "Clients", all: clients },
+  { title: "Access", all: access },
+];
+
+const menu = h("nav", { "aria-label": "Views" });
+const who = h("div", { class: "who" });
+const main = h("main", { tabindex: -1 });
+let shown = new AbortController();
+
+function leave() {
+  shown.abort();
+  shown = new AbortController();
+  document.querySelectorAll("dialog").forEach((dialog) => dialog.close());
+}
+
+/** @param {string} part */
+function decoded(part) {
+  try {
+    return decodeURIComponent(part);
+  } catch {
+    return part;
+  }
+}
+
+function show() {
+  if (!user.principal) return;
+  leave();
+  const [address = "", query] = location.hash.slice(2).split("?");
+  const path = address.split("/").map(decoded);
+  const view = VIEWS.find(({ title }) => title.toLowerCase() === path[0]) ?? VIEWS[0];
+  if (!view) return;
+  const place = { signal: shown.signal, path, query: new URLSearchParams(query) };
+  const name = view.one && path[1];
+  document.title = `${clip(name || view.title, 60)} \u00b7 ottla`;
+  fill(menu, VIEWS.map((other) => h("a", { href: href(other.title.toLowerCase()), "aria-current": other === view && "page" }, other.title)));
+  main.replaceChildren(view.one && name !== undefined ? view.one(place, name) : view.all(place));
+  main.focus({ preventScroll: true });
+  scrollTo(0, 0);
+}
+
+function askForLogin() {
+  leave();
+  user.principal = "";
+  fill(menu);
+  fill(who);
+  const fields = [
+    h("h1", {}, "Sign in"),
+    field("User", "user", { autocomplete: "username" }),
+    field("Password", "password", { type: "password", autocomplete: "current-password" }),
+    field("or a token", "token", { type: "password" }),
+  ];
+  const login = form(fields, [h("button", { class: "primary" }, "Sign in")], async (value) => {
+    const basic = toBase64(new TextEncoder().encode(`${value("user")}:${value("password")}`));
+    await signIn(value("token") ? `Bearer ${value("token").trim()}` : `Basic ${basic}`);
+    await start();
+  });
+  main.replaceChildren(h("div", { class: "panel login" }, login));
+  login.querySelector("input")?.focus();
+}
+
+async function start() {
+  try {
+    await loadUser();
+  } catch (error) {
+    if (error instanceof SignedOut) return askForLogin();
+    const trouble = notice();
+    fill(trouble, reason(error));
+    return main.replaceChildren(trouble);
+  }
+  const readOnly = h("span", { title: "Start the node with http.console=write, or with users, to change things here." }, badge("read only", "dim"));
+  const name = user.principal.replace(/^User:/, "");
+  fill(who, !user.may_change && readOnly, name !== "ANONYMOUS" && clip(name, 40), hasSession() && button("Sign out", () => signOut().finally(start)));
+  show();
+}
+
+const brand = h("a", { class: "brand", href: "#/" }, h("img", { src: "console/icon.svg", alt: "", width: 24, height: 24 }), "ottla");
+document.body.append(h("header", {}, brand, menu, who), main);
+addEventListener("hashchange", show);
+addEventListener("signed-out", () => user.principal && askForLogin());
+addEventListener("keydown", (event) => {
+  const input = main.querySelector("input");
+  if (event.key !== "/" || !input || document.querySelector("dialog, :is(input, textarea, select):focus")) return;
+  event.preventDefault();
+  input.focus();
+});
+void start();

@@ -1,0 +1,56 @@
+// What the commands print with --json, as far as the pages use it. Only the type checker reads this file.
+
+export interface Log { topic: string; partition?: number; leader?: number; bytes: number; offsets: number; records_in: number; bytes_in: number; bytes_out: number }
+export interface Lag { group: string; topic: string; partition: number; lag: number | null; behind_ms: number | null }
+export interface Group { group: string; state: string; members: number; lag: number | null; records_out: number | null; worst: Lag | null; history?: [number, number][] }
+export interface Client { principal: string; client_id: string; host: string; requests: number; bytes_in: number; bytes_out: number }
+export interface Pushed { name: string; labels: Record<string, string>; value: number }
+export interface Instance { instance_id: string; client_id: string; principal: string; software: string; pushed_at_ms: number; metrics: Pushed[] }
+export interface Topic { name: string; partitions: number; replication_factor: number; internal: boolean }
+export interface Setting { key: string; value: string | null; source: string }
+export interface Partition { partition: number; leader: number | null; replicas: number[]; isr: number[]; log_start_offset: number | null; high_watermark: number | null; bytes: number | null }
+export interface Broker { id: number; rack: string | null; host: string; port: number; state: string; assignments: string; controller: boolean; leaders: number; replicas: number }
+export interface Directory { path: string; error: string | null; log_bytes: number; free_bytes: number | null; total_bytes: number | null }
+export interface Voter { id: number; role: string; lag: number | null; address: string | null }
+export interface Move { topic: string; partition: number; adding: number[]; removing: number[]; copied_bytes: number; total_bytes: number; waits_for: number[] }
+export interface DirectoryMove { topic: string; partition: number; broker: number; to: string; copied_bytes: number; total_bytes: number }
+export interface Member { member_id: string; client_id: string; host: string; assignment: { topic: string; partitions: number[] }[] | null }
+export interface Progress { topic: string; partition: number; committed_offset: number | null; log_end_offset: number | null; lag: number | null; client_id: string | null }
+export interface Reset { topic: string; partition: number; before: number | null; after: number; log_end_offset: number }
+export interface Transaction { transactional_id: string; state: string; producer_id: number; coordinator: number }
+export interface Producer { topic: string; partition: number; producer_id: number; epoch: number; last_timestamp_ms: number | null; start_offset: number | null }
+export interface User { name: string; mechanisms: string[] }
+export interface Acl { permission: string; principal: string; host: string; operation: string; resource_type: string; pattern_type: string; name: string }
+export interface Quota { entity: Record<string, string | null>; key: string; value: number | null }
+
+export interface Message {
+  partition: number; offset: number; timestamp: number; truncated?: boolean;
+  key: string | null; key_base64?: string; value: string | null; value_base64?: string;
+  headers: { key: string; value: string | null; value_base64?: string }[];
+}
+
+export interface Reports {
+  "cluster status": {
+    cluster_id: string; controller: number | null; topics: number; partitions: number; under_min_isr_partitions: number; missing: string[];
+    brokers: { id: number; host: string; port: number; fenced: boolean }[]; quorum: { members: Voter[] } | null;
+  };
+  top: { topics?: Log[]; partitions?: Log[]; clients?: Client[]; groups?: Group[]; lag?: Lag[]; client_metrics?: Instance[]; warnings: string[] };
+  "broker list": { brokers: Broker[] };
+  "broker describe": Broker & { directories: Directory[] | null; topics: { name: string; replicas: number; bytes: number }[] };
+  "reassign status": { moves: Move[]; directory_moves: DirectoryMove[]; throttle_bytes: number | null };
+  "topic list": { topics: Topic[] };
+  "topic describe": { topics: [{ configs: Setting[]; partitions: Partition[] }] };
+  find: { records: Message[]; searched: number; timed_out: boolean; has_more: boolean; resume: string; leaderless: number[] };
+  produce: { partitions: { partition: number; first_offset: number | null }[] };
+  "producer list": { producers: Producer[] };
+  "group describe": { groups: [{ state: string; type: string; members: Member[]; coordinator: { id: number }; lag: number | null; partitions: Progress[] }] };
+  "group reset-offsets": { partitions: Reset[] };
+  "txn list": { transactions?: Transaction[]; producers?: Producer[] };
+  "txn describe": { state: string; producer_id: number; epoch: number; timeout_ms: number; started_at_ms: number | null; topics: { topic: string; partitions: number[] }[] };
+  "user list": { users: User[] };
+  "acl list": { acls: Acl[] };
+  "acl check": { allowed: boolean; reason: string };
+  "quota list": { quotas: Quota[] };
+}
+
+export type Report<C> = C extends keyof Reports ? Reports[C] : unknown;

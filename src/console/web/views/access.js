@@ -1,0 +1,119 @@
+// Users, ACLs and quotas.
+
+import { run, user } from "../api.js";
+import { badge, button, fill, h, panel, stack, tabs } from "../dom.js";
+import { choice, destroyer, dialog, field } from "../form.js";
+import { bytes, count } from "../format.js";
+import { table } from "../table.js";
+
+/** @import { Place } from "../dom.js" */
+/** @import { Acl, Quota, User } from "../reports" */
+
+/** @param {string[]} words */
+const options = (...words) => words.map((word) => /** @type {[string, string]} */ ([word, word]));
+/** From `TransactionalId` or `producer_byte_rate` to the word of the flag. */
+const flag = (/** @type {string} */ name) => name.replace(/(?<=[a-z])(?=[A-Z])|_/g, "-").toLowerCase();
+
+const OPERATIONS = options("read", "write", "create", "delete", "alter", "describe", "describe-configs", "alter-configs", "cluster-action", "idempotent-write", "all");
+const RESOURCES = options("topic", "group", "transactional-id", "cluster");
+const LIMITS = options("producer-byte-rate", "consumer-byte-rate", "request-percentage", "controller-mutation-rate", "connection-creation-rate");
+
+/** @param {Place} place */
+function users(place) {
+  const password = () => field("New password", "password", { type: "password", autocomplete: "new-password", required: true });
+  const create = () => dialog({ title: "Create a user", action: "Create" }, [field("Name", "name", { required: true }), password()], (value) => run("user create", [value("name")], {}, value("password")));
+  const change = (/** @type {string} */ name) => dialog({ title: `Password of ${name}`, action: "Change" }, [password()], (value) => run("user passwd", [name], {}, value("password")));
+  const list = table((/** @type {User} */ one) => one.name, [
+    { title: "User", value: (one) => one.name },
+    { title: "Mechanisms", value: (one) => one.mechanisms.join(", "), wide: true },
+    { title: "", show: ({ name }) => user.may_change && [button("Password", () => change(name)), " ", destroyer("Delete", `Delete the user ${name}?`, () => run("user delete", [name]))] },
+  ], { empty: "There are no users with passwords.", filter: "Filter users" });
+  const about = { title: "Users", command: "ottla user list", pause: 5000, actions: [user.may_change && button("Create user", create, "primary")] };
+  return panel(place, about, async () => list.set((await run("user list")).users), list.node);
+}
+
+function addAcl() {
+  const fields = [
+    choice("Permission", "permission", options("allow", "deny")),
+    field("User, or * for everybody", "user", { required: true }),
+    choice("Operation", "operation", OPERATIONS),
+    choice("On", "resource", RESOURCES),
+    field("Its name, or * for all", "name"),
+    choice("The name is", "pattern", [["", "the whole name"], ["prefixed", "a prefix"]]),
+    field("From host", "host", { placeholder: "anywhere" }),
+  ];
+  dialog({ title: "Add an ACL", action: "Add" }, fields, (value) => run("acl add", [], {
+    [value("permission")]: value("user"),
+    [value("resource")]: value("resource") === "cluster" || value("name"),
+    operation: value("operation"),
+    prefixed: Boolean(value("pattern")),
+    host: value("host"),
+  }));
+}
+
+function checkAcl() {
+  const verdict = h("p", { role: "status" });
+  const fields = [field("User", "user", { required: true }), choice("Operation", "operation", OPERATIONS), choice("On", "resource", RESOURCES), field("Its name", "name"), field("From host", "host"), verdict];
+  dialog({ title: "May a user do this?", action: "Check" }, fields, async (value) => {
+    const resource = value("resource") === "cluster" ? "cluster" : `${value("resource")}:${value("name")}`;
+    const { allowed, reason } = await run("acl check", [value("user"), value("operation"), resource], { host: value("host") });
+    fill(verdict, badge(allowed ? "allowed" : "denied", allowed ? "good" : "bad"), ` ${reason}`);
+    return "stay";
+  });
+}
+
+/** @param {Acl} acl */
+const removeAcl = (acl) => run("acl remove", [], {
+  [flag(acl.permission)]: acl.principal,
+  [flag(acl.resource_type)]: flag(acl.resource_type) === "cluster" || acl.name,
+  operation: flag(acl.operation),
+  prefixed: flag(acl.pattern_type) === "prefixed",
+  host: acl.host,
+});
+
+/** @param {Place} place */
+function acls(place) {
+  const resource = (/** @type {Acl} */ acl) => `${acl.resource_type} ${acl.name}${flag(acl.pattern_type) === "prefixed" ? " (prefix)" : ""}`;
+  const list = table((/** @type {Acl} */ acl) => JSON.stringify(acl), [
+    { title: "Principal", value: (acl) => acl.principal },
+    { title: "Operation", value: (acl) => `${acl.permission} ${acl.operation}`, show: (acl) => [badge(acl.permission, flag(acl.permission) === "allow" ? "good" : "bad"), ` ${acl.operation}`] },
+    { title: "Resource", value: resource },
+    { title: "Host", value: (acl) => acl.host, wide: true },
+    { title: "", show: (acl) => user.may_change && destroyer("Remove", `Remove "${acl.permission} ${acl.principal} to ${acl.operation} ${resource(acl)}"?`, () => removeAcl(acl)) },
+  ], { empty: "There are no ACLs.", filter: "Filter ACLs" });
+  const about = { title: "ACLs", command: "ottla acl list", pause: 5000, actions: [button("Check", checkAcl), user.may_change && button("Add ACL", addAcl, "primary")] };
+  return panel(place, about, async () => list.set((await run("acl list")).acls), list.node);
+}
+
+function setQuota() {
+  const fields = [
+    choice("For", "kind", options("user", "client-id", "ip")),
+    field("Name or address", "name", { placeholder: "each that has no quota of its own" }),
+    choice("Quota", "limit", LIMITS),
+    field("Limit, a second", "value", { required: true, placeholder: "5MB, or a number" }),
+  ];
+  dialog({ title: "Set a quota", action: "Set" }, fields, (value) => {
+    return run("quota set", [value("name") ? `${value("kind")}:${value("name")}` : `default-${value("kind")}`], { [value("limit")]: value("value") });
+  });
+}
+
+/** @param {Place} place */
+function quotas(place) {
+  const who = (/** @type {Quota} */ { entity }) => Object.entries(entity).map(([kind, name]) => (name === null ? `default-${kind}` : `${kind}:${name}`));
+  const list = table((/** @type {Quota} */ quota) => JSON.stringify([quota.entity, quota.key]), [
+    { title: "For", value: (quota) => who(quota).join(" ") },
+    { title: "Quota", value: (quota) => flag(quota.key) },
+    { title: "Limit", value: (quota) => quota.value, show: ({ key, value }) => (key.includes("byte") ? `${bytes(value)}/s` : count(value)), number: count },
+    { title: "", show: (quota) => user.may_change && destroyer("Remove", `Remove the ${flag(quota.key)} of ${who(quota).join(" ")}?`, () => run("quota set", who(quota), { [flag(quota.key)]: "off" })) },
+  ], { empty: "There are no quotas.", filter: "Filter quotas" });
+  const about = { title: "Quotas", command: "ottla quota list", pause: 5000, actions: [user.may_change && button("Set quota", setQuota, "primary")] };
+  return panel(place, about, async () => list.set((await run("quota list")).quotas), list.node);
+}
+
+const PARTS = new Map(Object.entries({ users, acls, quotas }));
+
+/** @param {Place} place */
+export function access(place) {
+  const part = PARTS.has(place.path[1] ?? "") ? String(place.path[1]) : "users";
+  return stack(h("h1", {}, "Access"), tabs(["access"], ["Users", "ACLs", "Quotas"], part), PARTS.get(part)?.(place));
+}

@@ -1,0 +1,105 @@
+// The brokers, their disks, the quorum, and the replicas that are moving.
+
+import { commandLine, run } from "../api.js";
+import { badge, facts, fill, h, link, panel, stack } from "../dom.js";
+import { bytes, count } from "../format.js";
+import { table } from "../table.js";
+import { PARTITION, TOPIC, TRAFFIC, brokerLink, partitionKey } from "./columns.js";
+
+/** @import { Place } from "../dom.js" */
+/** @import { Broker, Directory, Log, Voter } from "../reports" */
+/** @typedef {{ topic: string, partition: number, way: string, copied_bytes: number, total_bytes: number }} Moving */
+
+/** @param {{ state: string }} broker */
+const stateBadge = ({ state }) => badge(state === "fenced" ? "missing" : state, state === "live" ? "good" : state === "fenced" ? "bad" : "warn");
+
+/**
+ * @param {number} part
+ * @param {number} whole
+ */
+const bar = (part, whole) => [h("progress", { value: part, max: Math.max(1, whole), class: "wide" }), ` ${Math.floor((100 * part) / Math.max(1, whole))} %`];
+
+function disks() {
+  return table((/** @type {Directory & { broker: number }} */ disk) => `${disk.broker} ${disk.path}`, [
+    { title: "Broker", value: (disk) => disk.broker, show: (disk) => brokerLink(disk.broker), number: count },
+    { title: "Directory", value: (disk) => disk.path, show: (disk) => [disk.path, " ", disk.error ? badge("failed", "bad") : disk.free_bytes === 0 && badge("full", "bad")] },
+    { title: "Logs", value: (disk) => disk.log_bytes, number: bytes, wide: true },
+    { title: "Free", value: (disk) => disk.free_bytes, number: bytes },
+    { title: "Disk used", show: ({ free_bytes: free, total_bytes: total }) => free !== null && total !== null && bar(total - free, total), number: count },
+  ], { empty: "No broker has named its directories. That takes Describe on the cluster." });
+}
+
+/** @param {Place} place */
+function moves(place) {
+  const throttle = h("p", { class: "dim" });
+  const list = table((/** @type {Moving} */ move) => `${partitionKey(move)} ${move.way}`, [
+    TOPIC,
+    PARTITION,
+    { title: "Moves", value: (move) => move.way },
+    { title: "Copied", value: (move) => move.copied_bytes, show: (move) => `${bytes(move.copied_bytes)} of ${bytes(move.total_bytes)}`, number: bytes, wide: true },
+    { title: "Progress", show: (move) => bar(move.copied_bytes, move.total_bytes), number: count },
+  ], { empty: "Nothing is moving. ottla reassign plan makes a plan." });
+  const named = (/** @type {string} */ word, /** @type {number[]} */ ids) => (ids.length > 0 ? `${word} ${ids.join(", ")} ` : "");
+  return panel(place, { title: "Reassignments", command: "ottla reassign status" }, async () => {
+    const status = await run("reassign status");
+    list.set([
+      ...status.moves.map((move) => ({ ...move, way: named("from", move.removing) + named("to", move.adding) + named("waits for", move.waits_for) })),
+      ...status.directory_moves.map((move) => ({ ...move, way: `to ${move.to} on ${move.broker}` })),
+    ]);
+    throttle.hidden = status.throttle_bytes === null;
+    fill(throttle, `Throttled to ${bytes(status.throttle_bytes)} a second.`);
+  }, list.node, throttle);
+}
+
+/** @param {Place} place */
+export function brokers(place) {
+  const list = table((/** @type {Broker} */ one) => one.id, [
+    { title: "Broker", value: (one) => one.id, show: (one) => [link(`Broker ${one.id}`, "brokers", one.id), one.controller && h("span", { class: "dim" }, " controller")] },
+    { title: "State", value: (one) => one.state, show: (one) => [stateBadge(one), one.assignments !== "all" && h("span", { class: "warn" }, ` takes ${one.assignments}`)] },
+    { title: "Address", value: (one) => `${one.host}:${one.port}`, wide: true },
+    { title: "Rack", value: (one) => one.rack, wide: true },
+    { title: "Leads", value: (one) => one.leaders, number: count },
+    { title: "Replicas", value: (one) => one.replicas, number: count },
+  ], { empty: "" });
+  const quorum = table((/** @type {Voter} */ one) => one.id, [
+    { title: "Node", value: (one) => one.id, number: count },
+    { title: "Role", value: (one) => one.role },
+    { title: "Address", value: (one) => one.address, wide: true },
+    { title: "Entries behind", value: (one) => one.lag, number: count },
+  ], { empty: "The quorum has no leader." });
+  const directories = disks();
+  async function lookAtDisks() {
+    const live = (await run("broker list")).brokers.filter(({ state }) => state !== "fenced");
+    const described = await Promise.all(live.map(({ id }) => run("broker describe", [String(id)])));
+    directories.set(described.flatMap((one) => (one.directories ?? []).map((disk) => ({ ...disk, broker: one.id }))));
+  }
+  return stack(
+    h("h1", {}, "Brokers"),
+    panel(place, { command: "ottla broker list", pause: 500 }, async () => list.set((await run("broker list")).brokers), list.node),
+    moves(place),
+    panel(place, { title: "Disks", command: "ottla broker describe ID", pause: 15_000 }, lookAtDisks, directories.node),
+    panel(place, { title: "Metadata quorum", command: "ottla quorum status", pause: 5000 }, async () => quorum.set((await run("cluster status")).quorum?.members ?? []), quorum.node),
+  );
+}
+
+/**
+ * @param {Place} place
+ * @param {string} id
+ */
+export function broker(place, id) {
+  const [figures, directories] = [facts(), disks()];
+  const led = table((/** @type {Log} */ log) => partitionKey(log), [TOPIC, PARTITION, ...TRAFFIC], { empty: "It leads nothing.", filter: "Filter by topic" });
+  return stack(
+    h("h1", {}, `Broker ${id}`),
+    panel(place, { command: commandLine("broker describe", [id]), pause: 10_000 }, async () => {
+      const one = await run("broker describe", [id]);
+      figures.set({ State: stateBadge(one), Address: `${one.host}:${one.port}`, Rack: one.rack ?? "\u2013", Leads: count(one.leaders), Replicas: count(one.replicas) });
+      directories.set((one.directories ?? []).map((disk) => ({ ...disk, broker: one.id })));
+    }, figures.node, directories.node),
+    panel(place, { title: "Partitions that it leads", command: "ottla top partitions", pause: 5000 }, async () => {
+      const { partitions = [], warnings } = await run("top", ["partitions"]);
+      led.set(partitions.filter(({ leader }) => String(leader) === id));
+      return warnings;
+    }, led.node),
+  );
+}

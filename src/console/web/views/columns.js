@@ -1,0 +1,45 @@
+// Columns that several views have.
+
+import { h, link } from "../dom.js";
+import { bytes, count, duration, time } from "../format.js";
+
+/** @import { Column } from "../table.js" */
+/** @import { Group, Lag, Log } from "../reports" */
+
+/** @type {Column<{ topic: string }>} */
+export const TOPIC = { title: "Topic", value: (row) => row.topic, show: (row) => link(row.topic, "topics", row.topic) };
+
+/** @type {Column<{ partition?: number }>} */
+export const PARTITION = { title: "Partition", value: (row) => row.partition, number: String };
+
+/** @type {Column<Partial<Log>>[]} */
+export const TRAFFIC = [
+  { title: "Size", value: (row) => row.bytes, number: bytes },
+  { title: "Records/s", value: (row) => row.records_in, number: count },
+  { title: "In/s", value: (row) => row.bytes_in, number: bytes, wide: true },
+  { title: "Out/s", value: (row) => row.bytes_out, number: bytes, wide: true },
+];
+
+/** @param {{ topic: string, partition?: number }} row */
+export const partitionKey = (row) => `${row.topic}-${row.partition}`;
+
+/**
+ * When the first unread record was written.
+ * @param {Lag | null | undefined} lag
+ */
+export function since(lag) {
+  if (!lag?.lag || lag.behind_ms === null) return "\u2013";
+  const at = time(Date.now() - lag.behind_ms);
+  return [`${duration(lag.behind_ms)} ago`, h("span", { class: "dim wide" }, ` ${lag.behind_ms < 864e5 ? at.slice(11, 16) : at.slice(0, 16)}`)];
+}
+
+/** @type {Column<Group>[]} */
+export const BEHIND = [
+  { title: "Group", value: (row) => row.group, show: (row) => link(row.group, "groups", row.group) },
+  { title: "Lag", value: (row) => row.lag, number: count },
+  { title: "Behind since", value: (row) => row.worst?.behind_ms, show: (row) => since(row.worst), number: count },
+  { title: "Worst on", show: ({ worst }) => (worst ? link(partitionKey(worst), "topics", worst.topic, "partitions") : "\u2013") },
+];
+
+/** @param {number | null | undefined} id */
+export const brokerLink = (id) => (id === null || id === undefined ? h("span", { class: "bad" }, "none") : link(id, "brokers", id));

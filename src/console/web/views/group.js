@@ -1,0 +1,131 @@
+// One consumer group: its lag over time and by partition, its members, and the editor of its offsets.
+
+import { commandLine, run, user } from "../api.js";
+import { chart } from "../chart.js";
+import { button, facts, fill, h, href, panel, row, stack } from "../dom.js";
+import { choice, destroyer, dialog, field, valuesOf } from "../form.js";
+import { clip, count } from "../format.js";
+import { table } from "../table.js";
+import { PARTITION, TOPIC, brokerLink, partitionKey, since } from "./columns.js";
+import { groupState } from "./groups.js";
+
+/** @import { Place } from "../dom.js" */
+/** @import { Flags } from "../api.js" */
+/** @import { Lag, Member, Progress, Reset } from "../reports" */
+
+/** Points that the page adds to the coordinator's history while it is open. */
+const OWN_POINTS_MAX = 1800;
+
+/**
+ * Nothing is changed that was not previewed, and what is applied are the very offsets of the preview.
+ * @param {string} name
+ * @param {string[]} topics
+ */
+function editOffsets(name, topics) {
+  /** @type {Reset[] | null} */
+  let planned = null;
+  const change = (/** @type {Reset} */ { before, after }) => (before === null ? null : after - before);
+  const plan = table((/** @type {Reset} */ one) => partitionKey(one), [
+    { title: "Partition", value: partitionKey },
+    { title: "Now", value: (one) => one.before, number: count },
+    { title: "After", value: (one) => one.after, number: count },
+    { title: "Effect", show: (one) => {
+      const by = change(one);
+      return by === null ? "first offset" : by === 0 ? "none" : h("span", { class: "warn" }, by > 0 ? `skips ${count(by)}` : `rereads ${count(-by)}`);
+    } },
+  ], { empty: "No partitions.", page: 12 });
+  const number = field("Offset, or records to shift by", "number", { type: "number" });
+  const moment = field("Time", "time", { type: "datetime-local", step: 1 });
+  const partitions = field("Partitions", "partitions", { placeholder: "all, or 0,3" });
+  /** @type {[string, string][]} */
+  const goals = [["to-earliest", "the start"], ["to-latest", "the end"], ["to-datetime", "a time"], ["to-offset", "an offset"], ["shift-by", "where it is, shifted"]];
+  const scope = choice("Topic", "topic", [["", "all of the group's"], ...topics.map((topic) => /** @type {[string, string]} */ ([topic, topic]))], topics.length === 1 ? topics[0] : "");
+  const only = !user.may_change && h("p", { class: "dim" }, "This console only reads, so it previews and can't apply.");
+
+  /** @param {Reset[]} resets */
+  async function apply(resets) {
+    /** @type {Map<number, string[]>} */
+    const byOffset = new Map();
+    for (const { topic, partition, after } of resets) byOffset.set(after, [...(byOffset.get(after) ?? []), `${topic}:${partition}`]);
+    for (const [offset, topic] of byOffset) await run("group reset-offsets", [name], { topic, "to-offset": offset, execute: true });
+  }
+
+  const { fields, send } = dialog({ title: `Offsets of ${name}`, action: "Preview" }, [scope, partitions, choice("Move to", "goal", goals), number, moment, plan.node, only], async (value) => {
+    if (planned && user.may_change) return apply(planned);
+    const goal = value("goal");
+    const argument = goal === "to-datetime" ? new Date(value("time")).toJSON() : number.hidden || value("number");
+    if (!argument) throw new Error("Say where the offsets go.");
+    /** @type {Flags} */
+    const flags = value("topic") ? { topic: [value("topic"), value("partitions").replaceAll(" ", "")].filter(Boolean).join(":") } : { "all-topics": true };
+    planned = (await run("group reset-offsets", [name], { ...flags, [goal]: argument })).partitions;
+    plan.set(planned);
+    plan.node.hidden = false;
+    if (user.may_change) fill(send, "Apply");
+    return "stay";
+  });
+
+  function edited() {
+    const value = valuesOf(fields);
+    planned = null;
+    plan.node.hidden = true;
+    partitions.hidden = !value("topic");
+    number.hidden = !["to-offset", "shift-by"].includes(value("goal"));
+    moment.hidden = value("goal") !== "to-datetime";
+    fill(send, "Preview");
+  }
+  fields.addEventListener("input", edited);
+  edited();
+}
+
+/**
+ * @param {Place} place
+ * @param {string} name
+ */
+export function group(place, name) {
+  const [figures, history] = [facts(), chart("records")];
+  /** @type {[number, number][]} */
+  let seen = [];
+  /** @type {string[]} */
+  let topics = [];
+  const offsets = table((/** @type {Progress & { behind?: Lag }} */ one) => partitionKey(one), [
+    TOPIC,
+    PARTITION,
+    { title: "Committed", value: (one) => one.committed_offset, number: count, wide: true },
+    { title: "End", value: (one) => one.log_end_offset, number: count, wide: true },
+    { title: "Lag", value: (one) => one.lag, number: count },
+    { title: "Behind since", value: (one) => one.behind?.behind_ms, show: (one) => since(one.behind), number: count },
+    { title: "Read by", value: (one) => one.client_id, wide: true },
+  ], { empty: "The group has no offsets." });
+  const members = table((/** @type {Member} */ member) => member.member_id, [
+    { title: "Client id", value: (member) => member.client_id },
+    { title: "Host", value: (member) => member.host },
+    { title: "Partitions", value: (member) => member.assignment?.map(({ topic, partitions }) => `${topic}: ${partitions.join(", ")}`).join("; ") },
+    { title: "Member id", value: (member) => member.member_id, wide: true },
+  ], { empty: "It has no members now." });
+
+  async function lookAtLag() {
+    const { groups: [now] = [], warnings } = await run("top", ["groups", name]);
+    if (now && now.lag !== null) seen = [...seen.slice(-OWN_POINTS_MAX), [Date.now(), now.lag]];
+    history.set([...(now?.history ?? []).filter(([at]) => at < (seen[0]?.[0] ?? Infinity)), ...seen]);
+    return warnings;
+  }
+
+  async function lookAtOffsets() {
+    const [{ groups: [described] }, { lag = [] }] = await Promise.all([run("group describe", [name]), run("top", ["lag", name])]);
+    const behind = new Map(lag.map((one) => [partitionKey(one), one]));
+    topics = [...new Set(described.partitions.map(({ topic }) => topic))];
+    figures.set({ State: groupState(described.state), Lag: count(described.lag), Members: described.members.length, Protocol: described.type, Coordinator: brokerLink(described.coordinator.id) });
+    offsets.set(described.partitions.map((one) => ({ ...one, behind: behind.get(partitionKey(one)) })));
+    members.set(described.members);
+  }
+
+  const remove = destroyer("Delete", `Delete the group ${name} with its offsets?`, async () => {
+    await run("group delete", [name]);
+    location.hash = href("groups");
+  });
+  return stack(
+    row(h("h1", {}, clip(name)), button("Edit offsets", () => editOffsets(name, topics), "primary"), user.may_change && remove),
+    panel(place, { title: "Lag over time" }, lookAtLag, figures.node, history.node),
+    panel(place, { title: "Partitions", command: `${commandLine("group describe", [name])}; ${commandLine("top", ["lag", name])}` }, lookAtOffsets, offsets.node, h("h2", {}, "Members"), members.node),
+  );
+}

@@ -1,0 +1,74 @@
+// What is wrong, then how busy the cluster is.
+
+import { run, user } from "../api.js";
+import { facts, fill, h, href, link, panel, stack } from "../dom.js";
+import { bytes, count } from "../format.js";
+import { table } from "../table.js";
+import { BEHIND, TOPIC, TRAFFIC, brokerLink } from "./columns.js";
+
+/** @import { Place } from "../dom.js" */
+/** @import { Group, Log, Reports } from "../reports" */
+
+/** @param {Reports["cluster status"]} status */
+function troubles({ brokers, missing, under_min_isr_partitions: short }) {
+  const gone = brokers.filter(({ fenced }) => fenced).map(({ id, host, port }) => [link(`Broker ${id}`, "brokers", id), ` is missing (${host}:${port})`]);
+  const others = missing.filter((line) => !line.startsWith("fenced")).map((line) => [line.charAt(0).toUpperCase() + line.slice(1)]);
+  if (short > 0) others.push([`Partitions that refuse writes with acks=all: ${short}`]);
+  const affected = missing.some((line) => line.includes("partitions")) ? [[h("a", { href: href("brokers") }, "See the brokers")]] : [];
+  return [...gone, ...others, ...(gone.length > 0 ? [] : affected)];
+}
+
+/** @param {Place} place */
+export function overview(place) {
+  const health = h("div", { class: "notice dim", role: "status" }, "Asking the cluster\u2026");
+  const [cluster, traffic] = [facts(), facts()];
+  const about = h("p", { class: "dim" });
+  const behind = table((/** @type {Group} */ row) => row.group, BEHIND, { empty: "Every group has read everything.", page: 8 });
+  const busiest = table((/** @type {Log} */ row) => row.topic, [TOPIC, ...TRAFFIC], { empty: "There are no topics yet.", page: 8 });
+
+  async function lookAtCluster() {
+    const status = await run("cluster status").catch((error) => {
+      health.className = "notice warn";
+      fill(health, h("strong", {}, "The cluster's health is not known."));
+      throw error;
+    });
+    const wrong = troubles(status);
+    health.className = `notice ${wrong.length > 0 ? "bad" : "good"}`;
+    if (wrong.length > 0) fill(health, h("strong", {}, "The cluster needs attention"), h("ul", {}, wrong.map((line) => h("li", {}, line))));
+    else fill(health, h("strong", {}, "Healthy."), " Every broker is live, and every partition has all its replicas.");
+    cluster.set({
+      Brokers: link(`${status.brokers.filter(({ fenced }) => !fenced).length} of ${status.brokers.length}`, "brokers"),
+      Controller: brokerLink(status.controller),
+      Topics: link(count(status.topics), "topics"),
+      Partitions: count(status.partitions),
+    });
+    fill(about, `Cluster ${status.cluster_id} \u00b7 this node runs ottla ${user.version}`);
+  }
+
+  async function lookAtGroups() {
+    const { groups = [], warnings } = await run("top", ["groups"]);
+    behind.set(groups.filter(({ worst }) => worst).sort((a, b) => (b.worst?.behind_ms ?? 0) - (a.worst?.behind_ms ?? 0)));
+    return warnings;
+  }
+
+  async function lookAtTopics() {
+    const { topics = [], warnings } = await run("top", ["topics"]);
+    const sum = (/** @type {(row: Log) => number} */ value) => topics.reduce((total, row) => total + value(row), 0);
+    traffic.set({
+      "Records/s": count(sum((row) => row.records_in)),
+      "In/s": bytes(sum((row) => row.bytes_in)),
+      "Out/s": bytes(sum((row) => row.bytes_out)),
+      "Size, without replicas": bytes(sum((row) => row.bytes)),
+    });
+    busiest.set(topics.filter(({ topic }) => !topic.startsWith("__")));
+    return warnings;
+  }
+
+  return stack(
+    h("h1", {}, "Overview"),
+    health,
+    panel(place, { command: "ottla cluster status", pause: 500 }, lookAtCluster, cluster.node, about),
+    panel(place, { title: "Groups that are behind", command: "ottla top groups --sort lag" }, lookAtGroups, behind.node),
+    panel(place, { title: "Traffic", command: "ottla top topics" }, lookAtTopics, traffic.node, busiest.node),
+  );
+}

@@ -1,0 +1,225 @@
+//! The console's paths: its files, which hold no data and are for everybody, and `/console/api`.
+//!
+//! - Every call of the API is a POST of JSON. So a browser names the page's origin, and asks first if that is another one.
+//! - The pages' policy lets them run only the console's own scripts, turn no text into markup, and be framed by nobody.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode};
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+
+use super::guard::{Client, Guard};
+use super::routes::{Page, Response, response};
+use super::sessions::Sessions;
+use crate::config::ConsoleMode;
+use crate::console::commands::Request;
+use crate::console::{Console, Outcome, User, files};
+
+const JSON: &str = "application/json";
+const SESSION: &str = "x-ottla-session";
+/// Room for a record of 1 MiB, in base64, in a JSON text.
+const BODY_BYTES_MAX: usize = 4 << 20;
+/// Bodies that are being read, or wait for their command to run.
+const BODIES_MAX: usize = 32;
+const HEADERS: [(&str, &str); 4] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
+         form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
+    ),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("x-frame-options", "DENY"),
+    ("referrer-policy", "same-origin"),
+];
+
+/// A status and what to tell the user.
+type Refusal = (StatusCode, String);
+
+#[derive(Debug)]
+pub(super) struct ConsoleRoutes {
+    console: Arc<Console>,
+    sessions: Sessions,
+    bodies: Semaphore,
+}
+
+impl ConsoleRoutes {
+    pub(super) fn new(console: Arc<Console>) -> Self {
+        Self {
+            console,
+            sessions: Sessions::default(),
+            bodies: Semaphore::new(BODIES_MAX),
+        }
+    }
+
+    /// `None` if the request is not for the console. `/` is, if a browser asks.
+    pub(super) async fn answer(
+        &self,
+        guard: &Guard,
+        request: &Parts,
+        body: Incoming,
+        client: &Client,
+    ) -> Option<Response> {
+        let has = |name, text| {
+            request
+                .headers
+                .get(name)
+                .and_then(|value| value.to_str().ok())
+                .is_some_and(|value| value.contains(text))
+        };
+        let name = match request.uri.path() {
+            _ if guard.config.console == ConsoleMode::Off => return None,
+            "/" if has(ACCEPT, "text/html") => "index.html",
+            path => path.strip_prefix("/console/")?,
+        };
+        let mut answer = if let Some(call) = name.strip_prefix("api/") {
+            let is_json = request
+                .headers
+                .get(CONTENT_TYPE)
+                .is_some_and(|kind| kind.as_bytes().starts_with(JSON.as_bytes()));
+            let answer = if request.method == Method::POST && is_json {
+                self.call(guard, call, request, body, client).await
+            } else {
+                Err((StatusCode::BAD_REQUEST, format!("POST {JSON}")))
+            };
+            answer
+                .unwrap_or_else(|(status, error)| json_response(status, &json!({ "error": error })))
+        } else {
+            let (content_type, bytes) = files::find(name)
+                .filter(|_| matches!(request.method, Method::GET | Method::HEAD))?;
+            response(StatusCode::OK, content_type, Bytes::from_static(bytes))
+        };
+        for (name, value) in HEADERS {
+            answer
+                .headers_mut()
+                .insert(name, HeaderValue::from_static(value));
+        }
+        Some(answer)
+    }
+
+    async fn call(
+        &self,
+        guard: &Guard,
+        call: &str,
+        request: &Parts,
+        body: Incoming,
+        client: &Client,
+    ) -> Result<Response, Refusal> {
+        let client = &Client {
+            certified: client
+                .certified
+                .clone()
+                .filter(|_| guard.config.console_takes_certificates),
+            ..*client
+        };
+        let may_change = may_change(guard, client)?;
+        let token = request
+            .headers
+            .get(SESSION)
+            .and_then(|token| token.to_str().ok());
+        let sign_in = |why: &str| (StatusCode::UNAUTHORIZED, why.to_owned());
+        let signed_in = token.and_then(|token| self.sessions.principal(&guard.security, token));
+        let principal = signed_in
+            .or_else(|| guard.without_login(client))
+            .ok_or_else(|| sign_in("sign in"));
+        let answer = match call {
+            "login" => {
+                // From before the check: a password that is changed meanwhile ends the session.
+                let passwords_of = guard.security.http.users.passwords();
+                let identity = guard
+                    .identify(&request.headers, client)
+                    .await
+                    .ok()
+                    .flatten();
+                let identity = identity.ok_or_else(|| sign_in("wrong name, password or token"))?;
+                let passwords = passwords_of(&identity.principal);
+                json!({ "session": self.sessions.begin(identity, passwords) })
+            }
+            "logout" => {
+                self.sessions.end(token.unwrap_or_default());
+                json!({})
+            }
+            "user" => {
+                json!({ "principal": &*principal?, "may_change": may_change, "version": crate::VERSION })
+            }
+            "run" => {
+                let user = User {
+                    principal: principal?,
+                    address: client.address,
+                };
+                return self.run(user, may_change, body).await;
+            }
+            _ => return Err((StatusCode::NOT_FOUND, "no such call".to_owned())),
+        };
+        Ok(json_response(StatusCode::OK, &answer))
+    }
+
+    async fn run(&self, user: User, may_change: bool, body: Incoming) -> Result<Response, Refusal> {
+        let bad = |why: String| (StatusCode::BAD_REQUEST, why);
+        let _room = self.bodies.acquire().await;
+        let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
+        let body = body.map_err(|error| {
+            bad(format!(
+                "read a request of {BODY_BYTES_MAX} bytes at most: {error}"
+            ))
+        })?;
+        let request: Request =
+            serde_json::from_slice(&body.to_bytes()).map_err(|error| bad(error.to_string()))?;
+        let line = request.command_line().map_err(bad)?;
+        if line.is_change && !may_change {
+            return Err((
+                StatusCode::FORBIDDEN,
+                "this console only reads: http.console=write lets it change things".to_owned(),
+            ));
+        }
+        let ran = self
+            .console
+            .run(user, line.arguments, request.input.into_bytes())
+            .await;
+        let (
+            Outcome {
+                report,
+                messages,
+                error,
+            },
+            permit,
+        ) = ran.map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, why))?;
+        let report = String::from_utf8_lossy(if report.is_empty() { b"null" } else { &report });
+        let text = format!(
+            "{{\"report\":{report},\"messages\":{},\"error\":{}}}",
+            json!(messages),
+            json!(error)
+        );
+        Ok(response(
+            StatusCode::OK,
+            JSON,
+            Bytes::from_owner(Page {
+                text,
+                _permit: permit,
+            }),
+        ))
+    }
+}
+
+/// Whether the console changes things for this client; an error if it shows it nothing.
+fn may_change(guard: &Guard, client: &Client) -> Result<bool, Refusal> {
+    match guard.config.console {
+        ConsoleMode::Write => Ok(true),
+        ConsoleMode::Auto if guard.has_logins() => Ok(true),
+        // A port that was opened for Prometheus must not give records away.
+        ConsoleMode::Auto if !client.is_local => Err((
+            StatusCode::FORBIDDEN,
+            "this cluster has no users, so its console is for the node's own machine: http.console=read or write opens it to all who reach it".to_owned(),
+        )),
+        ConsoleMode::Auto | ConsoleMode::Read | ConsoleMode::Off => Ok(false),
+    }
+}
+
+fn json_response(status: StatusCode, value: &Value) -> Response {
+    response(status, JSON, value.to_string().into())
+}

@@ -1,0 +1,250 @@
+//! Rates and lag for `ottla top` and the console. However many ask, each kind of rows is computed once a second at most.
+
+use std::hash::Hash;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ottla_storage::time::MonoMillis;
+
+use super::history::{self, History};
+use super::rates::{Counts, Rates};
+use super::{GroupLag, Monitor, lag, logs};
+use crate::broker::activity::{Activity, GroupSample, Sampled};
+use crate::clock;
+use crate::coordinator::group::request::Surveyed;
+use crate::replica::ReplicaKey;
+use crate::telemetry::activity::{ClientRow, GroupRow, LagRow, LogRow};
+use crate::telemetry::callers::CallerKey;
+
+const FRESH_FOR: Duration = Duration::from_millis(900);
+/// The first who asks waits this long between two readings.
+const FIRST_WINDOW: Duration = Duration::from_millis(500);
+
+/// What the monitor remembers between questions.
+#[derive(Debug, Default)]
+pub(super) struct Samples {
+    partitions: Sampler<ReplicaKey, LogRow>,
+    clients: Sampler<CallerKey, ClientRow>,
+    groups: tokio::sync::Mutex<Cached<GroupSample>>,
+    history: Mutex<History>,
+}
+
+/// Counters, and their row without its rates. Counters without a row are kept for when they have one.
+type Reading<K, T> = (K, [u64; 3], Option<T>);
+
+/// The latest rows, and when they were made.
+#[derive(Debug)]
+struct Cached<T>(Option<(MonoMillis, Arc<Vec<T>>)>);
+
+impl<T> Default for Cached<T> {
+    fn default() -> Self {
+        Self(None)
+    }
+}
+
+impl<T> Cached<T> {
+    async fn fresh_or(&mut self, make: impl Future<Output = Vec<T>>) -> Arc<Vec<T>> {
+        if let Some((at, rows)) = &self.0
+            && clock::mono().since(*at) < FRESH_FOR
+        {
+            return rows.clone();
+        }
+        let rows = Arc::new(make.await);
+        self.0 = Some((clock::mono(), rows.clone()));
+        rows
+    }
+}
+
+#[derive(Debug)]
+struct Sampler<K, T>(tokio::sync::Mutex<(Rates<K>, Cached<T>)>);
+
+impl<K, T> Default for Sampler<K, T> {
+    fn default() -> Self {
+        Self(tokio::sync::Mutex::default())
+    }
+}
+
+impl<K: Eq + Hash, T> Sampler<K, T> {
+    /// `fill` gives a row its rates.
+    async fn rows(
+        &self,
+        read: impl AsyncFn() -> Vec<Reading<K, T>>,
+        fill: impl Fn(&mut T, [f64; 3]),
+    ) -> Arc<Vec<T>> {
+        let (rates, cached) = &mut *self.0.lock().await;
+        let make = async {
+            if !rates.expire(clock::mono()) {
+                let first = read()
+                    .await
+                    .into_iter()
+                    .map(|(key, counts, _)| (key, counts));
+                rates.note(clock::mono(), first.collect());
+                tokio::time::sleep(FIRST_WINDOW).await;
+            }
+            let readings = read().await;
+            let (now, mut all, mut rows) = (clock::mono(), Counts::new(), Vec::new());
+            for (key, counts, row) in readings {
+                if let Some(mut row) = row {
+                    fill(&mut row, rates.of(now, &key, counts));
+                    rows.push(row);
+                }
+                all.extend((counts != [0; 3]).then_some((key, counts)));
+            }
+            rates.note(now, all);
+            rows
+        };
+        cached.fresh_or(make).await
+    }
+}
+
+impl Activity for Monitor {
+    fn partitions(self: Arc<Self>) -> Sampled<LogRow> {
+        Box::pin(async move {
+            let read = async || {
+                // The size of a closed log is asked of the disk.
+                let monitor = self.clone();
+                let read = tokio::task::spawn_blocking(move || monitor.read_partitions());
+                read.await.unwrap_or_default()
+            };
+            let fill =
+                |row: &mut LogRow, rates| [row.records_in, row.bytes_in, row.bytes_out] = rates;
+            self.samples.partitions.rows(read, fill).await
+        })
+    }
+
+    fn clients(self: Arc<Self>) -> Sampled<ClientRow> {
+        Box::pin(async move {
+            let fill =
+                |row: &mut ClientRow, rates| [row.requests, row.bytes_in, row.bytes_out] = rates;
+            self.samples
+                .clients
+                .rows(async || self.read_clients(), fill)
+                .await
+        })
+    }
+
+    fn groups(self: Arc<Self>) -> Sampled<GroupSample> {
+        Box::pin(async move {
+            let make = async {
+                let groups = Monitor::groups(&self).await;
+                let history = self.samples.history();
+                groups
+                    .iter()
+                    .map(|group| read_group(group, &history))
+                    .collect()
+            };
+            self.samples.groups.lock().await.fresh_or(make).await
+        })
+    }
+}
+
+impl Samples {
+    fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Monitor {
+    /// Keeps the history of the groups that have members, or had some since this node coordinates them. The logs of others stay closed.
+    pub async fn record_lag(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(history::STEP).await;
+            let Some(broker) = self.serving_broker() else {
+                continue;
+            };
+            let is_wanted = |group: &Surveyed| {
+                group.member_count > 0 || self.samples.history().has(group.listed.group.as_str())
+            };
+            let groups = lag::of_groups(broker, &self.carriers, is_wanted).await;
+            let lags = groups.into_iter().map(|one| {
+                let lags: Option<Vec<_>> =
+                    one.backlogs.iter().map(|backlog| backlog.records).collect();
+                let lag = lags.and_then(|lags| lags.into_iter().reduce(u64::saturating_add));
+                (one.group.listed.group.to_string(), lag, one.group.offsets)
+            });
+            self.samples.history().record(clock::wall(), lags);
+        }
+    }
+
+    fn read_partitions(&self) -> Vec<Reading<ReplicaKey, LogRow>> {
+        let Some(broker) = self.broker.get() else {
+            return Vec::new();
+        };
+        let (image, mut readings) = (broker.metadata.image(), Vec::new());
+        let sizes = logs::for_each_log(
+            broker,
+            &self.closed_sizes.load_full(),
+            |replica, extent, size| {
+                let key = replica.key();
+                let partition = image
+                    .topics()
+                    .by_id(key.topic)
+                    .and_then(|topic| topic.partition(key.partition));
+                let leads = partition.is_some_and(|partition| partition.leader == Some(broker.id));
+                let row = leads.then(|| LogRow {
+                    topic: replica.topic().to_string(),
+                    partition: Some(key.partition.get()),
+                    leader: Some(broker.id.get()),
+                    bytes: size.unwrap_or(0),
+                    offsets: u64::try_from(extent.high_watermark.get() - extent.start.get())
+                        .unwrap_or(0),
+                    ..LogRow::default()
+                });
+                readings.push((key, replica.traffic().counts(), row));
+            },
+        );
+        self.closed_sizes.store(Arc::new(sizes));
+        readings.sort_unstable_by(|(.., a), (.., b)| {
+            let [a, b] = [a, b].map(|row| row.as_ref().map(|row| (&row.topic, row.partition)));
+            a.cmp(&b)
+        });
+        readings
+    }
+
+    fn read_clients(&self) -> Vec<Reading<CallerKey, ClientRow>> {
+        let callers = self
+            .broker
+            .get()
+            .into_iter()
+            .flat_map(|broker| broker.callers.all());
+        let readings = callers.map(|caller| {
+            let (principal, client_id, host) = &caller.key;
+            let row = ClientRow {
+                principal: principal.to_string(),
+                client_id: client_id.to_string(),
+                host: host.to_canonical().to_string(),
+                requests: 0.0,
+                bytes_in: 0.0,
+                bytes_out: 0.0,
+            };
+            (caller.key.clone(), caller.counts(), Some(row))
+        });
+        readings.collect()
+    }
+}
+
+fn read_group(GroupLag { group, backlogs }: &GroupLag, history: &History) -> GroupSample {
+    let name = group.listed.group.to_string();
+    let partitions = group
+        .offsets
+        .iter()
+        .zip(backlogs)
+        .map(|((of, _), backlog)| LagRow {
+            group: name.clone(),
+            topic: of.topic.to_string(),
+            partition: of.partition,
+            lag: backlog.records,
+            behind_ms: backlog.age_ms,
+        });
+    let partitions = partitions.collect();
+    let row = GroupRow {
+        group: name.clone(),
+        state: group.listed.state.to_owned(),
+        members: group.member_count,
+        lag: None,
+        records_out: history.rate_of(&name),
+        worst: None,
+        history: history.of(&name),
+    };
+    (row, partitions)
+}

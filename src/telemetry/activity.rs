@@ -1,0 +1,124 @@
+//! What is going on in a node now, as `ottla top` and the console ask for it (docs/protocol.md).
+//!
+//! Each partition is reported by its leader and each group by its coordinator, so sums over nodes count nothing twice.
+//! Rates are per second, over the last five to ten seconds.
+
+use serde::{Deserialize, Serialize};
+
+/// The resource type of `DescribeConfigs`. The resource's name is a [`Section`], and each entry is one row as JSON.
+pub const ACTIVITY_RESOURCE: i8 = 112;
+
+/// What can be asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Section {
+    /// Size and traffic of each topic
+    Topics,
+    /// The same for each partition
+    Partitions,
+    /// Traffic by user, client id and address
+    Clients,
+    /// How far each consumer group is behind, and since when
+    Groups,
+    /// The same for each partition that a group reads
+    Lag,
+    /// What clients push about themselves (KIP-714)
+    ClientMetrics,
+}
+
+impl Section {
+    const ALL: [Self; 6] = [
+        Self::Topics,
+        Self::Partitions,
+        Self::Clients,
+        Self::Groups,
+        Self::Lag,
+        Self::ClientMetrics,
+    ];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Topics => "topics",
+            Self::Partitions => "partitions",
+            Self::Clients => "clients",
+            Self::Groups => "groups",
+            Self::Lag => "lag",
+            Self::ClientMetrics => "client-metrics",
+        }
+    }
+
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|section| section.name() == name)
+    }
+}
+
+/// A partition, or the sum over the partitions of a topic.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct LogRow {
+    pub topic: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition: Option<i32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<i32>,
+    /// Of the leader's log; followers hold as much again.
+    pub bytes: u64,
+    /// Offsets that can be read. Compaction and transactions leave fewer records.
+    pub offsets: u64,
+    pub records_in: f64,
+    pub bytes_in: f64,
+    pub bytes_out: f64,
+    /// Partitions that have no leader, and so are missing from the numbers. Every broker reports them.
+    pub leaderless: usize,
+}
+
+impl LogRow {
+    /// Adds the numbers of another part of the same topic.
+    pub fn add(&mut self, other: &Self) {
+        self.bytes = self.bytes.saturating_add(other.bytes);
+        self.offsets = self.offsets.saturating_add(other.offsets);
+        self.records_in += other.records_in;
+        self.bytes_in += other.bytes_in;
+        self.bytes_out += other.bytes_out;
+        self.leader = self.leader.or(other.leader);
+        self.leaderless = self.leaderless.max(other.leaderless);
+    }
+}
+
+/// The connections of one principal, client id and address.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ClientRow {
+    pub principal: String,
+    pub client_id: String,
+    pub host: String,
+    pub requests: f64,
+    pub bytes_in: f64,
+    pub bytes_out: f64,
+}
+
+/// A consumer group.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct GroupRow {
+    pub group: String,
+    pub state: String,
+    pub members: usize,
+    /// The sum over its partitions; `None` if it has no offsets, or a leader has not answered.
+    pub lag: Option<u64>,
+    /// How fast its committed offsets rose in the last 15 s; `None` until its coordinator has watched it for that long.
+    pub records_out: Option<f64>,
+    /// The partition whose first unread record is the oldest; `None` if it has read everything.
+    pub worst: Option<LagRow>,
+    /// Time in milliseconds since 1970 and lag, oldest first. Only for a group that was asked for by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub history: Vec<(i64, u64)>,
+}
+
+/// What a group has not read of one partition.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct LagRow {
+    pub group: String,
+    pub topic: String,
+    pub partition: i32,
+    /// `None` if the leader has not answered.
+    pub lag: Option<u64>,
+    /// The age of the first unread record.
+    pub behind_ms: Option<u64>,
+}

@@ -1,0 +1,129 @@
+//! Who may do what through the console's API. `tests/show/console-2` tries the pages in a browser.
+
+use std::io::{Read as _, Write as _};
+
+use base64::Engine as _;
+use ottla_jepsen::launch::NodeProcess;
+use serde_json::{Value, json};
+
+use crate::{AUTHORIZER, Lab, PASSWORD, http_socket};
+
+/// The status and the JSON of a call with one more header.
+fn post(node: &NodeProcess, call: &str, header: &str, body: &Value) -> (u16, Value) {
+    let (mut socket, body) = (http_socket(node), body.to_string());
+    let head = format!(
+        "Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}\r\n{header}",
+        body.len()
+    );
+    let request = format!("POST /console/api/{call} HTTP/1.1\r\n{head}\r\n\r\n{body}");
+    socket.write_all(request.as_bytes()).unwrap();
+    let mut response = String::new();
+    socket.read_to_string(&mut response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    (
+        head[9..12].parse().unwrap(),
+        serde_json::from_str(body).unwrap_or_default(),
+    )
+}
+
+fn command(command: &str, names: &[&str], flags: &[&str], input: &str) -> Value {
+    json!({ "command": command, "names": names, "flags": flags, "input": input })
+}
+
+/// The header of a new session.
+fn sign_in(node: &NodeProcess, user: &str, password: &str) -> Option<String> {
+    let basic = base64::engine::general_purpose::STANDARD.encode(format!("{user}:{password}"));
+    let (_, answer) = post(
+        node,
+        "login",
+        &format!("Authorization: Basic {basic}"),
+        &json!({}),
+    );
+    Some(format!("X-Ottla-Session: {}", answer["session"].as_str()?))
+}
+
+/// A1, A2.
+#[test]
+fn a_user_does_what_the_acls_allow_until_the_password_changes() {
+    let lab = Lab::new();
+    let node = lab.start("SASL_PLAINTEXT", &[AUTHORIZER, "audit.log={}/audit"]);
+    let list = command("topic list", &[], &[], "");
+    assert_eq!(post(&node, "run", "X-Ottla-Session: guessed", &list).0, 401);
+    assert_eq!(sign_in(&node, "admin", "wrong"), None);
+    let admin = sign_in(&node, "admin", PASSWORD).unwrap();
+    for step in [
+        command("topic create", &["open"], &[], ""),
+        command("topic create", &["hidden"], &[], ""),
+        command("produce", &["open"], &[], "hello"),
+        command("user create", &["bob"], &[], PASSWORD),
+        command(
+            "acl add",
+            &[],
+            &["--allow=bob", "--topic=open", "--operation=read"],
+            "",
+        ),
+    ] {
+        let (status, answer) = post(&node, "run", &admin, &step);
+        assert_eq!((status, &answer["error"]), (200, &Value::Null), "{step}");
+    }
+    let bob = sign_in(&node, "bob", PASSWORD).unwrap();
+    let run = |name, names| post(&node, "run", &bob, &command(name, names, &[], "x")).1;
+    assert_eq!(
+        run("find", &["open"])["report"]["records"][0]["value"],
+        "hello"
+    );
+    assert_eq!(
+        run("top", &["topics"])["report"]["topics"]
+            .as_array()
+            .unwrap()
+            .len(),
+        1
+    );
+    for (name, names) in [
+        ("find", &["hidden"]),
+        ("produce", &["open"]),
+        ("top", &["clients"]),
+        ("topic delete", &["open"]),
+    ] {
+        assert!(run(name, names)["error"].is_string(), "{name}");
+    }
+    let audit = std::fs::read_to_string(lab.path("audit")).unwrap();
+    assert!(audit.lines().last().unwrap().contains("User:bob"));
+    post(
+        &node,
+        "run",
+        &admin,
+        &command("user passwd", &["bob"], &[], "another"),
+    );
+    assert_eq!(post(&node, "run", &bob, &list).0, 401);
+    post(&node, "logout", &admin, &json!({}));
+    assert_eq!(post(&node, "run", &admin, &list).0, 401);
+}
+
+#[test]
+fn without_users_it_only_reads_unless_told_otherwise() {
+    for (setting, statuses) in [
+        ("auto", [200, 403]),
+        ("read", [200, 403]),
+        ("write", [200, 200]),
+        ("off", [405, 405]),
+    ] {
+        let lab = Lab::new();
+        let node = lab.start("PLAINTEXT", &[&format!("http.console={setting}")]);
+        let calls = [
+            command("topic list", &[], &[], ""),
+            command("topic create", &["t"], &[], ""),
+        ];
+        assert_eq!(
+            calls
+                .each_ref()
+                .map(|call| post(&node, "run", "Origin: http://localhost", call).0),
+            statuses,
+            "{setting}"
+        );
+        assert_eq!(
+            post(&node, "run", "Origin: http://localhost:3000", &calls[0]).0,
+            403
+        );
+    }
+}
