@@ -75,8 +75,11 @@ class CopyLoops(Trial):
         self.restarts = 0
 
     def ended(self, instance: Instance) -> None:
-        """Only a fault that has outlasted the transaction timeout excuses a fatal error."""
-        check(time.monotonic() - self.began > TRANSACTION_TIMEOUT_S, f"a member has exited without cause: {instance.tail()}")
+        """A fatal error is excused by a fault that has outlasted the transaction timeout, and by a dead coordinator: franz-go gives
+        up when it cannot connect to commit its offsets."""
+        has_timed_out = time.monotonic() - self.began > TRANSACTION_TIMEOUT_S
+        met_dead_broker = self.brokers.killed and "unable to commit transaction offsets: unable to dial" in instance.tail().splitlines()[-1]
+        check(has_timed_out or met_dead_broker, f"a member has exited without cause: {instance.tail()}")
         print(f"started again after a fatal error: {instance.tail()}")
         self.restarts += 1
         instance.start()
