@@ -21,6 +21,7 @@ pub(super) enum Stream {
 
 impl Stream {
     pub(super) fn tls(stream: impl Into<TlsStream<ReadAhead>>) -> Self {
+        keep_freed_memory();
         Self::Tls(Box::new(stream.into()))
     }
 
@@ -95,6 +96,13 @@ impl Stream {
             },
         }
     }
+}
+
+/// rustls allocates each record. A piece of a response and its records are just over the 128 KiB at which glibc returns freed memory to
+/// the kernel, so each piece would fault its pages in again: a third of the CPU of a read. Freeing one large block raises that limit to
+/// twice the block's size (`M_MMAP_THRESHOLD` in mallopt(3)). Setting the limit would stop glibc from adapting it to larger blocks.
+fn keep_freed_memory() {
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(1 << 20)));
 }
 
 fn poll_socket(
