@@ -76,6 +76,6 @@ public class CopyLoop {
     }
 
     static String transform(String value) {
-        return value + " java";
+        return value == null ? null : value + " java";
     }
 }

@@ -75,5 +75,8 @@ func copyRecords(ctx context.Context, session *kgo.GroupTransactSession, records
 }
 
 func transform(value []byte) []byte {
+	if value == nil {
+		return nil
+	}
 	return fmt.Appendf(nil, "%s go", value)
 }

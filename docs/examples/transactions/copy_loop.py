@@ -72,8 +72,8 @@ def copy(records: list[Message], consumer: Consumer, producer: Producer, output:
             consumer.seek(position)
 
 
-def transform(value: bytes) -> bytes:
-    return value + b" python"
+def transform(value: bytes | None) -> bytes | None:
+    return None if value is None else value + b" python"
 
 
 if __name__ == "__main__":
