@@ -29,6 +29,7 @@ mod producer;
 mod quorum;
 mod quota;
 mod reassign;
+mod stops;
 mod top;
 mod topic;
 mod txn;

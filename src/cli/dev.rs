@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use rustix::process::Signal;
-use tokio::signal::unix::{Signal as Signals, SignalKind, signal};
 use tokio::sync::mpsc;
 
 use self::child::{Child, Serving};
 use self::home::Home;
 use super::output::{Stdout, classify};
 use super::say;
+use super::stops::Stops;
 use super::value::KeyValue;
 
 /// How soon the end of a node is seen.
@@ -139,28 +139,6 @@ async fn all_ended(nodes: &mut [Child]) {
     for node in nodes {
         while node.ended().is_none() {
             tokio::time::sleep(PAUSE).await;
-        }
-    }
-}
-
-/// The signals that ask for the end.
-struct Stops {
-    interrupt: Signals,
-    terminate: Signals,
-}
-
-impl Stops {
-    fn listen() -> Result<Self> {
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-        })
-    }
-
-    async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
         }
     }
 }

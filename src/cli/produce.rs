@@ -82,7 +82,7 @@ pub(super) struct Options {
     #[arg(long)]
     no_idempotence: bool,
     /// Write all records in one transaction under this id: all of them count, or none
-    #[arg(long, value_name = "ID", conflicts_with_all = ["no_idempotence", "acks"], value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "ID", conflicts_with = "no_idempotence", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     transactional_id: Option<String>,
     /// The brokers abort the transaction if it is open for longer
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = duration, requires = "transactional_id")]
@@ -136,6 +136,9 @@ impl From<Codec> for Compression {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
+    if options.transactional_id.is_some() && options.acks != Acks::All {
+        bail!("--transactional-id needs --acks all");
+    }
     let parsing = options.parsing()?;
     let client = options.reporting.connect.client()?;
     let mut sender = Sender::start(client, options.sending()).await?;

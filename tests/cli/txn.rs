@@ -53,6 +53,7 @@ fn open(lab: &Lab, flags: &str) -> Child {
 #[test]
 fn r7_an_open_transaction_holds_back_what_follows_until_it_is_committed() {
     let lab = lab(&[FEW_PARTITIONS]);
+    lab.run("produce t --transactional-id unused", "");
     let producer = open(&lab, "");
     lab.run("produce t", "plain\n");
     assert_eq!(read(&lab, "read_committed"), "");
@@ -102,12 +103,13 @@ fn c4_a_fenced_producer_commits_nothing() {
 
 /// C3.
 #[test]
-fn c3_ctrl_c_and_a_refused_record_abort_everything() {
+fn c3_sigterm_and_a_refused_record_abort_everything() {
     let lab = lab(&[FEW_PARTITIONS]);
-    let mut producer = open(&lab, "");
+    let mut producer = open(&lab, "--acks all");
     let _input = producer.stdin.take();
-    signal(&producer, Signal::INT);
+    signal(&producer, Signal::TERM);
     assert_eq!(producer.wait().unwrap().code(), Some(1));
+    assert_ne!(lab.json("txn describe first")["state"], "Ongoing");
     lab.try_run(
         "produce t --transactional-id first",
         &format!("small\n{}\n", "x".repeat(2 << 20)),
@@ -120,6 +122,22 @@ fn c3_ctrl_c_and_a_refused_record_abort_everything() {
     .assert_failed(&["transaction.max.timeout.ms"]);
     lab.run("produce t", "plain\n");
     await_records(&lab, "read_committed", "plain\n");
+}
+
+/// C3. Ctrl-C ends the program that writes the input too. Stopped, the producer finds both the end and the signal when it goes on.
+#[test]
+fn c3_ctrl_c_aborts_even_if_the_input_has_ended_first() {
+    for _ in 0..5 {
+        let lab = lab(&[FEW_PARTITIONS]);
+        let mut producer = open(&lab, "");
+        signal(&producer, Signal::STOP);
+        drop(producer.stdin.take());
+        signal(&producer, Signal::INT);
+        signal(&producer, Signal::CONT);
+        assert_eq!(producer.wait().unwrap().code(), Some(1));
+        lab.run("produce t", "plain\n");
+        await_records(&lab, "read_committed", "plain\n");
+    }
 }
 
 #[test]

@@ -3,7 +3,6 @@
 //! However reading ends, what was printed is committed and the group is left; a second signal gives that up.
 
 use anyhow::{Result, bail};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::Options;
 use super::position::StartAt;
@@ -11,6 +10,7 @@ use super::printer::Printer;
 use super::reader::{Progress, Reader, pause};
 use super::session::{Session, Terms};
 use crate::cli::client::{At, Client, Metadata};
+use crate::cli::stops::Stops;
 use crate::cli::{message, say};
 
 impl Options {
@@ -42,7 +42,7 @@ pub(super) async fn run(
     };
     let mut reader = Reader::of_member(client, options.isolation, metadata, terms.reset);
     let mut session = Session::new(options.connect.client()?, terms);
-    let mut signals = Signals::new()?;
+    let mut signals = Stops::listen()?;
     let outcome = read(&mut reader, &mut session, printer, &mut signals).await;
     let finished = tokio::select! {
         finished = session.finish(&mut reader) => finished,
@@ -62,7 +62,7 @@ async fn read(
     reader: &mut Reader,
     session: &mut Session,
     printer: &mut Printer,
-    signals: &mut Signals,
+    signals: &mut Stops,
 ) -> Result<()> {
     loop {
         reader.go_on();
@@ -82,28 +82,6 @@ async fn read(
             done = session.next() => session.settle(done, reader)?,
             () = pause(wake_at) => {}
             () = signals.next() => return Ok(()),
-        }
-    }
-}
-
-/// Ctrl-C and SIGTERM.
-struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-}
-
-impl Signals {
-    fn new() -> Result<Self> {
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-        })
-    }
-
-    async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
         }
     }
 }

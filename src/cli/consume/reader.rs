@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 use anyhow::{Result, bail};
 use ottla_storage::time::MonoMillis;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
 use super::cursor::{Cursor, Key, Span, Wait};
@@ -25,6 +24,7 @@ use super::printer::{Printer, Style, bytes_of};
 use super::records::next_position;
 use crate::cli::client::{At, Client, Isolation, Metadata, RETRY_BACKOFF, Said};
 use crate::cli::say;
+use crate::cli::stops::Stops;
 use crate::clock;
 use crate::wire::Uuid;
 use crate::wire::error_code::ErrorCode;
@@ -106,8 +106,7 @@ impl Reader {
 
     /// Prints records until the end that was asked for, the printer's limit, or a signal.
     pub(super) async fn run(mut self, printer: &mut Printer) -> Result<()> {
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
+        let mut stops = Stops::listen()?;
         loop {
             self.go_on();
             if self.is_idle() || printer.is_full() {
@@ -118,8 +117,7 @@ impl Reader {
             tokio::select! {
                 came = self.next() => self.settle(came, printer, &mut Progress::new())?,
                 () = pause(wake_at) => {}
-                _ = interrupt.recv() => return Ok(()),
-                _ = terminate.recv() => return Ok(()),
+                () = stops.next() => return Ok(()),
             }
         }
     }

@@ -14,10 +14,11 @@ use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use ottla_storage::batch::NewRecord;
 use ottla_storage::time::MonoMillis;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use crate::cli::client::{Client, Link, Metadata, RETRY_BACKOFF, Topics};
+use crate::cli::stops::Stops;
 use crate::clock;
 use crate::wire::error_code::ErrorCode;
 
@@ -30,6 +31,8 @@ use super::transaction::{Terms, Transaction, check_fenced};
 
 /// Batches of one request, together.
 const REQUEST_SIZE_MAX: usize = 4 * 1024 * 1024;
+/// Ctrl-C ends a whole pipeline, and the end of the input can arrive before the signal. A commit waits this long for it.
+const SIGNAL_WITHIN: Duration = Duration::from_millis(100);
 
 /// Where records come from, and who hears what became of them.
 pub(crate) trait Source {
@@ -127,7 +130,11 @@ impl Sender {
     /// Sends all input, then waits for every answer. The summary counts what was acknowledged, also
     /// when this ends in an error.
     pub(crate) async fn run<S: Source>(&mut self, source: &mut S) -> Result<()> {
-        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut stops = if self.transaction.is_some() {
+            Stops::listen()
+        } else {
+            Stops::ctrl_c_only()
+        }?;
         let mut has_input = true;
         loop {
             self.refresh().await?;
@@ -139,6 +146,10 @@ impl Sender {
             }
             self.dispatch(!has_input)?;
             if !has_input && self.queues.values().all(Queue::is_empty) {
+                if self.transaction.is_some() && timeout(SIGNAL_WITHIN, stops.next()).await.is_ok()
+                {
+                    bail!("interrupted");
+                }
                 return Ok(());
             }
             let ready_at = self.next_ready(!has_input);
@@ -155,7 +166,7 @@ impl Sender {
                     self.settle(exchange, source)?;
                 }
                 () = sleep_until(ready_at) => {}
-                _ = interrupt.recv() => {
+                () = stops.next() => {
                     if !has_input || self.transaction.is_some() {
                         bail!("interrupted");
                     }

@@ -17,7 +17,9 @@ use crate::wire::messages::list_transactions::ListTransactionsRequest;
 
 /// Those of the topics, or of all if none is named.
 pub(super) async fn find(client: &mut Client, topics: &[String]) -> Result<Vec<Producer>> {
-    let mut open = producer::list(client, topics, None).await?;
+    let open = producer::list(client, topics, None).await;
+    let mut open =
+        open.context("not every partition could be asked (--topic looks at some topics only)")?;
     open.retain(|one| one.start_offset.is_some());
     let owners = owners(client, &open).await?;
     let mut unknown = open
@@ -96,7 +98,9 @@ async fn list_whole(
 }
 
 /// The leader and its epoch for each partition of the coordinators' topic.
-async fn leaders(client: &mut Client) -> Result<BTreeMap<i32, (Option<i32>, i32)>, ClientError> {
+pub(super) async fn leaders(
+    client: &mut Client,
+) -> Result<BTreeMap<i32, (Option<i32>, i32)>, ClientError> {
     let topics = Topics::Named {
         names: &[TRANSACTION_TOPIC.to_owned()],
         may_create: false,

@@ -7,11 +7,12 @@ use anyhow::Result;
 use serde::Serialize;
 
 use super::hanging;
-use crate::cli::Reporting;
 use crate::cli::client::{Client, ClientError, Metadata, Topics};
 use crate::cli::output::{Report, Table, print};
 use crate::cli::producer::Producers;
 use crate::cli::value::{duration, one_of};
+use crate::cli::{Reporting, say};
+use crate::metadata::TRANSACTION_TOPIC;
 use crate::wire::messages::list_transactions::ListTransactionsRequest;
 
 /// The states that transactional ids can be in, as brokers spell them.
@@ -96,6 +97,19 @@ pub(super) async fn run(options: Options) -> Result<()> {
         Ok(all)
     };
     let mut transactions: Vec<Listed> = client.ask_brokers(Topics::NONE, ask).await?;
+    // Brokers take an id without a transaction for one that began in 1970.
+    transactions.retain(|one| options.older_than.is_none() || one.state != "Empty");
+    // Somebody who may not describe the coordinators' topic can't be warned.
+    let leaders = hanging::leaders(&mut client).await.unwrap_or_default();
+    let leaderless = leaders
+        .values()
+        .filter(|(leader, _)| leader.is_none())
+        .count();
+    if leaderless > 0 {
+        say(&format!(
+            "the list is incomplete: {leaderless} partitions of {TRANSACTION_TOPIC} have no leader; see `ottla cluster health`"
+        ));
+    }
     transactions.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
     print(&List { transactions }, format)
 }

@@ -1,0 +1,35 @@
+//! The signals that ask a command to end.
+
+use std::io;
+
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// From its creation on, its signals do not end the process any more.
+pub(super) struct Stops {
+    interrupt: Signal,
+    terminate: Option<Signal>,
+}
+
+impl Stops {
+    /// Ctrl-C and SIGTERM.
+    pub(super) fn listen() -> io::Result<Self> {
+        Ok(Self {
+            terminate: Some(signal(SignalKind::terminate())?),
+            ..Self::ctrl_c_only()?
+        })
+    }
+
+    pub(super) fn ctrl_c_only() -> io::Result<Self> {
+        Ok(Self {
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: None,
+        })
+    }
+
+    pub(super) async fn next(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            Some(()) = async { self.terminate.as_mut()?.recv().await } => {}
+        }
+    }
+}
