@@ -209,8 +209,11 @@ fn leaderless(rows: Option<&[LogRow]>) -> Option<String> {
     })
 }
 
-/// The rows of one broker, each a JSON text.
-async fn ask(link: &Link, section: Section, names: Vec<String>) -> Result<Vec<String>> {
+/// The name of an entry, and its row as JSON.
+type Entry = (String, String);
+
+/// The rows of one broker.
+async fn ask(link: &Link, section: Section, names: Vec<String>) -> Result<Vec<Entry>> {
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
             resource_type: ACTIVITY_RESOURCE,
@@ -233,27 +236,41 @@ async fn ask(link: &Link, section: Section, names: Vec<String>) -> Result<Vec<St
     Ok(result
         .configs
         .into_iter()
-        .filter_map(|entry| Some(entry.value?.into_owned()))
+        .filter_map(|entry| Some((entry.name.into_owned(), entry.value?.into_owned())))
         .collect())
 }
 
 impl Top {
-    fn take(&mut self, section: Section, rows: &[String]) -> Result<()> {
-        fn read<T: DeserializeOwned>(into: &mut Option<Vec<T>>, rows: &[String]) -> Result<()> {
+    fn take(&mut self, section: Section, rows: &[Entry]) -> Result<()> {
+        /// `name` gives a row what its entry is named after, if it lacks that.
+        fn read<T: DeserializeOwned>(
+            into: &mut Option<Vec<T>>,
+            rows: &[Entry],
+            name: fn(&mut T, &String),
+        ) -> Result<()> {
             let into = into.get_or_insert_default();
-            for row in rows {
-                into.push(serde_json::from_str(row).context("read a broker's rates")?);
+            for (named, json) in rows {
+                let mut row = serde_json::from_str(json).context("read a broker's rates")?;
+                name(&mut row, named);
+                into.push(row);
             }
             Ok(())
         }
         self.has_rows |= !rows.is_empty();
         match section {
-            Section::Topics => read(&mut self.topics, rows),
-            Section::Partitions => read(&mut self.partitions, rows),
-            Section::Clients => read(&mut self.clients, rows),
-            Section::Groups => read(&mut self.groups, rows),
-            Section::Lag => read(&mut self.lag, rows),
-            Section::ClientMetrics => read(&mut self.client_metrics, rows),
+            Section::Topics => read(&mut self.topics, rows, |_, _| {}),
+            Section::Partitions => read(&mut self.partitions, rows, |_, _| {}),
+            Section::Clients => read(&mut self.clients, rows, |_, _| {}),
+            Section::Groups => read(&mut self.groups, rows, |row, group| {
+                row.group.clone_from(group);
+                if let Some(worst) = &mut row.worst {
+                    worst.group.clone_from(group);
+                }
+            }),
+            Section::Lag => read(&mut self.lag, rows, |row, group| {
+                row.group.clone_from(group)
+            }),
+            Section::ClientMetrics => read(&mut self.client_metrics, rows, |_, _| {}),
         }
     }
 

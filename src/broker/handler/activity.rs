@@ -13,7 +13,7 @@ use crate::config::describe::ConfigEntry;
 use crate::telemetry::activity::{GroupRow, LagRow, LogRow, Section};
 use crate::wire::error_code::ErrorCode;
 
-/// The longest string of the protocol. A longer row, as of a group with a huge name, is left out.
+/// The longest string of the protocol. A group's name can be as long, so it stands in the entry's name alone.
 const ROW_BYTES_MAX: usize = i16::MAX as usize;
 
 const METRICS_IN_ROW: usize = 16;
@@ -79,7 +79,7 @@ pub(super) async fn entries(
                     entries.push(group, &summary(sample, &seen, !names.is_empty()));
                 } else {
                     for row in seen {
-                        entries.push(group, row);
+                        entries.push(group, &unnamed(row));
                     }
                 }
             }
@@ -115,7 +115,8 @@ impl Entries {
             .value
             .as_ref()
             .is_some_and(|json| json.len() <= ROW_BYTES_MAX);
-        self.0.extend(fits.then_some(entry));
+        self.0
+            .extend((fits && name.len() <= ROW_BYTES_MAX).then_some(entry));
     }
 }
 
@@ -133,6 +134,14 @@ fn sum(topic: &str, partitions: &[LogRow]) -> LogRow {
     }
 }
 
+fn unnamed(row: &LagRow) -> LagRow {
+    LagRow {
+        group: String::new(),
+        topic: row.topic.clone(),
+        ..*row
+    }
+}
+
 /// A group as far as the caller sees its partitions. Its rate and history are over all of them, so they need all.
 fn summary((group, all): &GroupSample, seen: &[&LagRow], has_history: bool) -> GroupRow {
     let is_whole = seen.len() == all.len();
@@ -140,7 +149,7 @@ fn summary((group, all): &GroupSample, seen: &[&LagRow], has_history: bool) -> G
     let behind = seen.iter().filter(|row| row.lag > Some(0));
     let oldest = behind.clone().filter_map(|row| row.behind_ms).max();
     GroupRow {
-        group: group.group.clone(),
+        group: String::new(),
         state: group.state.clone(),
         members: group.members,
         lag: lag.and_then(|lags| lags.into_iter().reduce(u64::saturating_add)),
@@ -148,7 +157,7 @@ fn summary((group, all): &GroupSample, seen: &[&LagRow], has_history: bool) -> G
         worst: behind
             .filter(|row| row.behind_ms.map(|age| age.saturating_add(SAME_AGE_MS)) >= oldest)
             .max_by_key(|row| row.lag)
-            .map(|row| LagRow::clone(row)),
+            .map(|row| unnamed(row)),
         history: if is_whole && has_history {
             group.history.clone()
         } else {

@@ -33,8 +33,8 @@ export function produce(topic) {
     fill(outcome);
     const headers = value("headers").split("\n").filter(Boolean).map((line) => {
       const [key, ...rest] = line.split("=");
-      if (rest.length === 0) throw new Error(`Write the header "${line}" as NAME=VALUE.`);
-      return { key, value: rest.join("=") };
+      if (rest.length === 0 && line.includes(": ")) throw new Error(`Write the header "${line}" as NAME=VALUE.`);
+      return { key, value: rest.length > 0 ? rest.join("=") : null };
     });
     // The line that `ottla consume --json` would print; where it came from is ignored.
     const place = { topic, partition: 0, offset: 0, leader_epoch: 0, timestamp: -1, timestamp_type: "CreateTime" };
