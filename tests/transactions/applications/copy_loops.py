@@ -200,7 +200,7 @@ def main() -> None:
             print(f"{stage.output}: {options.records} records, each once and in order, and {aborted[stage.name]} aborted ones; "
                   f"{stage.name} aborted and rewound {loops.aborts(stage)} times")
         loops.report()
-        print(f"members that exited when a fault outlasted their transaction: {loops.restarts}")
+        print(f"members that were started again after a fatal error: {loops.restarts}")
         check(all(aborted.values()), "a stage has no aborted records, so its readers had none to skip")
 
 
