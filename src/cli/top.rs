@@ -268,7 +268,7 @@ impl Top {
                 }
             }),
             Section::Lag => read(&mut self.lag, rows, |row, group| {
-                row.group.clone_from(group)
+                row.group.clone_from(group);
             }),
             Section::ClientMetrics => read(&mut self.client_metrics, rows, |_, _| {}),
         }
