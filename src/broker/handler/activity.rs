@@ -17,7 +17,7 @@ use crate::wire::error_code::ErrorCode;
 const ROW_BYTES_MAX: usize = i16::MAX as usize;
 
 const METRICS_IN_ROW: usize = 16;
-/// Leaders are asked one after another, so the ages of records of one moment differ a little.
+/// Leaders answer at different moments, so the ages of equally old records differ a little.
 const SAME_AGE_MS: u64 = 1000;
 
 /// Entries are named after their topic, group or client id. `names` are the ones that are wanted; none means all.
