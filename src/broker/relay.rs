@@ -39,7 +39,7 @@ pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
     broker.aside.run(work).await.flatten().unwrap_or_default()
 }
 
-/// There is no connection that could be made to wait, so a Produce is refused until its user's debt is paid.
+/// There is no connection that could be made to wait, so a Produce is refused while its user is over quota.
 fn is_over_produce_quota(broker: &Broker, connection: &ConnectionContext, frame: &[u8]) -> bool {
     RequestHeader::decode(&mut Reader::new(frame)).is_ok_and(|header| {
         let meter = Meter {

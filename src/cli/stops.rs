@@ -4,7 +4,7 @@ use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// From its creation on, its signals do not end the process any more.
+/// Catches the signals, so that they no longer end the process.
 pub(super) struct Stops {
     interrupt: Signal,
     terminate: Option<Signal>,

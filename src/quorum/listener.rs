@@ -173,7 +173,7 @@ impl Service for Visit {
             PrivateApi::Relay => {
                 frame.advance(start);
                 match self.calls().map(|calls| calls.relay(frame)) {
-                    // Many users share the connection.
+                    // A command sends several requests at once: they are worked on side by side.
                     Some(answered) => {
                         Reply::waiting(async move { answer(correlation_id, &answered.await) })
                     }
