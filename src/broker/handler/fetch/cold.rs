@@ -9,6 +9,7 @@ use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use ottla_storage::FileRange;
+use rustix::fs::sendfile;
 use tokio::sync::{Semaphore, oneshot};
 
 use super::Admitted;
@@ -16,11 +17,10 @@ use super::read::{self, Reading};
 use crate::broker::context::Context;
 
 /// Fetches that are expected to be cold after one that was: more than one read-ahead serves. Loading records that are cached
-/// triples their cost, so a few evicted pages must not keep a fast reader on this path.
+/// costs a thread for nothing, so a few evicted pages must not keep a fast reader on this path.
 const EXPECTED_COUNT: u8 = 32;
 /// After this time the core reads for itself: a disk that hangs is noticed by the core that it stops (see `vouch`).
 const PATIENCE: Duration = Duration::from_secs(1);
-const CHUNK_BYTES: usize = 64 << 10;
 
 /// Threads that wait for disks at once.
 static LOADERS: Semaphore = Semaphore::const_new(64);
@@ -67,7 +67,9 @@ pub(super) async fn load(cx: &Context, admitted: Admitted) {
     let _ = std::thread::Builder::new()
         .name("cold-read".to_owned())
         .spawn(move || {
-            ranges(&read::read(&admitted)).for_each(read_through);
+            if let Ok(null) = File::options().write(true).open("/dev/null") {
+                ranges(&read::read(&admitted)).for_each(|range| read_through(range, &null));
+            }
             drop(permit);
             let _ = done.send(has_read_from_disk());
         });
@@ -76,12 +78,16 @@ pub(super) async fn load(cx: &Context, admitted: Admitted) {
     }
 }
 
-fn read_through(range: &FileRange) {
-    let Some(file) = range.file() else { return };
-    let mut chunk = vec![0; CHUNK_BYTES];
-    for skip in (0..range.len()).step_by(CHUNK_BYTES) {
-        // Whoever sends the range meets the error again.
-        if file.read_at(&mut chunk, range.position() + skip).is_err() {
+/// Waits until the range is in the page cache. Sending it to `/dev/null` does that without a copy.
+fn read_through(range: &FileRange, null: &File) {
+    let Some(file) = range.file().and_then(|file| file.fd()) else {
+        return;
+    };
+    let mut position = range.position();
+    let end = position + range.len();
+    while let Ok(count @ 1..) = usize::try_from(end - position) {
+        // Whoever sends the range meets an error again.
+        if !matches!(sendfile(null, file, Some(&mut position), count), Ok(1..)) {
             return;
         }
     }
