@@ -19,10 +19,13 @@ use std::time::Duration;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 
 use crate::config::{ConsoleMode, HttpConfig};
 use crate::console::Console;
@@ -143,9 +146,10 @@ async fn serve(socket: TcpStream, peer: SocketAddr, routes: Arc<Routes>) {
     let Some(encryption) = &policy.encryption else {
         return answer(socket, &client, &routes).await;
     };
-    let accepted = tokio::time::timeout(HEAD_WITHIN, policy.aside(encryption.accept(socket))).await;
+    let accepting = TlsAcceptor::from(encryption.config()).accept(socket);
+    let accepted = tokio::time::timeout(HEAD_WITHIN, policy.aside(accepting)).await;
     let reason = match accepted {
-        Ok(Some(Ok(stream))) => match encryption.principal(&stream) {
+        Ok(Some(Ok(stream))) => match encryption.principal(certificate(&stream)) {
             Ok(certified) => {
                 client.certified = certified;
                 return answer(stream, &client, &routes).await;
@@ -159,6 +163,10 @@ async fn serve(socket: TcpStream, peer: SocketAddr, routes: Arc<Routes>) {
         _ => return,
     };
     tracing::warn!(%peer, reason, "authentication failed over HTTP");
+}
+
+fn certificate(stream: &TlsStream<TcpStream>) -> Option<&CertificateDer<'static>> {
+    stream.get_ref().1.peer_certificates()?.first()
 }
 
 async fn answer(socket: impl AsyncRead + AsyncWrite + Unpin, client: &Client, routes: &Routes) {

@@ -21,6 +21,7 @@ mod session;
 mod stopwatch;
 mod strangers;
 mod stream;
+mod tls;
 
 pub use by_ip::{ConnectionQuota, ConnectionRules};
 pub use connection::ConnectionLimits;

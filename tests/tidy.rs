@@ -168,6 +168,7 @@ const PURE: &[&str] = &[
     "src/security/messages.rs",
     "src/security/scram",
     "src/security/subject",
+    "src/security/tls/",
     "src/security/token",
     "src/replica/core",
     "src/console/commands.rs",

@@ -18,8 +18,10 @@ use super::buffer::SMALL;
 use super::connection::End;
 use super::session::Session;
 use super::strangers::{Place, Strangers};
-use super::stream::{ReadAhead, Stream};
+use super::stream::Stream;
+use super::tls::TlsStream;
 use crate::broker::reply::{CloseReason, Reply, Service};
+use crate::security::tls::handshake::Handshake;
 use crate::security::users::Refusal;
 use crate::security::{Policy, principal, tls};
 use crate::wire::frame;
@@ -117,20 +119,19 @@ impl Admission {
             return Ok((Stream::Plain(socket), None));
         }
         // A plain client is left to rustls as well: its alert is what makes clients suggest `security.protocol`.
-        let accepted = self
-            .policy
-            .aside(encryption.accept(ReadAhead::new(socket)))
-            .await;
-        let stream = accepted.ok_or(End::Stopping)?;
-        let stream = stream.map_err(|error| refused(format!("TLS: {}", tls::explain(&error))))?;
+        let config = encryption.config();
+        let accepting = TlsStream::establish(socket, || Handshake::server(config));
+        let accepted = self.policy.aside(accepting).await.ok_or(End::Stopping)?;
+        let (stream, certificate) =
+            accepted.map_err(|error| refused(format!("TLS: {}", tls::explain(&error))))?;
         // With SASL the login names the user, whatever the certificate says.
         let certified = if self.policy.requires_login {
             Ok(None)
         } else {
-            encryption.principal(&stream)
+            encryption.principal(certificate.as_ref())
         };
         Ok((
-            Stream::tls(stream),
+            Stream::Tls(stream),
             certified.map_err(CloseReason::Refused)?,
         ))
     }

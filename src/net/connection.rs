@@ -523,8 +523,9 @@ impl<S: Service> Connection<S> {
             if self.stream.poll_write_ready(cx)?.is_pending() {
                 return Ok(Poll::Pending);
             }
-            match self.output.write(&mut self.stream, cx)? {
+            match self.output.write(&mut self.stream)? {
                 Progress::Blocked => {}
+                Progress::Done if self.stream.has_unsent() => self.active = Instant::now(),
                 progress => {
                     self.active = Instant::now();
                     return Ok(Poll::Ready(progress));

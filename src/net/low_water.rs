@@ -14,8 +14,8 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
-/// The longest TLS record. So much of what is missing may be with rustls already, in a record that is incomplete.
-const RECORD_MAX: usize = 5 + (16 << 10) + 2048;
+use crate::security::tls::records::RECORD_MAX;
+
 /// What is read at once should still be in the processor's cache.
 const MARK_MAX: usize = 256 << 10;
 const PATIENCE: Duration = Duration::from_millis(20);
@@ -37,6 +37,7 @@ impl LowWater {
         missing: usize,
         cx: &mut Context<'_>,
     ) -> io::Result<()> {
+        // Some of what is missing may have been received already, in a record that is incomplete.
         let wanted = missing.saturating_sub(RECORD_MAX).min(MARK_MAX);
         let mark = if wanted < RECORD_MAX {
             self.waiting = None;

@@ -6,12 +6,11 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
-use std::task::Context;
 
 use bytes::{Buf, Bytes};
 
-use super::sendfile;
 use super::stream::Stream;
+use super::{sendfile, tls};
 use crate::broker::reply::{FileSlice, Holding, Response};
 use crate::wire::writer::Piece;
 
@@ -19,8 +18,6 @@ use crate::wire::writer::Piece;
 const SLICES_MAX: usize = 32;
 /// What one turn writes.
 const TURN_BYTES: u64 = 1 << 20;
-/// What is read of a file at once for TLS: it stays in the processor's cache until it is encrypted.
-const TLS_PIECE_BYTES: u32 = 64 << 10;
 
 #[derive(Debug)]
 enum Item {
@@ -91,11 +88,7 @@ impl Output {
     }
 
     /// Writes until the socket is full, nothing is left, or the turn's bytes are spent.
-    pub(super) fn write(
-        &mut self,
-        stream: &mut Stream,
-        cx: &mut Context<'_>,
-    ) -> io::Result<Progress> {
+    pub(super) fn write(&mut self, stream: &mut Stream) -> io::Result<Progress> {
         let mut turn = TURN_BYTES;
         loop {
             self.drop_finished();
@@ -109,7 +102,7 @@ impl Output {
                 }
                 (Some(_), socket) => self.load(socket.is_some()).and_then(|()| {
                     let before = self.size;
-                    let written = self.write_bytes(stream, cx);
+                    let written = self.write_bytes(stream);
                     let count = u64::try_from(before - self.size).unwrap_or(u64::MAX);
                     turn = turn.saturating_sub(count);
                     written
@@ -144,7 +137,7 @@ impl Output {
         let (piece, most) = if is_plain {
             (sendfile::CHUNK_MAX, TURN_BYTES)
         } else {
-            (TLS_PIECE_BYTES, TLS_PIECE_BYTES.into())
+            (tls::PIECE_BYTES, tls::PIECE_BYTES.into())
         };
         let mut index = 0;
         let mut loaded = 0;
@@ -175,7 +168,7 @@ impl Output {
         Ok(())
     }
 
-    fn write_bytes(&mut self, stream: &mut Stream, cx: &mut Context<'_>) -> io::Result<()> {
+    fn write_bytes(&mut self, stream: &mut Stream) -> io::Result<()> {
         let mut slices = [IoSlice::new(&[]); SLICES_MAX];
         let mut count = 0;
         let mut file_follows = false;
@@ -194,7 +187,7 @@ impl Output {
             }
         }
         let filled = slices.get(..count).unwrap_or_default();
-        let written = stream.try_write(cx, filled, file_follows)?;
+        let written = stream.try_write(filled, file_follows)?;
         self.advance(written);
         Ok(())
     }

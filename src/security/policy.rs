@@ -1,13 +1,11 @@
 //! What one listener asks of a connection before it serves it.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
+use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
 
 use super::subject::{MappingRules, distinguished_name};
 use super::tls::ServerTls;
@@ -23,25 +21,20 @@ pub struct Encryption {
 }
 
 impl Encryption {
-    /// The handshake, which may run on any thread.
-    pub fn accept<S: AsyncRead + AsyncWrite + Unpin>(
-        &self,
-        socket: S,
-    ) -> impl Future<Output = io::Result<TlsStream<S>>> + use<S> {
-        TlsAcceptor::from(self.tls.current()).accept(socket)
+    /// For the next connection's handshake.
+    pub fn config(&self) -> Arc<ServerConfig> {
+        self.tls.current()
     }
 
     /// The principal of the client's certificate; `None` if it showed none.
     ///
     /// # Errors
     /// No mapping rule matches the certificate's subject.
-    pub fn principal<S>(&self, stream: &TlsStream<S>) -> Result<Option<Arc<str>>, Refusal> {
-        let Some(certificate) = stream
-            .get_ref()
-            .1
-            .peer_certificates()
-            .and_then(<[_]>::first)
-        else {
+    pub fn principal(
+        &self,
+        certificate: Option<&CertificateDer<'_>>,
+    ) -> Result<Option<Arc<str>>, Refusal> {
+        let Some(certificate) = certificate else {
             return Ok(None);
         };
         let subject = distinguished_name(certificate);

@@ -4,6 +4,10 @@
 //! - Files that don't work (a new certificate whose key is not there yet) leave the last good ones in use.
 //! - Sessions are not resumed: every connection shows a certificate that is valid and trusted now.
 
+pub mod handshake;
+mod keys;
+pub mod records;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -149,6 +153,7 @@ fn server(
     let mut server = builder.with_cert_resolver(identity(config, stored, &provider, expired)?);
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
+    server.enable_secret_extraction = true;
     Ok(server)
 }
 
@@ -170,6 +175,7 @@ fn client(
         builder.with_client_cert_resolver(identity(config, stored, &provider, expired)?)
     };
     client.resumption = rustls::client::Resumption::disabled();
+    client.enable_secret_extraction = true;
     Ok(client)
 }
 

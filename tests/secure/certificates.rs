@@ -135,6 +135,20 @@ fn records_of_every_size_come_back_through_tls_as_they_were() {
     assert!(consume(&mut client, "t") == values);
 }
 
+/// Java does so after 128 GiB.
+#[test]
+fn a_client_that_asks_for_new_keys_is_served_on() {
+    let lab = Lab::new();
+    let node = lab.start("SSL", &[]);
+    let mut client = Client::connect_with(node.address(), |socket| {
+        let mut stream = lab.authority.encrypt(socket, None);
+        stream.conn.complete_io(&mut stream.sock).unwrap();
+        stream.conn.refresh_traffic_keys().unwrap();
+        stream
+    });
+    assert!(is_served(&mut client) && is_served(&mut client));
+}
+
 #[test]
 fn a_client_with_the_wrong_protocol_is_named_in_the_log() {
     let lab = Lab::new();

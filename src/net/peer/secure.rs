@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use super::{PeerConnection, PeerError};
-use crate::net::stream::{ReadAhead, Stream};
+use crate::net::stream::Stream;
+use crate::net::tls::TlsStream;
 use crate::security::client::Login;
+use crate::security::tls::handshake::Handshake;
 use crate::security::tls::{self, ClientTls};
 use crate::wire::error_code::ErrorCode;
 use crate::wire::frame::encode_request;
@@ -31,9 +32,9 @@ pub(super) async fn encrypt(
     let name = host.to_owned().try_into();
     let name =
         name.map_err(|_| PeerError::Tls(format!("{host} is no name that a certificate can have")))?;
-    let connecting = TlsConnector::from(tls.current()).connect(name, ReadAhead::new(socket));
+    let connecting = TlsStream::establish(socket, || Handshake::client(tls.current(), name));
     match timeout(within, connecting).await {
-        Ok(Ok(stream)) => Ok(Stream::tls(stream)),
+        Ok(Ok((stream, _))) => Ok(Stream::Tls(stream)),
         Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
             Err(PeerError::Tls(tls::explain(&error)))
         }
