@@ -8,6 +8,12 @@ pub mod scram;
 pub mod subject;
 #[path = "../src/security/text.rs"]
 mod text;
+#[path = "../src/security/tls"]
+pub mod tls {
+    pub mod handshake;
+    mod keys;
+    pub mod records;
+}
 #[path = "../src/security/token.rs"]
 pub mod token;
 #[path = "../src/security/trust.rs"]

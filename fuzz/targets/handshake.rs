@@ -1,16 +1,17 @@
 //! The TLS handshake of a listener that asks for certificates: no bytes panic, and none get through it.
 //!
-//! The input's first byte chooses the version; the rest changes bytes of a real client's messages on their way. That client has a
-//! certificate which the server does not trust.
+//! The input's first byte chooses the version and the size of the packets; the rest changes bytes of a real client's messages on their
+//! way. That client has a certificate which the server does not trust.
 #![no_main]
 
 use std::sync::{Arc, LazyLock};
 
 use libfuzzer_sys::fuzz_target;
+use ottla::security::tls::handshake::Handshake;
 use ottla::security::trust::{ClientTrust, provider};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig};
 
 static CONFIGS: LazyLock<(Arc<ServerConfig>, [Arc<ClientConfig>; 2])> = LazyLock::new(|| {
     let [ours, theirs] =
@@ -44,7 +45,7 @@ fuzz_target!(|input: &[u8]| {
         return;
     };
     let (server, clients) = &*CONFIGS;
-    let mut server = ServerConnection::new(server.clone()).unwrap();
+    let mut server = Handshake::server(server.clone()).unwrap();
     let client = clients[usize::from(version % 2)].clone();
     let mut client = ClientConnection::new(client, "node".try_into().unwrap()).unwrap();
     for round in 0..2 {
@@ -62,13 +63,13 @@ fuzz_target!(|input: &[u8]| {
                 *place = *byte;
             }
         }
-        if server.read_tls(&mut &sent[..]).is_err() || server.process_new_packets().is_err() {
-            return;
-        }
-        assert!(server.is_handshaking());
         let mut answered = Vec::new();
-        while server.wants_write() {
-            server.write_tls(&mut answered).unwrap();
+        for piece in sent.chunks(usize::from(version / 2) * 8 + 3) {
+            server.received().extend_from_slice(piece);
+            match server.advance(&mut answered) {
+                Ok(is_complete) => assert!(!is_complete),
+                Err(_) => return,
+            }
         }
         if client.read_tls(&mut &answered[..]).is_err() || client.process_new_packets().is_err() {
             return;
