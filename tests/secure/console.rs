@@ -1,16 +1,19 @@
 //! Who may do what through the console's API. `tests/show/console-2` tries the pages in a browser.
 
-use std::io::{Read as _, Write as _};
-
 use base64::Engine as _;
 use ottla_jepsen::launch::NodeProcess;
 use serde_json::{Value, json};
 
+use crate::client::Transport;
 use crate::{AUTHORIZER, Lab, PASSWORD, http_socket};
 
 /// The status and the JSON of a call with one more header.
 fn post(node: &NodeProcess, call: &str, header: &str, body: &Value) -> (u16, Value) {
-    let (mut socket, body) = (http_socket(node), body.to_string());
+    post_over(http_socket(node), call, header, body)
+}
+
+fn post_over(mut socket: impl Transport, call: &str, header: &str, body: &Value) -> (u16, Value) {
+    let body = body.to_string();
     let head = format!(
         "Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}\r\n{header}",
         body.len()
@@ -98,6 +101,32 @@ fn a_user_does_what_the_acls_allow_until_the_password_changes() {
     assert_eq!(post(&node, "run", &bob, &list).0, 401);
     post(&node, "logout", &admin, &json!({}));
     assert_eq!(post(&node, "run", &admin, &list).0, 401);
+}
+
+/// Listeners with SASL ignore `ssl.client.auth`, and yet a certificate that it asked for signed in to the console.
+#[test]
+fn a_certificate_signs_in_only_if_the_http_listener_itself_asks_for_one() {
+    for (setting, expected) in [
+        ("ssl.client.auth=requested", (401, None)),
+        (
+            "listener.name.http.ssl.client.auth=requested",
+            (200, Some("User:CN=alice")),
+        ),
+    ] {
+        let lab = Lab::new();
+        let node = lab.start("SASL_SSL", &["http.listener=https://127.0.0.1:0", setting]);
+        let alice = lab.authority.issue("alice");
+        let [with, without] = [Some(&alice), None].map(|identity| {
+            let socket = lab.authority.encrypt(http_socket(&node), identity);
+            post_over(socket, "user", "Origin: https://localhost", &json!({}))
+        });
+        assert_eq!(
+            (with.0, with.1["principal"].as_str()),
+            expected,
+            "{setting}"
+        );
+        assert_eq!(without.0, 401, "{setting}");
+    }
 }
 
 #[test]
