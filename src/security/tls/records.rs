@@ -25,8 +25,10 @@ const PLAINTEXT_MAX: usize = 16 << 10;
 pub const RECORD_MAX: usize = HEADER_BYTES + PLAINTEXT_MAX + 2048;
 /// What is kept of a handshake message that is incomplete, as in rustls.
 pub(super) const HANDSHAKE_BYTES_MAX: usize = 64 << 10;
-/// Records in a row that carry no data. A peer that sends more only wants the node to work.
-const EMPTY_RECORDS_MAX: u8 = 32;
+/// How many records without data may follow one with data: more would only make the node work.
+const CONTROL_RECORDS: u16 = 32;
+/// Each record that is written allows one more, up to this many: Java asks for new keys as it reads a long answer.
+const CONTROL_RECORDS_MAX: u16 = 4096;
 /// The levels of an alert.
 const WARNING: u8 = 1;
 const FATAL: u8 = 2;
@@ -47,7 +49,7 @@ pub struct Records {
     trailer: usize,
     /// The beginning of a handshake message that spans records.
     message: Vec<u8>,
-    empty_records: u8,
+    control_records_left: u16,
     has_peer_closed: bool,
     /// The peer has asked for a new write key. All its requests until the next write get one answer.
     is_update_requested: bool,
@@ -66,7 +68,7 @@ impl Records {
             plaintext: 0,
             trailer: 0,
             message: Vec::new(),
-            empty_records: 0,
+            control_records_left: CONTROL_RECORDS,
             has_peer_closed: false,
             is_update_requested: false,
             unsent: VecDeque::new(),
@@ -142,7 +144,7 @@ impl Records {
             let start = content.as_ptr().addr() - front;
             (self.plaintext, self.trailer) = (content.len(), size - start - content.len());
             self.received.advance(start);
-            self.empty_records = 0;
+            self.control_records_left = self.control_records_left.max(CONTROL_RECORDS);
             return Ok(true);
         }
         let content = content.to_vec();
@@ -151,14 +153,15 @@ impl Records {
     }
 
     fn take_control_record(&mut self, kind: ContentType, content: &[u8]) -> Result<(), Error> {
-        self.empty_records += 1;
-        if self.empty_records > EMPTY_RECORDS_MAX {
-            return Err(PeerMisbehaved::TooManyEmptyFragments.into());
-        }
+        let left = self.control_records_left.checked_sub(1);
+        self.control_records_left = left.ok_or(PeerMisbehaved::TooManyEmptyFragments)?;
         match (kind, content) {
             (ContentType::ApplicationData, _) => Ok(()),
             (ContentType::Alert, [level, description]) => {
                 self.take_alert(*level, (*description).into())
+            }
+            (ContentType::Handshake, _) if !self.keys.is_tls13() => {
+                Err(PeerMisbehaved::TooManyRenegotiationRequests.into())
             }
             (ContentType::Handshake, [_, ..]) => self.take_handshake(content),
             _ => Err(Error::InappropriateMessage {
@@ -189,7 +192,7 @@ impl Records {
             let size = usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low);
             let is_expected = kind == HandshakeType::KeyUpdate
                 || (kind == HandshakeType::NewSessionTicket && self.is_client);
-            if !is_expected || !self.keys.is_tls13() {
+            if !is_expected {
                 return Err(Error::InappropriateHandshakeMessage {
                     expect_types: vec![HandshakeType::KeyUpdate],
                     got_type: kind,
@@ -257,6 +260,7 @@ impl Records {
             self.keys.update_write_key()?;
             self.is_update_requested = false;
         }
+        self.control_records_left = CONTROL_RECORDS_MAX.min(self.control_records_left + 1);
         self.queue(ContentType::ApplicationData, content)
     }
 
@@ -315,6 +319,9 @@ impl Records {
 const fn alert_for(error: &Error) -> Option<AlertDescription> {
     Some(match error {
         Error::AlertReceived(_) => return None,
+        Error::PeerMisbehaved(PeerMisbehaved::TooManyRenegotiationRequests) => {
+            AlertDescription::NoRenegotiation
+        }
         Error::DecryptError => AlertDescription::BadRecordMac,
         Error::PeerSentOversizedRecord => AlertDescription::RecordOverflow,
         Error::InvalidMessage(InvalidMessage::InvalidKeyUpdate) => {

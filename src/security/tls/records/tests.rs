@@ -305,6 +305,22 @@ fn requests_for_a_new_key_get_one_answer_before_the_next_data() {
     }
 }
 
+/// A Java consumer with a low `jdk.tls.keyLimits` lost its connection in each long fetch: its requests for new keys were
+/// counted as if nothing had been sent between them.
+#[test]
+fn a_peer_may_ask_for_new_keys_as_often_as_it_reads() {
+    let (mut ours, mut peer) = connect(tls13());
+    let mut requests = Vec::new();
+    for _ in 0..200 {
+        peer.receive(&send(&mut ours, b"part of an answer"))
+            .unwrap();
+        peer.0.refresh_traffic_keys().unwrap();
+        requests.extend(peer.send(&[]));
+    }
+    requests.extend(peer.send(b"next request"));
+    assert_eq!(receive(&mut ours, &requests), b"next request");
+}
+
 #[test]
 fn no_key_encrypts_more_records_than_its_cipher_allows() {
     let (mut client, mut server) = pair(short_lived(tls13()));
@@ -437,15 +453,12 @@ fn records_without_data_are_taken_only_as_the_protocol_has_them() {
         (to_server(new, ticket), "InappropriateHandshake"),
         (
             to_server(old, &[(Message, &[1, 0, 0, 50])]),
-            "InappropriateHandshake",
+            "Renegotiation",
         ),
-        (
-            to_client(old, &[(Message, &[0, 0, 0, 0])]),
-            "InappropriateHandshake",
-        ),
+        (to_client(old, &[(Message, &[0, 0, 0, 0])]), "Renegotiation"),
         (
             to_server(old, &[(Message, &[24, 0, 0, 1, 0])]),
-            "InappropriateHandshake",
+            "Renegotiation",
         ),
         (
             to_server(new, &[(Message, &[24, 0, 0, 1, 2])]),
