@@ -90,7 +90,9 @@ impl End {
                 reason,
                 CloseReason::UnacknowledgedProduceFailed | CloseReason::SessionEnded
             ),
-            Self::Left | Self::Stopping | Self::Idle | Self::Socket(_) => false,
+            // An error of TLS.
+            Self::Socket(error) => error.kind() == io::ErrorKind::InvalidData,
+            Self::Left | Self::Stopping | Self::Idle => false,
         }
     }
 

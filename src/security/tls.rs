@@ -279,7 +279,7 @@ fn trusted(
 
 /// Why a handshake failed, with the way out where rustls's words do not give it.
 pub fn explain(error: &std::io::Error) -> String {
-    const HINTS: [(&str, &str); 6] = [
+    const HINTS: [(&str, &str); 9] = [
         (
             "UnknownIssuer",
             "the certificate is not signed by an authority in the trust store",
@@ -301,6 +301,18 @@ pub fn explain(error: &std::io::Error) -> String {
             "the certificate's subjectAltName must name the host",
         ),
         ("InvalidContentType", "the other side does not speak TLS"),
+        (
+            "SignatureAlgorithmsExtensionRequired",
+            "the other side offers only TLS 1.1 or older",
+        ),
+        (
+            "alert: UnknownCA",
+            "the other side does not trust the certificate that it was shown",
+        ),
+        (
+            "alert: CertificateUnknown",
+            "the other side does not accept the certificate that it was shown",
+        ),
     ];
     let text = error.to_string();
     match HINTS.iter().find(|(sign, _)| text.contains(sign)) {

@@ -1,5 +1,6 @@
 //! TLS: who gets in with which certificate, new files, and records through it.
 
+use std::io::Write as _;
 use std::net::TcpStream;
 
 use ottla::wire::error_code::ErrorCode;
@@ -147,6 +148,17 @@ fn a_client_that_asks_for_new_keys_is_served_on() {
         stream
     });
     assert!(is_served(&mut client) && is_served(&mut client));
+}
+
+#[test]
+fn a_damaged_record_is_named_in_the_log() {
+    let lab = Lab::new();
+    let node = lab.start("SSL", &[]);
+    let socket = TcpStream::connect(node.address()).unwrap();
+    let mut stream = lab.authority.encrypt(socket, None);
+    stream.conn.complete_io(&mut stream.sock).unwrap();
+    stream.sock.write_all(&[23, 3, 3, 0, 1, 0]).unwrap();
+    assert_says(&node, &["closed a connection", "cannot decrypt"]);
 }
 
 #[test]

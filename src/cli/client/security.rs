@@ -144,6 +144,6 @@ pub(crate) fn tls_way_out(reason: &str) -> &'static str {
     } else if reason.contains("not valid for name") {
         "connect by a name that the certificate has"
     } else {
-        "--tls-ca names the certificate that has signed the node's"
+        "give --tls-ca the node's certificate, or the one that has signed it"
     }
 }
