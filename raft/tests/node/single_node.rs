@@ -1,18 +1,12 @@
 //! A quorum of one: it elects itself at once, keeps what it acknowledged, and says what went wrong.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a test fails by panicking"
-)]
-
-mod common;
-
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::{CLUSTER, DIRECTORY, NODE, begin, config, lead, members, open, runtime, try_start};
+use crate::common::{
+    CLUSTER, DIRECTORY, NODE, begin, config, lead, members, open, runtime, try_start,
+};
 use ottla_jepsen::disk::SimDisk;
 use ottla_raft::fs::StdFs;
 use ottla_raft::{InitializeError, IoMode, ProposeError, RaftConfig, StartError};
@@ -251,8 +245,9 @@ fn a_state_machine_that_refuses_its_snapshot_stops_the_start() {
         raft.shutdown().await;
         let fs = Arc::new(disk.mount());
         let dir = PathBuf::from("/q");
-        let transport = Arc::new(common::Nobody);
-        let started = ottla_raft::Raft::start(config(), fs, dir, transport, common::Picky).await;
+        let transport = Arc::new(crate::common::Nobody);
+        let started =
+            ottla_raft::Raft::start(config(), fs, dir, transport, crate::common::Picky).await;
         assert!(matches!(started, Err(StartError::Restore { .. })));
     });
 }

@@ -1,7 +1,5 @@
 //! A quorum of one on a disk in memory, whose state is the list of its commands.
 
-#![allow(dead_code, reason = "each test target uses its own part")]
-
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::{Path, PathBuf};

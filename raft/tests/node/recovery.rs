@@ -1,17 +1,9 @@
 //! What a node finds after its disk was cut, torn or damaged: a prefix with all that was synced, or
 //! a refusal to start. Never a panic, never another history.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a test fails by panicking"
-)]
-
-mod common;
-
 use std::path::Path;
 
-use common::{FIRST_SEGMENT, Journal, begin, config, lead, open, runtime, segment};
+use crate::common::{FIRST_SEGMENT, Journal, begin, config, lead, open, runtime, segment};
 use ottla_jepsen::disk::SimDisk;
 use ottla_jepsen::rng::Rng;
 use ottla_raft::inspect::{self, Item, Payload};

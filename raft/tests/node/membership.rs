@@ -1,19 +1,11 @@
 //! Who belongs to a quorum, and who may speak: learners, voters, and disks that were swapped.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a test fails by panicking"
-)]
-
-mod common;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use common::{Journal, config, runtime};
+use crate::common::{Journal, config, runtime};
 use ottla_jepsen::disk::SimDisk;
 use ottla_raft::{
     CallClass, CallFuture, ClusterId, DirectoryId, Member, MembershipError, NodeId, Peer,

@@ -1,0 +1,12 @@
+//! Nodes driven step by step. They share one test binary because each binary compiles openraft's generic code again.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test fails by panicking"
+)]
+
+mod common;
+mod membership;
+mod recovery;
+mod single_node;
