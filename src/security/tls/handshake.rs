@@ -5,19 +5,22 @@
 use std::sync::Arc;
 
 use bytes::{Buf as _, BytesMut};
-use rustls::client::UnbufferedClientConnection;
+use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::UnbufferedServerConnection;
+use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
 use rustls::unbuffered::{
     ConnectionState, EncodeError, EncodeTlsData, UnbufferedConnectionCommon, UnbufferedStatus,
 };
 use rustls::{ClientConfig, CommonState, Error, InvalidMessage, ServerConfig};
 
 use super::keys::Keys;
-use super::records::{HANDSHAKE_BYTES_MAX, HEADER_BYTES, Records, record_size};
+use super::records::{HANDSHAKE_BYTES_MAX, HEADER_BYTES, Records, Role, record_size};
 
 /// The content type of every encrypted record of TLS 1.3.
 const APPLICATION_DATA: u8 = 23;
+
+type Client = UnbufferedConnectionCommon<ClientConnectionData>;
+type Server = UnbufferedConnectionCommon<ServerConnectionData>;
 
 /// The `process_tls_records` of a client or a server, for which rustls has no common trait.
 type Process<Data> = for<'c, 'i> fn(
@@ -73,12 +76,8 @@ impl Handshake {
     pub fn advance(&mut self, output: &mut Vec<u8>) -> Result<bool, Error> {
         let input = &mut self.input;
         match &mut self.side {
-            Side::Client(tls) => {
-                input.feed(tls, |tls, bytes| tls.process_tls_records(bytes), output)
-            }
-            Side::Server(tls) => {
-                input.feed(tls, |tls, bytes| tls.process_tls_records(bytes), output)
-            }
+            Side::Client(tls) => input.feed(tls, Client::process_tls_records, output),
+            Side::Server(tls) => input.feed(tls, Server::process_tls_records, output),
         }
     }
 
@@ -94,12 +93,17 @@ impl Handshake {
     /// # Errors
     /// The handshake is not complete.
     pub fn finish(self) -> Result<Records, Error> {
-        let is_client = matches!(self.side, Side::Client(_));
-        let keys = match self.side {
-            Side::Client(tls) => Keys::new(tls.dangerous_into_kernel_connection()?)?,
-            Side::Server(tls) => Keys::new(tls.dangerous_into_kernel_connection()?)?,
+        let (keys, role) = match self.side {
+            Side::Client(tls) => (
+                Keys::new(tls.dangerous_into_kernel_connection()?)?,
+                Role::Client,
+            ),
+            Side::Server(tls) => (
+                Keys::new(tls.dangerous_into_kernel_connection()?)?,
+                Role::Server,
+            ),
         };
-        Ok(Records::new(keys, is_client, self.input.received))
+        Ok(Records::new(keys, role, self.input.received))
     }
 }
 

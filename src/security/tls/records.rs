@@ -39,10 +39,16 @@ pub(super) fn record_size(bytes: &[u8]) -> Option<usize> {
     Some(HEADER_BYTES + usize::from(u16::from_be_bytes([high, low])))
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    Client,
+    Server,
+}
+
 /// Both directions of one connection.
 pub struct Records {
     keys: Keys,
-    is_client: bool,
+    role: Role,
     /// `plaintext` decrypted bytes, `trailer` more of their record, and then records as they came.
     received: BytesMut,
     plaintext: usize,
@@ -60,10 +66,10 @@ pub struct Records {
 }
 
 impl Records {
-    pub(super) fn new(keys: Keys, is_client: bool, received: BytesMut) -> Self {
+    pub(super) fn new(keys: Keys, role: Role, received: BytesMut) -> Self {
         Self {
             keys,
-            is_client,
+            role,
             received,
             plaintext: 0,
             trailer: 0,
@@ -191,7 +197,7 @@ impl Records {
             let kind = HandshakeType::from(kind);
             let size = usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low);
             let is_expected = kind == HandshakeType::KeyUpdate
-                || (kind == HandshakeType::NewSessionTicket && self.is_client);
+                || (kind == HandshakeType::NewSessionTicket && self.role == Role::Client);
             if !is_expected {
                 return Err(Error::InappropriateHandshakeMessage {
                     expect_types: vec![HandshakeType::KeyUpdate],

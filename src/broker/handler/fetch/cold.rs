@@ -8,7 +8,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-use ottla_storage::FileRange;
+use ottla_storage::{FileRange, fs};
 use rustix::fs::sendfile;
 use tokio::sync::{Semaphore, oneshot};
 
@@ -80,7 +80,7 @@ pub(super) async fn load(cx: &Context, admitted: Admitted) {
 
 /// Waits until the range is in the page cache. Sending it to `/dev/null` does that without a copy.
 fn read_through(range: &FileRange, null: &File) {
-    let Some(file) = range.file().and_then(|file| file.fd()) else {
+    let Some(file) = range.file().and_then(fs::File::fd) else {
         return;
     };
     let mut position = range.position();
