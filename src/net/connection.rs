@@ -90,7 +90,7 @@ impl End {
                 reason,
                 CloseReason::UnacknowledgedProduceFailed | CloseReason::SessionEnded
             ),
-            // An error of TLS.
+            // TLS errors have this kind.
             Self::Socket(error) => error.kind() == io::ErrorKind::InvalidData,
             Self::Left | Self::Stopping | Self::Idle => false,
         }
@@ -527,6 +527,7 @@ impl<S: Service> Connection<S> {
             }
             match self.output.write(&mut self.stream)? {
                 Progress::Blocked => {}
+                // TLS records still wait: the next pass registers for the socket to become writable.
                 Progress::Done if self.stream.has_unsent() => self.active = Instant::now(),
                 progress => {
                     self.active = Instant::now();

@@ -84,6 +84,7 @@ impl TlsStream {
     pub(super) fn poll_read_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.records.is_readable().map_err(|e| self.fail(e))? {
             let Poll::Ready(count) = self.poll_receive(cx)? else {
+                // Frees the read buffer, and keeps only the incomplete record.
                 let received = self.records.received();
                 *received = BytesMut::from(&received[..]);
                 return Poll::Pending;

@@ -43,7 +43,7 @@ pub struct Handshake {
 struct Input {
     /// rustls leaves a message here until all of its records have come.
     received: BytesMut,
-    /// Where the last record ends that rustls may see. It need not have come whole.
+    /// The end of the records that are passed to rustls. It lies beyond `received` while the last one is incomplete.
     shown: usize,
 }
 
@@ -119,7 +119,8 @@ impl Input {
                 Ok(false) => {}
                 Ok(true) if !tls.is_handshaking() => return Ok(true),
                 Ok(true) => match self.received.get(self.shown..).and_then(record_size) {
-                    // rustls skips early data anew with each record that it is shown, within a budget that only bytes use up.
+                    // Each call makes rustls rescan the early data that it has rejected. Its limit for that counts bytes, so
+                    // empty records would cost quadratic time.
                     Some(HEADER_BYTES) if self.received[self.shown] == APPLICATION_DATA => {
                         return Err(InvalidMessage::InvalidEmptyPayload.into());
                     }

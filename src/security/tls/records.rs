@@ -25,7 +25,7 @@ const PLAINTEXT_MAX: usize = 16 << 10;
 pub const RECORD_MAX: usize = HEADER_BYTES + PLAINTEXT_MAX + 2048;
 /// What is kept of a handshake message that is incomplete, as in rustls.
 pub(super) const HANDSHAKE_BYTES_MAX: usize = 64 << 10;
-/// How many records without data may follow one with data: more would only make the node work.
+/// Records without data (key updates, warnings, empty ones) that may come in a row. The limit stops a peer from wasting CPU.
 const CONTROL_RECORDS: u16 = 32;
 /// Each record that is written allows one more, up to this many: Java asks for new keys as it reads a long answer.
 const CONTROL_RECORDS_MAX: u16 = 4096;
@@ -49,7 +49,7 @@ pub(super) enum Role {
 pub struct Records {
     keys: Keys,
     role: Role,
-    /// `plaintext` decrypted bytes, `trailer` more of their record, and then records as they came.
+    /// In order: `plaintext` decrypted bytes, `trailer` bytes of their record's padding and tag, then encrypted records.
     received: BytesMut,
     plaintext: usize,
     trailer: usize,
@@ -300,7 +300,7 @@ impl Records {
     }
 
     fn queue_last_alert(&mut self, level: u8, description: AlertDescription) {
-        // It fails if there was one before.
+        // Fails if the connection is closed already: only the first alert is sent.
         let _ = self.queue(
             ContentType::Alert,
             [level, description.into()].as_slice().into(),
@@ -321,7 +321,7 @@ impl Records {
     }
 }
 
-/// What the peer is told of an error; nothing of its own alert.
+/// The alert to send for an error. An alert from the peer is not answered.
 const fn alert_for(error: &Error) -> Option<AlertDescription> {
     Some(match error {
         Error::AlertReceived(_) => return None,
