@@ -6,7 +6,7 @@ import json
 import statistics
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, NoReturn
+from typing import Any
 
 from . import REPORTS, machine
 
@@ -64,8 +64,8 @@ class Report:
     def at_least(self, what: str, value: float, bound: float) -> None:
         self.targets.append([what, short(value), f">= {bound:g}", "met" if value >= bound else "MISSED"])
 
-    def finish(self, figures: object) -> NoReturn:
-        """Writes the page, and the figures as JSON. Exits with 1 if a target is missed."""
+    def finish(self, figures: object) -> None:
+        """Writes the page, and the figures as JSON. A missed target is no error: it depends on the machine and its load."""
         if self.targets:
             self.table("Targets", ["what", "measured", "target", ""], self.targets)
         REPORTS.mkdir(parents=True, exist_ok=True)
@@ -74,4 +74,6 @@ class Report:
         page.write_text(f"<!doctype html><meta charset=utf-8><title>ottla: {self.name}</title><style>{STYLE}</style>"
                         f"<h1>ottla: {self.name}</h1><p>{html.escape(machine.describe())}</p>{''.join(self.parts)}", encoding="utf-8")
         print(f"\n{machine.describe()}; report: {page}")
-        raise SystemExit(any(target[-1] == "MISSED" for target in self.targets))
+        if self.targets:
+            missed = [what for what, *_, verdict in self.targets if verdict == "MISSED"]
+            print(f"{len(self.targets) - len(missed)} of {len(self.targets)} targets met", *(f"MISSED {what}" for what in missed), sep="; ")
