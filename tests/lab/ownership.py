@@ -1,4 +1,4 @@
-"""What a group promises, checked against what its members have said (lib/members.py) and what others have seen.
+"""What a group promises, checked against what its members have said (members.py) and what others have seen.
 
 - Each record that was produced is processed at least once.
 - No partition has two owners at once in one generation. An owner that the coordinator has given up hears of it late: it

@@ -7,8 +7,8 @@ import queue
 import subprocess
 import threading
 
-import records
-from broker import HERE, KIND, WORK
+from lab import CLIENTS, KIND, WORK, records
+from lab.install import PYTHON, RUST_DRIVER
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 READS = [f"consume {codec}" for codec in CODECS] + ["from offset", "by timestamp"]
@@ -84,18 +84,17 @@ ADMIN = ["metadata", "create topic", "create twice", "describe configs", "create
 
 
 def drivers():
-    python = str(WORK / "venv" / "bin" / "python")
+    python = str(PYTHON)
     jvm = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"]
-    source = HERE / "clients"
     return [
         Client("java", [*jvm, f"{WORK}/java/classes:{WORK}/java/libs/*", "ottla.interop.Driver"],
                ADMIN + WRITES + READS + STORES + GROUPS + GROUP_ADMIN + [
                    "list offsets max", "alter configs", "log dirs", "quorum", "broker configs", "group together", "group static",
                    "group delete offsets"]),
-        Client("librdkafka", [str(WORK / "rust" / "release" / "ottla-interop"), "driver", "--bootstrap"],
+        Client("librdkafka", [str(RUST_DRIVER), "driver", "--bootstrap"],
                ADMIN + WRITES + READS + STORES + GROUPS + ["legacy alter", "group together", "group static", "group list",
                                                           "group delete"]),
-        Client("confluent-py", [python, str(source / "python" / "confluent_driver.py")],
+        Client("confluent-py", [python, str(CLIENTS / "python" / "confluent_driver.py")],
                ADMIN + WRITES + READS + STORES + GROUPS + GROUP_ADMIN + [
                    "list offsets max", "alter configs", "legacy alter", "group together", "group static"]),
         Client("franz-go", [str(WORK / "go" / "interop"), "franz"],
@@ -109,12 +108,12 @@ def drivers():
                ADMIN + WRITES + READS + STORES + GROUPS + GROUP_ADMIN + [
                    "alter configs", "legacy alter", "log dirs", "group together", "group static", "group delete offsets"]),
         # kafka-python 3.0 refuses API keys that are newer than itself, as Kafka 4.4 has them.
-        Client("kafka-python", [python, str(source / "python" / "kafka_python_driver.py")],
+        Client("kafka-python", [python, str(CLIENTS / "python" / "kafka_python_driver.py")],
                ADMIN + WRITES + READS + STORES + GROUPS + GROUP_ADMIN + [
                    "list offsets max", "alter configs", "legacy alter", "log dirs", "quorum", "group together", "group static",
                    "group delete offsets", *(["api versions"] if KIND != "kafka" else [])],
                can=records.ALL - {"null_header", "null_both"}),
-        Client("kafkajs", ["node", str(source / "node" / "driver.js")],
+        Client("kafkajs", ["node", str(CLIENTS / "node" / "driver.js")],
                ADMIN + WRITES + STORES + GROUPS + GROUP_ADMIN + ["legacy alter"],
                can=records.ALL - {"null_header", "repeated_header"},
                env={"NODE_PATH": str(WORK / "node" / "node_modules")}),

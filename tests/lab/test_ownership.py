@@ -1,8 +1,8 @@
-"""Each promise of lib/ownership.py, kept and broken: what is broken is found, and nothing else."""
+"""Each promise of ownership.py, kept and broken: what is broken is found, and nothing else."""
 
 import unittest
 
-from ownership import History, violations
+from lab.ownership import History, violations
 
 PRODUCED = {(0, 0): "a", (0, 1): "b", (1, 0): "c"}
 

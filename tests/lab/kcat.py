@@ -7,8 +7,8 @@ import subprocess
 import time
 from pathlib import Path
 
-import records
-from clients import GROUPS, READS, WRITES, Client, Refused
+from lab import records
+from lab.clients import GROUPS, READS, WRITES, Client, Refused
 
 KEY = "|"  # Between key and value; no record has it.
 FORMAT = "%o %T %K %S\n%k\n%s\n%h\n"

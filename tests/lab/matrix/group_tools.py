@@ -4,12 +4,13 @@ import json
 import re
 import time
 
-import group_cells
-import records
-from cells import check, eventually, refusal, same
-from clients import Refused
-from group_cells import END, MIDDLE, joined, owned
-from tools import console_print, tool
+from lab import records
+from lab.clients import Refused
+from lab.matrix import group_cells
+from lab.matrix.cells import check, eventually, refusal, same
+from lab.matrix.group_cells import END, MIDDLE, joined, owned
+from lab.matrix.tool_cells import console_print
+from lab.tools import tool
 
 GROUPS, CONSOLE = "kafka-consumer-groups", "kafka-console-consumer"
 FORMATTERS = "org.apache.kafka.tools.consumer."

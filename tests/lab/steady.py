@@ -6,12 +6,13 @@ import threading
 import time
 from collections import Counter
 
-import wire
-from wire import Client, History, named, wait_for
+from lab import wire
+from lab.proof import wait_for
+from lab.wire import Client, History, named
 
 #: How long a request may take, and the time between two records of one partition.
 PATIENCE, PACE = 1.0, 0.02
-#: Another try finds the leader, or the replicas that lack: whatever else is answered fails the show.
+#: Another try finds the leader, or the replicas that lack: whatever else is answered fails the proof.
 RETRIABLE = {3, 5, 6, 7, 19, 20}
 
 

@@ -16,7 +16,7 @@ import json
 import signal
 import time
 
-from ownership import History
+from lab.ownership import History
 
 #: What the broker demands at least.
 SESSION_MS = 6000

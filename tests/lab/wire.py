@@ -1,23 +1,16 @@
-"""What the shows ask of nodes: a client that knows a node and a partition, and the words of `ottla` itself."""
+"""The Kafka protocol by hand: request frames, a client for one node, and helpers that run the `ottla` command."""
 
 import base64
 import json
 import socket
 import struct
 import subprocess
-import sys
 import time
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-for part in ("lib", "answers"):
-    sys.path.insert(0, str(HERE.parent / "interop" / part))
+from lab.batch import batch
+from lab.proof import PATIENCE
 
-from batch import batch  # noqa: E402
-from broker import receive  # noqa: E402
-from cluster import Reader, read_metadata  # noqa: E402
-
-PATIENCE = 60
 NONE, NOT_LEADER, TIMED_OUT, NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND = 0, 6, 7, 19, 20
 NAMES = {0: "success", 1: "OFFSET_OUT_OF_RANGE", 3: "UNKNOWN_TOPIC_OR_PARTITION", 5: "LEADER_NOT_AVAILABLE",
          6: "NOT_LEADER_OR_FOLLOWER", 7: "REQUEST_TIMED_OUT", 19: "NOT_ENOUGH_REPLICAS",
@@ -26,6 +19,108 @@ NAMES = {0: "success", 1: "OFFSET_OUT_OF_RANGE", 3: "UNKNOWN_TOPIC_OR_PARTITION"
 
 def named(code):
     return NAMES.get(code, f"error {code}")
+
+
+def header(key: int, version: int, correlation: int = 9, client_id: bytes | None = None) -> bytes:
+    """A request header. For a flexible version, the caller appends the tagged fields."""
+    return struct.pack(">hhih", key, version, correlation, -1 if client_id is None else len(client_id)) + (client_id or b"")
+
+
+def framed(request: bytes) -> bytes:
+    return struct.pack(">i", len(request)) + request
+
+
+def frame(key: int, version: int, body: bytes = b"", correlation: int = 9, client_id: bytes | None = None) -> bytes:
+    """A whole request, with its length in front."""
+    return framed(header(key, version, correlation, client_id) + body)
+
+
+def receive(connection: socket.socket, size: int) -> bytes:
+    data = b""
+    while len(data) < size:
+        more = connection.recv(size - len(data))
+        if not more:
+            raise EOFError
+        data += more
+    return data
+
+
+def response(connection: socket.socket) -> bytes:
+    """The next response, beginning with its correlation id."""
+    return receive(connection, struct.unpack(">i", receive(connection, 4))[0])
+
+
+def ask(node: int | tuple[str, int], key: int, version: int, body: bytes = b"") -> bytes | None:
+    """Sends one request to an address, or to a port of 127.0.0.1. Returns the body of the response, or None if there is none."""
+    try:
+        with socket.create_connection(("127.0.0.1", node) if isinstance(node, int) else node, timeout=2) as connection:
+            connection.sendall(frame(key, version, body, correlation=7))
+            answer = response(connection)
+    except (OSError, EOFError):
+        return None
+    return answer[4:] if answer[:4] == struct.pack(">i", 7) else None
+
+
+def api_versions(node: int | tuple[str, int]) -> dict[int, tuple[int, int]] | None:
+    """{api key: (lowest, highest)} as ApiVersions v0 tells it, or None if nothing answers."""
+    answer = ask(node, 18, 0)
+    if answer is None:
+        return None
+    error, count = struct.unpack_from(">hi", answer)
+    entries = (struct.unpack_from(">hhh", answer, 6 + 6 * i) for i in range(count))
+    return None if error else {key: (low, high) for key, low, high in entries}
+
+
+def metadata(node, topic):
+    """The body of a Metadata v1 answer behind its correlation id, or None."""
+    topics = struct.pack(">i", 1) + struct.pack(">h", len(topic)) + topic.encode() if topic else struct.pack(">i", 0)
+    return ask(node, 3, 1, topics)
+
+
+class Reader:
+    def __init__(self, data):
+        self.data, self.at = data, 0
+
+    def take(self, form):
+        values = struct.unpack_from(">" + form, self.data, self.at)
+        self.at += struct.calcsize(">" + form)
+        return values[0] if len(values) == 1 else values
+
+    def text(self):
+        size = self.take("h")
+        self.at += max(size, 0)
+        return self.data[self.at - max(size, 0):self.at].decode()
+
+    def numbers(self):
+        return [self.take("i") for _ in range(self.take("i"))]
+
+
+def read_metadata(data):
+    """(controller, {partition: leader}) of a Metadata v1 answer about at most one topic."""
+    reader = Reader(data)
+    for _ in range(reader.take("i")):
+        reader.take("i"), reader.text(), reader.take("i"), reader.text()
+    controller_id, leaders = reader.take("i"), {}
+    for _ in range(reader.take("i")):
+        reader.take("h"), reader.text(), reader.take("b")
+        for _ in range(reader.take("i")):
+            reader.take("h")
+            partition, leader = reader.take("ii")
+            reader.numbers(), reader.numbers()
+            leaders[partition] = leader
+    return controller_id, leaders
+
+
+def leader_at(node, topic, partition):
+    data = metadata(node, topic)
+    leader = read_metadata(data)[1].get(partition, -1) if data else -1
+    return leader if leader >= 0 else None
+
+
+def controller(node):
+    data = metadata(node, None)
+    found = read_metadata(data)[0] if data else -1
+    return found if found >= 0 else None
 
 
 class Client:
@@ -39,12 +134,10 @@ class Client:
         self.socket.close()
 
     def send(self, key, version, body):
-        request = struct.pack(">hhih", key, version, 9, -1) + body
-        self.socket.sendall(struct.pack(">i", len(request)) + request)
+        self.socket.sendall(frame(key, version, body))
 
     def answer(self):
-        data = receive(self.socket, struct.unpack(">i", receive(self.socket, 4))[0])
-        reader = Reader(data)
+        reader = Reader(response(self.socket))
         reader.take("i")
         return reader
 
@@ -259,17 +352,8 @@ def batches(binary, data, partition):
     return [(line["last_offset"], line["leader_epoch"], line["crc"]) for line in dump(binary, data, partition)]
 
 
-def wait_for(what, found, patience=PATIENCE, pause=0.05):
-    deadline = time.monotonic() + patience
-    while not (result := found()):
-        if time.monotonic() > deadline:
-            raise SystemExit(f"not in {patience} s: {what}")
-        time.sleep(pause)
-    return result
-
-
 class History:
-    """What one consumer has seen: an offset that shows another value than before is the end of the show."""
+    """What one consumer has seen: an offset that shows another value than before is the end of the proof."""
 
     def __init__(self, name):
         self.name, self.seen, self.next = name, {}, 0

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Real text through a broker that is killed: what was acknowledged is what the Java console consumer and kcat read.
 
 Two librdkafka producers (idempotent, acks=all; a third of the lines each with none, lz4 and zstd) write every line as
@@ -30,14 +29,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "lib"))
+from lab import KIND
+from lab.binaries import binary
+from lab.cluster import Cluster, broker
+from lab.install import RUST_RELEASE as PROGRAM
+from lab.tools import CLASSES, JVM
 
-from broker import KIND, WORK, Broker, binary  # noqa: E402
-from cluster import Cluster  # noqa: E402
-from tools import CLASSES, JVM  # noqa: E402
-
-PROGRAM = WORK / "rust" / "release" / "ottla-interop"
 PRODUCERS, PARTITIONS, TOPIC = 2, 8, "text"
 CODECS = "none,lz4,zstd"
 
@@ -68,12 +65,11 @@ def main():
 class Run:
     def __init__(self, options, work):
         self.options, self.work = options, work
-        broker = Broker if options.nodes == 1 else Cluster
-        self.broker = broker(work / "data", options.config)
+        self.broker = (broker if options.nodes == 1 else Cluster)(work / "data", options.config)
         self.producers = []
 
     def all(self):
-        corpus = subprocess.run([HERE / "corpus", str(self.options.mb)], check=True, stdout=subprocess.PIPE,
+        corpus = subprocess.run([sys.executable, "-m", "lab.text.corpus", str(self.options.mb)], check=True, stdout=subprocess.PIPE,
                                 text=True).stdout.strip()
         with open(corpus, "rb") as file:
             lines = sum(chunk.count(b"\n") for chunk in iter(lambda: file.read(1 << 20), b""))

@@ -1,19 +1,14 @@
-"""What the shows of groups share: a producer of numbered records, an observer of what is committed, members that settle."""
+"""What the proofs of groups share: a producer of numbered records, an observer of what is committed, members that settle."""
 
 import base64
-import sys
 import threading
 import time
-from pathlib import Path
 
-sys.dont_write_bytecode = True
-HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE))
-
-import wire  # noqa: E402
-from clients import drivers  # noqa: E402
-from members import UNTOLD, Member  # noqa: E402
-from wire import Client, named  # noqa: E402
+from lab import wire
+from lab.clients import drivers
+from lab.members import UNTOLD, Member
+from lab.proof import wait_for
+from lab.wire import Client, named
 
 #: The least that the broker lets a session be, so that a kill is noticed soon; no waiting for members that may come.
 CONFIG = ["group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=6000",
@@ -30,7 +25,7 @@ SETTLED_WITHIN = 40
 
 
 class Background:
-    """Something that runs beside the show until `stop`; what went wrong in it is raised there."""
+    """Something that runs beside the proof until `stop`; what went wrong in it is raised there."""
 
     def __init__(self):
         self.is_over, self.failed = threading.Event(), None
@@ -150,7 +145,7 @@ def kind(addresses, group):
     def ask():
         number = coordinator(addresses, group)
         return number is not None and listed(addresses[number - 1], group)
-    return wire.wait_for(f"what {group} is", ask)[1]
+    return wait_for(f"what {group} is", ask)[1]
 
 
 class Observer(Background):
@@ -179,7 +174,7 @@ class Observer(Background):
             now = self.latest()
             return any(now.get(p, -1) > max(before.get(p, -1), 0) for p in member.owned) and (
                 member.client.name in UNTOLD or member.count("committed") > told)
-        wire.wait_for(f"a commit of {member.name} that is acknowledged", is_acknowledged)
+        wait_for(f"a commit of {member.name} that is acknowledged", is_acknowledged)
 
 
 class Group:

@@ -1,11 +1,11 @@
-"""The operations on groups, as lib/cells.py has those on topics: what one client commits another finds."""
+"""The operations on groups, as cells.py has those on topics: what one client commits another finds."""
 
 import itertools
 import time
 
-import records
-from cells import check, eventually, refusal, same
-from members import Member
+from lab import records
+from lab.matrix.cells import check, eventually, refusal, same
+from lab.members import Member
 
 #: Where the first reader of a topic of 400 records stops.
 MIDDLE, END = 137, 400

@@ -6,11 +6,9 @@ import random
 import re
 import time
 
-import records
-import segments
-from broker import api_versions
-from clients import CODECS, Refused
-from cluster import leader_of
+from lab import records, segments
+from lab.clients import CODECS, Refused
+from lab.wire import api_versions, leader_at
 
 PARTITIONS = 3
 ACKS = ["0", "1", "all"]
@@ -61,7 +59,7 @@ class Suite:
         configs = {"retention.ms": "-1", **configs}
         client.ask("create_topic", topic=topic, partitions=partitions, replicas=self.replicas, configs=configs)
         for node in self.nodes:
-            led = lambda: leader_of(node.port, topic, partitions - 1) is not None
+            led = lambda: leader_at(node.port, topic, partitions - 1) is not None
             eventually(led, True, f"{node.bootstrap} knows {topic}")
 
     def produce(self, client, topic, partition, wanted, codec, acks, tag, idempotent=False):

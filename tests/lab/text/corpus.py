@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Makes a text of at least MB megabytes from the sources of Debian packages, and prints where it is: corpus MB
 
 The packages come by `apt-get source`, which checks them against Debian's signature, with lists of its own: the
@@ -12,7 +11,9 @@ import sys
 import tarfile
 from pathlib import Path
 
-WORK = Path(os.environ.get("INTEROP_WORK", Path(__file__).resolve().parent.parent / ".work")) / "text"
+import lab
+
+WORK = lab.WORK / "text"
 PACKAGES = ["git", "vim", "perl", "python3.11", "postgresql-15", "gdb", "qtbase-opensource-src"]
 SUITE = "deb-src http://deb.debian.org/debian bookworm main\n"
 LINE_MAX = 64 * 1024

@@ -43,7 +43,7 @@ class Network:
         return f"{self.prefix}.{number + 10}"
 
     def namespace(self, number):
-        return f"ottla-show-{self.tag}-{number}"
+        return f"ottla-lab-{self.tag}-{number}"
 
     def link(self, number):
         return f"os{self.tag}n{number}"

@@ -1,0 +1,192 @@
+"""Installs foreign clients and tools into tests/.work, each once per version. By hand: `tests/prove --install PART...`.
+
+Missing programs come from Debian's packages, and everything else comes from the registry of its language.
+"""
+
+import fcntl
+import hashlib
+import importlib.util
+import os
+import re
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+from lab import CLIENTS, ROOT, WORK
+from lab.proof import check, output, run
+
+VERSIONS = dict(re.findall(r"^(\w+)=(.*)$", (CLIENTS / "versions").read_text(), re.MULTILINE))
+#: The interpreter that has the Python clients.
+PYTHON = WORK / "venv/bin/python"
+#: The librdkafka program without optimisation, which compiles much faster and is enough for a driver.
+RUST_DRIVER = WORK / "rust-driver/debug/ottla-interop"
+#: The same program with optimisation. The benchmarks link against the librdkafka of this build.
+RUST_RELEASE = WORK / "rust/release/ottla-interop"
+#: The parts that `lab.clients.drivers` needs.
+DRIVERS = ("rust", "go", "java", "python", "node")
+
+
+@contextmanager
+def locked(name: str) -> Iterator[None]:
+    """Excludes other threads and other proofs."""
+    (WORK / "stamps").mkdir(parents=True, exist_ok=True)
+    with open(WORK / "stamps" / f"{name}.lock", "w") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield
+
+
+def apt_install(*packages: str) -> None:
+    print(f"installing {' '.join(packages)}", file=sys.stderr)
+    apt = [*([] if os.getuid() == 0 else ["sudo"]), "env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "-y", "-qq"]
+    command = [*apt, "install", "--no-install-recommends", *packages]
+    with locked("apt"):
+        if subprocess.run(command, capture_output=True).returncode:
+            output(*apt, "update")
+            output(*command)
+
+
+def need(command: str, *packages: str) -> None:
+    """Installs Debian's packages unless the command exists. By default the package has the name of the command."""
+    if not shutil.which(command):
+        apt_install(*packages or [command])
+
+
+def once(name: str, inputs: Iterable[Path | str], build: Callable[[], object]) -> None:
+    """Calls `build` unless it has already succeeded with the same inputs, which are files or plain strings."""
+    contents = [one.read_bytes() if isinstance(one, Path) else one.encode() for one in inputs]
+    digest = hashlib.sha256(b"\0".join([*contents, repr(VERSIONS).encode()])).hexdigest()
+    stamp = WORK / "stamps" / name
+    with locked(name):
+        if stamp.exists() and stamp.read_text() == digest:
+            return
+        stamp.unlink(missing_ok=True)
+        began = time.monotonic()
+        print(f"installing {name}", file=sys.stderr)
+        build()
+        stamp.write_text(digest)
+        print(f"installed {name} in {time.monotonic() - began:.0f} s", file=sys.stderr)
+
+
+def files(directory: Path, *patterns: str) -> list[Path]:
+    return sorted(path for pattern in patterns for path in directory.glob(pattern))
+
+
+def jars(pom: Path, directory: str) -> None:
+    """Copies the dependencies of a Maven project into a directory below tests/.work."""
+    def copy() -> None:
+        shutil.rmtree(WORK / directory, ignore_errors=True)
+        versions = [f"-D{name}={VERSIONS[name]}" for name in ("kafka", "kafka_tools", "jackson", "slf4j")]
+        # Maven's local repository is not safe for concurrent use.
+        with locked("maven"):
+            output("mvn", "-q", "-B", "-f", pom, *versions, "dependency:copy-dependencies", f"-DoutputDirectory={WORK / directory}")
+    need("javac", "default-jdk-headless")
+    need("mvn", "maven")
+    once(directory.replace("/", "-"), [pom], copy)
+
+
+def javac(classes: str, libraries: str, sources: list[Path], *options: str) -> None:
+    """Compiles into a directory below tests/.work, against the jars in another."""
+    once(classes.replace("/", "-"), [*sources, *map(str, files(WORK / libraries, "*.jar"))],
+         lambda: output("javac", *options, "-d", WORK / classes, "-cp", f"{WORK / libraries}/*", *sources))
+
+
+def venv(name: str, *requirements: Path | str) -> Path:
+    """Makes the virtual environment tests/.work/NAME and returns its interpreter. A requirement is a file or a string for pip."""
+    def make() -> None:
+        if not importlib.util.find_spec("ensurepip"):
+            apt_install("python3-venv")
+        output(sys.executable, "-m", "venv", "--clear", WORK / name)
+        output(WORK / name / "bin/pip", "install", "-q", *(f"-r{one}" if isinstance(one, Path) else one for one in requirements))
+    once(name, requirements, make)
+    return WORK / name / "bin/python"
+
+
+def use_python(interpreter: Path) -> None:
+    """Restarts this script under the interpreter of a virtual environment. Call it before importing packages from there."""
+    if Path(sys.prefix).resolve() != interpreter.parents[1].resolve():
+        sys.stdout.flush()
+        os.execv(interpreter, [str(interpreter), *sys.orig_argv[1:]])
+
+
+def java() -> None:
+    jars(CLIENTS / "java/pom.xml", "java/libs")
+    javac("java/classes", "java/libs", files(CLIENTS / "java/ottla/interop", "*.java"), "-nowarn")
+
+
+def go_build(program: str, source: Path | str) -> None:
+    # From version 1.21 on, Go fetches the toolchain that go.mod names. Debian 12's own Go is older than that.
+    need("go", "golang-go")
+    once(program.replace("/", "-"), [*files(CLIENTS / "go", "*"), source],
+         lambda: output("go", "build", "-buildvcs=false", "-o", WORK / program, source, cwd=CLIENTS / "go"))
+
+
+def python() -> None:
+    venv("venv", f"confluent-kafka=={VERSIONS['confluent_kafka']}", f"kafka-python=={VERSIONS['kafka_python']}",
+         CLIENTS / "python/requirements.in")
+
+
+def node() -> None:
+    def fetch() -> None:
+        shutil.rmtree(WORK / "node", ignore_errors=True)
+        (WORK / "node").mkdir()
+        for manifest in manifests:
+            shutil.copy(manifest, WORK / "node")
+        output("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", cwd=WORK / "node")
+    need("npm", "nodejs", "npm")
+    manifests = files(CLIENTS / "node", "package*.json")
+    once("node", manifests, fetch)
+
+
+def rust(program: Path, *options: str, **variables: str) -> None:
+    need("make")
+    need("c++", "gcc", "g++")
+    directory = program.parents[1]
+    environment = {**os.environ, "CARGO_BUILD_BUILD_DIR": str(directory), "CARGO_TARGET_DIR": str(directory), **variables}
+    once(directory.name, files(CLIENTS / "rust", "Cargo.*", "src/*"),
+         lambda: output("cargo", "build", "--quiet", "--locked", *options, cwd=CLIENTS / "rust", env=environment))
+
+
+def kcat() -> None:
+    need("kcat")
+    found = output("kcat", "-V")
+    check(f"Version {VERSIONS['kcat']}" in found, f"kcat {VERSIONS['kcat']} is needed, but this is installed:\n{found}")
+
+
+def copy_loops() -> None:
+    """The examples of docs/transactions.md, built on the same versions of the clients."""
+    examples = ROOT / "docs/examples/transactions"
+    install("java", "python")
+    javac("copy-loops", "java/libs", [examples / "CopyLoop.java"])
+    go_build("copy-loops/copy_loop", examples / "copy_loop.go")
+
+
+def streams() -> None:
+    jars(CLIENTS / "streams/pom.xml", "streams/libs")
+    javac("streams/classes", "streams/libs", [CLIENTS / "streams/WordCount.java"])
+
+
+PARTS: dict[str, Callable[[], None]] = {
+    "java": java,
+    "tools": lambda: jars(CLIENTS / "tools/pom.xml", "tools"),
+    "kafka": lambda: jars(CLIENTS / "kafka/pom.xml", "kafka"),
+    "go": lambda: go_build("go/interop", "."),
+    "python": python,
+    "node": node,
+    "rust": lambda: rust(RUST_DRIVER),
+    "rust-release": lambda: rust(RUST_RELEASE, "--release"),
+    "kcat": kcat,
+    "copy-loops": copy_loops,
+    "streams": streams,
+}
+
+
+def install(*parts: str) -> None:
+    """Installs the parts side by side, so that the downloads of one overlap with the compilation of another."""
+    with ThreadPoolExecutor(len(PARTS)) as pool:
+        for job in [pool.submit(PARTS[part]) for part in parts]:
+            job.result()

@@ -1,0 +1,52 @@
+"""One Apache Kafka process, which is both broker and controller, in the version that tests/clients/versions names."""
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from lab import WORK
+from lab.install import install
+from lab.listeners import Listener, listening
+from lab.proof import output
+from lab.server import Server
+
+#: Options of a JVM that starts quickly and stays small.
+SMALL_JVM = ("-Xms256m", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
+#: The heap and collector of Kafka's own start script. Measurements use these.
+STOCK_JVM = ("-Xms1G", "-Xmx1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
+             "-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true")
+CLUSTER_ID = "Rm9yLWNvbXBhcmluZy0xMg"
+DEFAULTS = ["process.roles=broker,controller", "controller.listener.names=CONTROLLER", "offsets.topic.replication.factor=1",
+            "offsets.topic.num.partitions=4", "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1",
+            "group.initial.rebalance.delay.ms=0"]
+
+
+class Kafka(Server):
+    kind = "kafka"
+
+    def __init__(self, data: Path | str, config: Sequence[str] = (), *, jvm: Sequence[str] = SMALL_JVM, **server: Any) -> None:
+        super().__init__(data, config, **server)
+        self.jvm = list(jvm)
+        self.properties = self.data / "server.properties"
+        install("kafka")
+
+    def data_directories(self) -> list[Path]:
+        return [self.data / name for name in self.directories or ["logs"]]
+
+    def java(self, *words: str) -> list[str]:
+        return ["java", *self.jvm, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{WORK}/kafka/*", *words]
+
+    def prepare(self) -> None:
+        """Writes the configuration, in which a later line overrides an earlier one, and formats new data directories."""
+        self.data.mkdir(parents=True, exist_ok=True)
+        listeners = listening([Listener("PLAINTEXT", "PLAINTEXT", port=self.port), *self.listeners],
+                              Listener("CONTROLLER", "PLAINTEXT", port=self.port + 1))
+        directories = self.data_directories()
+        lines = [*DEFAULTS, f"node.id={self.number}", f"controller.quorum.voters={self.cluster.peers if self.cluster else self.quorum}",
+                 *listeners, f"log.dirs={','.join(map(str, directories))}", *self.settings()]
+        self.properties.write_text("".join(f"{line}\n" for line in lines))
+        if not (directories[0] / "meta.properties").exists():
+            output(*self.java("kafka.tools.StorageTool", "format", f"--cluster-id={CLUSTER_ID}", "-c", str(self.properties)))
+
+    def command(self) -> list[str]:
+        return self.java("kafka.Kafka", str(self.properties))

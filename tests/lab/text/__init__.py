@@ -1,0 +1,1 @@
+"""Real text that is written through a broker while the broker is killed."""
