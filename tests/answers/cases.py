@@ -7,7 +7,7 @@ request on the side. Names carry the version, so that cases do not meet.
 
 import time
 
-from batch import batch, joined
+from lab.batch import batch, joined
 
 ZERO = "AAAAAAAAAAAAAAAAAAAAAA"
 STRANGER = "AAAAAAAAAAAAAAAAAAAAKg"

@@ -4,8 +4,8 @@ import json
 import re
 import time
 
-from cases import ZERO
-from world import SERVED
+from answers.cases import ZERO
+from answers.world import SERVED
 
 KIND_OF = {
     "topicId": lambda id: id if id == ZERO else "<id>", "clusterId": "<cluster>", "port": "<port>",

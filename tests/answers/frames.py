@@ -7,18 +7,15 @@ import socket
 import struct
 
 
-def text(value):
-    data = value.encode()
-    return struct.pack(">h", len(data)) + data
+from lab import wire
 
 
-def header(api, version, flexible=False, client="wire", tags=b"\0"):
-    head = struct.pack(">hhi", api, version, 77) + (struct.pack(">h", -1) if client is None else text(client))
-    return head + (tags if flexible else b"")
+def header(api, version, flexible=False, client=b"wire", tags=b"\0"):
+    return wire.header(api, version, 77, client) + (tags if flexible else b"")
 
 
 def framed(body, size=None):
-    return struct.pack(">i", len(body) if size is None else size) + body
+    return wire.framed(body) if size is None else struct.pack(">i", size) + body
 
 
 NOTHING = struct.pack(">i", 0)  # An empty array.
@@ -43,14 +40,14 @@ FRAMES = {
     "ApiVersions of a later version, body unknown": framed(header(18, 99, True) + b"\xff" * 30),
     "ApiVersions 0": framed(header(18, 0)),
     "ApiVersions 0, no client id": framed(header(18, 0, client=None)),
-    "ApiVersions 0, empty client id": framed(header(18, 0, client="")),
+    "ApiVersions 0, empty client id": framed(header(18, 0, client=b"")),
     "ApiVersions 0, bytes behind": framed(header(18, 0) + b"behind"),
     "ApiVersions 3, tag in the header": framed(header(18, 3, True, tags=UNKNOWN_TAG) + b"\x05wire\x021\0"),
     "ApiVersions 3, tag in the body": framed(header(18, 3, True) + b"\x05wire\x021" + UNKNOWN_TAG),
     "ApiVersions 3, no body": framed(header(18, 3, True)),
-    "client id that is no UTF-8": framed(struct.pack(">hhih", 3, 1, 77, 2) + b"\xff\xfe" + NOTHING),
-    "client id longer than the frame": framed(struct.pack(">hhih", 3, 1, 77, 500) + b"x"),
-    "client id of length -2": framed(struct.pack(">hhih", 3, 1, 77, -2)),
+    "client id that is no UTF-8": framed(header(3, 1, client=b"\xff\xfe") + NOTHING),
+    "client id longer than the frame": framed(header(3, 1, client=b"x" * 500)[:-499]),
+    "client id of length -2": framed(header(3, 1, client=None)[:-2] + struct.pack(">h", -2)),
     "Metadata 1": framed(header(3, 1) + NOTHING),
     "Metadata 1, bytes behind": framed(header(3, 1) + NOTHING + b"behind"),
     "Metadata 1, cut in the body": framed(header(3, 1) + b"\0\0"),
@@ -72,11 +69,11 @@ def outcomes(port):
     found = {name: outcome(port, frame) for name, frame in FRAMES.items()}
     with socket.create_connection(("127.0.0.1", port), timeout=2) as connection:
         connection.sendall(PIPELINED)
-        found["three in one piece"] = " ".join(describe(frame(connection)) for _ in range(3))
+        found["three in one piece"] = " ".join(describe(wire.response(connection)) for _ in range(3))
     with socket.create_connection(("127.0.0.1", port), timeout=2) as connection:
         for byte in FRAMES["ApiVersions 0"]:
             connection.sendall(bytes([byte]))
-        found["byte by byte"] = describe(frame(connection))
+        found["byte by byte"] = describe(wire.response(connection))
     return found
 
 
@@ -84,26 +81,11 @@ def outcome(port, data):
     with socket.create_connection(("127.0.0.1", port), timeout=1) as connection:
         try:
             connection.sendall(data)
-            return describe(frame(connection))
+            return describe(wire.response(connection))
         except TimeoutError:
             return "silent"
         except (EOFError, OSError):
             return "closed"
-
-
-def frame(connection):
-    size = struct.unpack(">i", receive(connection, 4))[0]
-    return receive(connection, size)
-
-
-def receive(connection, size):
-    data = b""
-    while len(data) < size:
-        more = connection.recv(size - len(data))
-        if not more:
-            raise EOFError
-        data += more
-    return data
 
 
 def describe(answer):

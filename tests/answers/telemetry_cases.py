@@ -7,7 +7,7 @@ payload. Each subscription here is for one instance id, or for nobody.
 import base64
 import time
 
-from cases import ZERO
+from answers.cases import ZERO
 
 CLIENT_METRICS = 16
 SET, DELETE, APPEND, SUBTRACT = range(4)

@@ -4,8 +4,8 @@ import json
 import subprocess
 import time
 
-from batch import batch
-from broker import WORK
+from lab import WORK
+from lab.batch import batch
 
 # The reference's versions of the APIs that ottla has; Produce is served from 3.
 SERVED = {18: (0, 5), 3: (0, 13), 0: (3, 13), 1: (4, 18), 2: (1, 11), 23: (2, 4), 19: (2, 7), 20: (1, 6), 37: (0, 3),

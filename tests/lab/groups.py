@@ -1,13 +1,14 @@
 """What the proofs of groups share: a producer of numbered records, an observer of what is committed, members that settle."""
 
 import base64
+import sys
 import threading
 import time
 
-from lab import wire
+from lab import KIND, wire
 from lab.clients import drivers
 from lab.members import UNTOLD, Member
-from lab.proof import wait_for
+from lab.proof import run, size, wait_for
 from lab.wire import Client, named
 
 #: The least that the broker lets a session be, so that a kill is noticed soon; no waiting for members that may come.
@@ -22,6 +23,16 @@ REPLICATED = ["default.replication.factor=3", "min.insync.replicas=2"]
 RETRIABLE = {3, 5, 6, 7, 14, 15, 16, 19, 20}
 #: How long a group may take to come to rest after anything that happened to it.
 SETTLED_WITHIN = 40
+
+
+def cluster_sizes() -> list[int]:
+    """The numbers of nodes that a proof runs on, one after the other. Apache Kafka runs as a single broker."""
+    return [1] if KIND == "kafka" else [int(count) for count in size("NODES", small="3", full="1 3").split()]
+
+
+def test_the_checker() -> None:
+    """Fails unless lab.ownership finds each kind of violation in a history that is made to contain it."""
+    run(sys.executable, "-m", "lab.test_ownership")
 
 
 class Background:

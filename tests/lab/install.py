@@ -170,6 +170,12 @@ def streams() -> None:
     javac("streams/classes", "streams/libs", [CLIENTS / "streams/WordCount.java"])
 
 
+def stepwise() -> None:
+    """Transactional producers that make one call for each request."""
+    install("java", "python")
+    javac("stepwise", "java/libs", files(CLIENTS / "stepwise", "*.java"), "-Xlint:all,-path", "-Werror")
+
+
 PARTS: dict[str, Callable[[], None]] = {
     "java": java,
     "tools": lambda: jars(CLIENTS / "tools/pom.xml", "tools"),
@@ -182,6 +188,7 @@ PARTS: dict[str, Callable[[], None]] = {
     "kcat": kcat,
     "copy-loops": copy_loops,
     "streams": streams,
+    "stepwise": stepwise,
 }
 
 

@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import textwrap
 import time
 import traceback
 from collections.abc import Callable, Iterator
@@ -81,7 +82,7 @@ def run(*words: object, **options: Any) -> None:
     sys.stdout.flush()
     command = [str(word) for word in words]
     code = subprocess.run(command, **options).returncode
-    check(code == 0, f"{' '.join(command)} exited with {code}")
+    check(code == 0, f"{textwrap.shorten(' '.join(command), 200)} exited with {code}")
 
 
 def output(*words: object, **options: Any) -> str:

@@ -1,7 +1,7 @@
 """Good and bad requests of the APIs that keep ACLs, sent by the super user."""
 
-from people import ALLOW, ANY, CLUSTER, DENY, GROUP, LITERAL, MATCH, PREFIXED, TOKEN, TOPIC, TRANSACTION, USER, Json, acl
-from stage import Stage, exactly
+from answers.secured.people import ALLOW, ANY, CLUSTER, DENY, GROUP, LITERAL, MATCH, PREFIXED, TOKEN, TOPIC, TRANSACTION, USER, Json, acl
+from answers.secured.stage import Stage, exactly
 
 #: The principals of these cases begin so; the ACLs of others are not compared, and never deleted.
 OURS = "User:case"

@@ -3,13 +3,13 @@
 What would change the cluster for the rows that follow is a dry run, or names something that is not there.
 """
 
-from cases import ZERO
-from people import PEOPLE, TOPIC, Json, acl
-from quota_cases import change, entity
-from stage import Stage, codes, exactly, plain, values
-from telemetry_cases import instance
-from topic_rows import FOUR, HIDDEN, SEEN
-from user_cases import upsertion
+from answers.cases import ZERO
+from answers.secured.people import PEOPLE, TOPIC, Json, acl
+from answers.secured.quota_cases import change, entity
+from answers.secured.stage import Stage, codes, exactly, plain, values
+from answers.secured.topic_rows import FOUR, HIDDEN, SEEN
+from answers.secured.user_cases import upsertion
+from answers.telemetry_cases import instance
 
 #: An ACL, a quota and a user that are there to be found.
 BINDING = acl("listed", "Read", TOPIC, HIDDEN)

@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from group_cases import MEMBER, SHARE, beat, join_request
-from people import PEOPLE, Json
-from stage import Stage, codes, values
-from topic_rows import FOUR, HIDDEN, SEEN, by_id
+from answers.group_cases import MEMBER, SHARE, beat, join_request
+from answers.secured.people import PEOPLE, Json
+from answers.secured.stage import Stage, codes, values
+from answers.secured.topic_rows import FOUR, HIDDEN, SEEN, by_id
 
 #: Groups with one classic member, with offsets of both topics alone, and with one member of the consumer protocol.
 BUSY, IDLE = ["seen-busy", "hidden-busy"], ["seen-idle", "hidden-idle"]

@@ -1,7 +1,7 @@
 """Good and bad requests of the APIs that keep quotas, sent by the super user. No quota is low enough to be felt."""
 
-from people import Json
-from stage import Stage
+from answers.secured.people import Json
+from answers.secured.stage import Stage
 
 EXACT, DEFAULT, NAMED = range(3)
 MUCH = 1_000_000_000

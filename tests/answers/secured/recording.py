@@ -7,7 +7,7 @@ API, version and label names.
 import json
 from pathlib import Path
 
-from people import PEOPLE, Json
+from answers.secured.people import PEOPLE, Json
 
 RECORDED = Path(__file__).resolve().parent / "kafka.json"
 OTHERS = "others"

@@ -5,12 +5,12 @@ What a user may do to a topic is told by the field of authorized operations, whi
 
 import time
 
-from batch import batch
-from group_cases import beat
-from group_rows import assigned
-from people import ADMIN, CLUSTER, DENY, GROUP, PREFIXED, TOPIC, Json, acl
-from stage import Stage, codes, values
-from topic_rows import HIDDEN, SEEN, fetch_request, fetched, of_the_stage, offsets_request
+from answers.group_cases import beat
+from answers.secured.group_rows import assigned
+from answers.secured.people import ADMIN, CLUSTER, DENY, GROUP, PREFIXED, TOPIC, Json, acl
+from answers.secured.stage import Stage, codes, values
+from answers.secured.topic_rows import HIDDEN, SEEN, fetch_request, fetched, of_the_stage, offsets_request
+from lab.batch import batch
 
 TOPICS = ["rule", "rule-a", "rule-a-b", "rule-b", "Rule-a", "rule-all"]
 HERE, THERE = "127.0.0.1", "127.0.0.2"

@@ -6,10 +6,10 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from batch import batch
-from cases import STRANGER
-from comparison import normal
-from people import ADMIN, ALLOW, ANY, LITERAL, PEOPLE, TOPIC, Json, acl
+from answers.cases import STRANGER
+from answers.comparison import normal
+from answers.secured.people import ADMIN, ALLOW, ANY, LITERAL, PEOPLE, TOPIC, Json, acl
+from lab.batch import batch
 
 #: A request, or one for each principal by its number in the table.
 Request = Json | Callable[[int], Json]

@@ -2,10 +2,10 @@
 
 from collections.abc import Callable
 
-from batch import batch
-from cases import STRANGER
-from people import PEOPLE, Json
-from stage import Stage, codes, values
+from answers.cases import STRANGER
+from answers.secured.people import PEOPLE, Json
+from answers.secured.stage import Stage, codes, values
+from lab.batch import batch
 
 SEEN, HIDDEN = "seen-topic", "hidden-topic"
 #: Two topics that exist and two that don't: one request shows all four answers.

@@ -7,10 +7,10 @@ version have more: hidden names, and a transaction for each principal, which sho
 from collections.abc import Callable
 from typing import Any
 
-from people import PEOPLE, Json
-from stage import Stage, codes, values
-from topic_rows import FOUR, by_id
-from transactional import OFFSETS, STATE, Producer, add_request, await_coordinator, init_request, produce_request, state
+from answers.secured.people import PEOPLE, Json
+from answers.secured.stage import Stage, codes, values
+from answers.secured.topic_rows import FOUR, by_id
+from answers.transactions.transactional import OFFSETS, STATE, Producer, add_request, await_coordinator, init_request, produce_request, state
 
 #: Transactions write to topics of their own, since other rows compare offsets; and two topics that don't exist.
 TOPICS = ["seen-transacted", "hidden-transacted", *FOUR[2:]]

@@ -2,8 +2,8 @@
 
 import hashlib
 
-from people import ADMIN, Json
-from stage import Stage, encoded, plain
+from answers.secured.people import ADMIN, Json
+from answers.secured.stage import Stage, encoded, plain
 
 SHA_256, SHA_512 = 1, 2
 

@@ -3,10 +3,10 @@
 import time
 from typing import Any
 
-from cases import ALIEN
-from group_cases import named
-from scene import CLIENTS, impostors, new_topic, offsets, own, producer, producers, read, timed_out
-from transactional import ENDS, LONGEST_MS, OFFSETS, STATE, Case, Json, Kept, Producer, add_request, body, init_request, state
+from answers.cases import ALIEN
+from answers.group_cases import named
+from answers.transactions.scene import CLIENTS, impostors, new_topic, offsets, own, producer, producers, read, timed_out
+from answers.transactions.transactional import ENDS, LONGEST_MS, OFFSETS, STATE, Case, Json, Kept, Producer, add_request, body, init_request, state
 
 
 def api_versions(world: Any, v: int) -> Case:

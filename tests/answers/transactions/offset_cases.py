@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from cases import ALIEN
-from group_cases import MEMBER, OTHER, RANGE, STRANGER, beat, commit_simply, joined, named, new_member, stable
-from scene import impostors, new_topic, offsets, producer, timed_out, topic_field
-from transactional import ENDS, Case, Json, Kept, Producer, body, until
+from answers.cases import ALIEN
+from answers.group_cases import MEMBER, OTHER, RANGE, STRANGER, beat, commit_simply, joined, named, new_member, stable
+from answers.transactions.scene import impostors, new_topic, offsets, producer, timed_out, topic_field
+from answers.transactions.transactional import ENDS, Case, Json, Kept, Producer, body, until
 
 
 def txn_offset_commit(world: Any, v: int) -> Case:

@@ -2,11 +2,11 @@
 
 from typing import Any
 
-from batch import batch
-from cases import ALIEN
-from group_cases import named
-from scene import impostors, new_topic, offsets, producer, producers, read, timed_out, topic_field
-from transactional import ENDS, OFFSETS, STATE, TRANSACTIONAL, Case, Json, Kept, Producer, body, init_request, produce_request
+from answers.cases import ALIEN
+from answers.group_cases import named
+from answers.transactions.scene import impostors, new_topic, offsets, producer, producers, read, timed_out, topic_field
+from answers.transactions.transactional import ENDS, OFFSETS, STATE, TRANSACTIONAL, Case, Json, Kept, Producer, body, init_request, produce_request
+from lab.batch import batch
 
 #: The time of the batches, unless a case gives another.
 THEN = 1_700_000_000_000

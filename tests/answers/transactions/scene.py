@@ -6,8 +6,8 @@ The cases are written as those of `../cases.py`. Their topics begin with three r
 from collections.abc import Iterator
 from typing import Any
 
-from cases import ALIEN, STRANGER
-from transactional import Json, Kept, Producer, add_request, body, state, until
+from answers.cases import ALIEN, STRANGER
+from answers.transactions.transactional import Json, Kept, Producer, add_request, body, state, until
 
 #: How a client takes part, for labels: whether it speaks transaction version 2.
 CLIENTS = {"version 1": False, "version 2": True}

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from batch import batch
+from lab.batch import batch
 
 Json = dict[str, Any]
 #: Sends a request of an API and a version.

@@ -8,7 +8,7 @@ use std::{
     process::{Child, ChildStdin, ChildStdout, Command, Stdio},
 };
 
-use ottla::wire::{
+use ottla_wire::{
     api::{ApiKey, ControllerApi},
     error_code::ErrorCode,
 };

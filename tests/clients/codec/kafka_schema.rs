@@ -67,7 +67,7 @@ impl Jar {
     }
 
     fn of_variable(variable: &str) -> Self {
-        let path = env::var_os(variable).unwrap_or_else(|| panic!("{variable}, as `run` sets it"));
+        let path = env::var_os(variable).unwrap_or_else(|| panic!("{variable}, as the proof sets it"));
         Self(ZipArchive::new(File::open(path).unwrap()).unwrap())
     }
 

@@ -1,17 +1,17 @@
 //! The jars of Kafka's clients and of its group and transaction coordinators as the reference of the codec: the schemas that
 //! they ship and their classes.
 //!
-//! Tests only; `run` finds the jars and sets the variables that they read.
+//! Tests only; the proof protocol/codec-matches-kafka finds the jars and sets the variables that they read.
 #![cfg(test)]
 
-#[path = "../../wire/dispatch.rs"]
-#[allow(dead_code, reason = "shared with tests/wire")]
+#[path = "../../../src/wire/tests/wire/dispatch.rs"]
+#[allow(dead_code, reason = "shared with the tests of ottla-wire")]
 mod dispatch;
 mod java;
 mod kafka_schema;
-#[path = "../../wire/random.rs"]
-#[allow(dead_code, reason = "shared with tests/wire")]
+#[path = "../../../src/wire/tests/wire/random.rs"]
+#[allow(dead_code, reason = "shared with the tests of ottla-wire")]
 mod random;
-#[path = "../../wire/schema.rs"]
-#[allow(dead_code, reason = "shared with tests/wire")]
+#[path = "../../../src/wire/tests/wire/schema.rs"]
+#[allow(dead_code, reason = "shared with the tests of ottla-wire")]
 mod schema;

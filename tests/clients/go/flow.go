@@ -34,7 +34,7 @@ type login struct {
 	Authority, Identity, Mechanism, User, Password, Token string
 }
 
-// flow is a writer or a reader with a login of its own, in the background. tests/security/flows.py says what it does and logs.
+// flow is a writer or a reader with a login of its own, in the background. tests/lab/flows.py says what it does and logs.
 type flow struct {
 	request
 	brokers  []string

@@ -15,7 +15,7 @@ type member interface {
 	leave() error
 }
 
-// eventLog is where a member says what happens to it (lib/members.py): a line for each event.
+// eventLog is where a member says what happens to it (tests/lab/members.py): a line for each event.
 type eventLog struct {
 	mutex sync.Mutex
 	file  *os.File

@@ -12,7 +12,7 @@
       <artifactId>kafka-clients</artifactId>
       <version>${kafka}</version>
     </dependency>
-    <!-- The messages of these two only, for tests/interop/codec. -->
+    <!-- The messages of these two only, for tests/clients/codec. -->
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-group-coordinator</artifactId>

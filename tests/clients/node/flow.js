@@ -1,4 +1,4 @@
-// A writer or a reader with a login of its own, in the background. tests/security/flows.py says what it does and logs.
+// A writer or a reader with a login of its own, in the background. tests/lab/flows.py says what it does and logs.
 'use strict';
 
 const fs = require('fs');

@@ -1,4 +1,4 @@
-// A member of a group; what happens to it goes to its log (lib/members.py).
+// A member of a group; what happens to it goes to its log (tests/lab/members.py).
 'use strict';
 
 const fs = require('fs');

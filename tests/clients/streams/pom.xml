@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Resolves the jars of Kafka Streams, RocksDB among them; javac does the rest (tests/interop/lib/setup). -->
+<!-- Resolves the jars of Kafka Streams, RocksDB among them; javac does the rest (tests/lab/install.py). -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>ottla.interop</groupId>

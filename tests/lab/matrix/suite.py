@@ -1,27 +1,20 @@
-"""Runs every cell of the table and prints it. Called by ../run."""
+"""Runs the cells of the table and prints it."""
 
 import argparse
 import json
 import os
-import shutil
-import sys
-import tempfile
 import threading
 import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import cells
-import group_cells
-import group_tools
-import kcat
-import segments
-import table
-import tools
-from broker import KIND, WORK, Broker
-from clients import drivers
-from cluster import Cluster
+from lab import KIND, kcat, segments
+from lab.clients import drivers
+from lab.cluster import Cluster, broker
+from lab.install import DRIVERS, install
+from lab.matrix import cells, group_cells, group_tools, table, tool_cells
+from lab.proof import check, workdir
 
 # Nobody waits here for members that may come. Records are dated long ago: at the first look their producers would be forgotten.
 CONFIG = ["group.initial.rebalance.delay.ms=0", "producer.id.expiration.check.interval.ms=86400000"]
@@ -29,37 +22,39 @@ CONFIG = ["group.initial.rebalance.delay.ms=0", "producer.id.expiration.check.in
 REPLICATED = ["default.replication.factor=3", "min.insync.replicas=2"]
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--client", action="append", help="only this client (again for more)")
-    parser.add_argument("--op", action="append", help="only operations that begin with this")
-    parser.add_argument("--nodes", type=int, choices=[1, 3], default=1, help="3: a cluster of three ottla nodes")
-    parser.add_argument("--json", type=Path, default=WORK / "table.json", help="where the table goes as JSON")
-    parser.add_argument("--keep", action="store_true", help="keep the data directory")
-    options = parser.parse_args()
-    if options.nodes == 3 and (KIND != "ottla" or os.environ.get("BROKER_LAUNCH")):
-        parser.error("three nodes are three of ottla")
-    run = Run(options)
-    try:
-        run.all()
-    finally:
-        run.close()
-    sys.exit(run.report())
+def arguments(description: str | None) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--client", action="append", help="only this client; may be repeated")
+    parser.add_argument("--op", action="append", help="only operations that begin with this; may be repeated")
+    parser.add_argument("--json", type=Path, help="also write the table to this file")
+    return parser.parse_args()
+
+
+def run_table(nodes: int, client: list[str] | None = None, op: list[str] | None = None, json: Path | None = None) -> int:
+    """Fails if a cell is red or did not run, and otherwise returns the number of cells."""
+    check(nodes == 1 or KIND == "ottla", "the table runs against Apache Kafka only on one node")
+    install(*DRIVERS, "tools", "kcat")
+    with workdir() as work:
+        run = Run(argparse.Namespace(nodes=nodes, client=client, op=op, json=json), work)
+        try:
+            run.all()
+        finally:
+            run.stop_clients()
+        check(run.report(), "a cell is red")
+    return len(run.results)
 
 
 class Run:
-    def __init__(self, options):
-        self.options = options
-        self.work = Path(tempfile.mkdtemp(prefix="ottla-interop-"))
-        self.broker = Broker(self.work / "data", CONFIG) if options.nodes == 1 else Cluster(
-            self.work / "data", CONFIG + REPLICATED)
+    def __init__(self, options, work):
+        self.options, self.work = options, work
+        self.broker = broker(work / "data", CONFIG) if options.nodes == 1 else Cluster(work / "data", CONFIG + REPLICATED)
         self.results, self.lock = [], threading.Lock()
         self.began = time.monotonic()
         self.drivers = drivers()
         java, franz = (next(c for c in self.drivers if c.name == name) for name in ("java", "franz-go"))
         self.suite = cells.Suite(self.broker, self.work, java, franz)
         self.clients = [*self.drivers, kcat.Kcat(self.broker)]
-        self.tools = tools.Tools(self.suite)
+        self.tools = tool_cells.Tools(self.suite)
         self.online = self.tools.online + group_tools.GroupTools(self.suite).online
         self.replica_cells = [("node", "equal replicas", self.equal_replicas)] if options.nodes > 1 else []
         self.failure = None
@@ -174,19 +169,8 @@ class Run:
         for result in red:
             print(f"\nRED {result['client']} / {result['operation']}: {result['detail']}")
         print(f"\n{len(self.results) - len(red)} cells ok, {len(red)} red; {seconds} s; {KIND}, nodes: {self.options.nodes}")
-        self.options.json.write_text(json.dumps(
-            {"broker": KIND, "nodes": self.options.nodes, "seconds": seconds, "versions": versions,
-             "cells": self.results}, indent=1))
-        return 1 if red or not self.results else 0
-
-    def close(self):
-        self.stop_clients()
-        self.broker.kill()
-        if self.options.keep or any(result["status"] == "RED" for result in self.results):
-            print(f"kept: {self.work}")
-        else:
-            shutil.rmtree(self.work, ignore_errors=True)
-
-
-if __name__ == "__main__":
-    main()
+        if self.options.json:
+            self.options.json.write_text(json.dumps(
+                {"broker": KIND, "nodes": self.options.nodes, "seconds": seconds, "versions": versions,
+                 "cells": self.results}, indent=1))
+        return bool(self.results) and not red

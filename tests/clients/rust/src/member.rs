@@ -1,4 +1,4 @@
-//! A member of a group, in a thread of its own; what happens to it goes to its log (lib/members.py).
+//! A member of a group, in a thread of its own; what happens to it goes to its log (tests/lab/members.py).
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};

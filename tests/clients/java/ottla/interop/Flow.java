@@ -21,7 +21,7 @@ import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** A writer or a reader with a login of its own, in the background. tests/security/flows.py says what it does and logs. */
+/** A writer or a reader with a login of its own, in the background. tests/lab/flows.py says what it does and logs. */
 final class Flow {
     private final JsonNode request;
     private final PrintStream log;

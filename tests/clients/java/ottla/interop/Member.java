@@ -24,7 +24,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.WakeupException;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
-/** A member of a group, in a thread of its own; what happens to it goes to its log (lib/members.py). */
+/** A member of a group, in a thread of its own; what happens to it goes to its log (tests/lab/members.py). */
 final class Member implements ConsumerRebalanceListener {
     private static final Map<String, String> ASSIGNORS = Map.of(
             "range", "RangeAssignor", "roundrobin", "RoundRobinAssignor", "sticky", "StickyAssignor",

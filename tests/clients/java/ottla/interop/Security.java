@@ -12,7 +12,7 @@ import org.apache.kafka.common.security.auth.AuthenticateCallbackHandler;
 import org.apache.kafka.common.security.oauthbearer.OAuthBearerToken;
 import org.apache.kafka.common.security.oauthbearer.OAuthBearerTokenCallback;
 
-/** The `bootstrap` and `login` of a request as a client's properties (tests/security/flows.py). */
+/** The `bootstrap` and `login` of a request as a client's properties (tests/lab/flows.py). */
 public final class Security {
     private Security() {}
 

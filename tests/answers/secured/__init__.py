@@ -1,0 +1,1 @@
+"""The requests of principals with different permissions."""
