@@ -1,0 +1,94 @@
+"""Three nodes with HTTP listeners, for the proofs of monitoring and of the console."""
+
+import os
+import subprocess
+import sys
+import urllib.error
+import urllib.request
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from lab import wire
+from lab.binaries import binary
+from lab.cluster import Cluster
+from lab.ports import free_port
+from lab.proof import wait_for, workdir
+
+os.environ["no_proxy"] = "127.0.0.1"
+
+
+def get(address: str, path: str) -> tuple[int, str]:
+    """Status and body; status 0 if nothing answers."""
+    try:
+        with urllib.request.urlopen(f"http://{address}{path}", timeout=30) as response:
+            return response.status, response.read().decode()
+    except urllib.error.HTTPError as refusal:
+        return refusal.code, refusal.read().decode()
+    except OSError as error:
+        return 0, str(error)
+
+
+class Lab:
+    def __init__(self, home: Path, config: Sequence[str]) -> None:
+        self.home, self.cluster = home, Cluster(home, config)
+        self.http = [f"127.0.0.1:{free_port()}" for _ in self.cluster.nodes]
+        for node, address in zip(self.cluster.nodes, self.http):
+            node.config.append(f"http.listener={address}")
+
+    def start(self) -> None:
+        self.cluster.start()
+        wait_for("all nodes ready", self.is_ready)
+
+    def is_ready(self) -> bool:
+        return all(get(address, "/readyz")[0] == 200 for address in self.http)
+
+    def ottla(self, line: str, stdin: str = "") -> str:
+        return str(wire.ottla(binary(), self.cluster.bootstrap, *line.split(), input=stdin))
+
+    @contextmanager
+    def running(self, line: str) -> Iterator[subprocess.Popen[bytes]]:
+        with background(binary(), *line.split(), "-b", self.cluster.bootstrap) as process:
+            yield process
+
+    def leader(self, topic: str, partition: int = 0) -> Any:
+        return self.cluster.node(wait_for("a leader", lambda: self.cluster.leader_of(topic, partition)))
+
+    def client(self, topic: str, partition: int = 0) -> Any:
+        return wire.Client(("127.0.0.1", self.leader(topic, partition).port))
+
+    def values(self, series: str, page: str = "/metrics") -> list[float]:
+        """Of the nodes that have this series, which is written as on the page."""
+        lines = (line for address in self.http for line in get(address, page)[1].splitlines())
+        return [float(line.split()[-1]) for line in lines if line.startswith(f"{series} ")]
+
+    @contextmanager
+    def traffic(self) -> Iterator[None]:
+        """A producer, a group that reads, and a request that fails."""
+        self.ottla("topic create orders -p 6")
+        with self.running("bench produce orders --rate 200 --duration 1h"), self.running("consume orders -g readers --from-beginning"):
+            wait_for("a commit", lambda: self.values('ottla_group_lag_records{group="readers"}'))
+            self.client("orders").fetch("orders", 0, 1 << 40)
+            yield
+
+
+@contextmanager
+def three_nodes(*config: str) -> Iterator[Lab]:
+    """They are not started yet."""
+    with workdir(keep_on_failure=False) as home:
+        lab = Lab(home, config)
+        try:
+            yield lab
+        except BaseException:
+            print(lab.cluster.tail(8), file=sys.stderr)
+            raise
+
+
+@contextmanager
+def background(*words: str) -> Iterator[subprocess.Popen[bytes]]:
+    with subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
