@@ -12,11 +12,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
-TESTS = Path(__file__).resolve().parents[1]
-sys.path += [str(TESTS / "monitoring"), str(Path(os.environ.get("INTEROP_WORK", TESTS / "interop/.work")) / "console")]
+from playwright.sync_api import Browser, Locator, Route, sync_playwright
 
-from lab import check as check  # noqa: E402
-from playwright.sync_api import Browser, Locator, Route, sync_playwright  # noqa: E402
+from lab.proof import check
 
 T = TypeVar("T")
 PATIENCE = 30

@@ -2,10 +2,10 @@
 
 import time
 
-from browser import NONE, Tab, check, number, same, size, until
-from shop import CLICKS_A_SECOND, COMMITTED, ORDERS, add_topics, await_health, cli, moment, producer
-
-from lab import Lab
+from lab.console.browser import NONE, Tab, number, same, size, until
+from lab.console.shop import CLICKS_A_SECOND, COMMITTED, ORDERS, add_topics, await_health, cli, moment, producer
+from lab.monitoring import Lab
+from lab.proof import check
 
 
 def is_click_rate(text: str) -> bool:

@@ -4,7 +4,6 @@
 """
 
 import json
-import os
 import struct
 import threading
 import time
@@ -13,10 +12,13 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from browser import check, until
-
 from confluent_kafka import Consumer, Producer, TopicPartition
-from lab import Lab, binary, wire
+
+from lab import wire
+from lab.binaries import binary
+from lab.console.browser import until
+from lab.monitoring import Lab
+from lab.proof import check
 
 #: ACLs can be edited, and deny nothing to the tests.
 WRITABLE = ("http.console=write", "authorizer.class.name=StandardAuthorizer", "super.users=User:ANONYMOUS", "group.initial.rebalance.delay.ms=0")
@@ -128,8 +130,8 @@ def clicks(lab: Lab) -> Iterator[None]:
 
 
 @contextmanager
-def shop(lab: Lab) -> Iterator[None]:
-    """Starts the nodes. TOPICS: how many there are (1 000)."""
+def shop(lab: Lab, topics: int) -> Iterator[None]:
+    """Starts the nodes and creates this many topics."""
     lab.start()
     await_health(lab)
     subscribe_to_metrics(lab)
@@ -140,5 +142,5 @@ def shop(lab: Lab) -> Iterator[None]:
     billing.commit(offsets=[TopicPartition("orders", *place) for place in enumerate(COMMITTED)], asynchronous=False)
     billing.close()
     with clicks(lab):
-        add_topics(lab, int(os.environ.get("TOPICS", 1000)))
+        add_topics(lab, topics)
         yield

@@ -3,10 +3,10 @@
 import json
 from collections.abc import Sequence
 
-from browser import Tab, check, same, until
-from shop import ORDERS, Order, cli, moment, write
-
-from lab import Lab
+from lab.console.browser import Tab, same, until
+from lab.console.shop import ORDERS, Order, cli, moment, write
+from lab.monitoring import Lab
+from lab.proof import check
 
 
 def lines(orders: Sequence[Order]) -> list[tuple[str, ...]]:

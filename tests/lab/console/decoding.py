@@ -8,14 +8,15 @@ import uuid
 from pathlib import Path
 from typing import Any
 
-from browser import Tab, check, same
-from searching import shown_value
-from shop import write
-
 import fastavro
 from google.protobuf import descriptor_pb2, json_format, message_factory
 from grpc_tools import protoc
-from lab import Lab
+
+from lab.console.browser import Tab, same
+from lab.console.searching import shown_value
+from lab.console.shop import write
+from lab.monitoring import Lab
+from lab.proof import check
 
 HERE = Path(__file__).resolve().parent
 #: A zero, and the schema's id.

@@ -2,10 +2,10 @@
 
 import json
 
-from browser import Tab, check, same, until
-from shop import COMMITTED, ORDERS, cli, moment
-
-from lab import Lab
+from lab.console.browser import Tab, same, until
+from lab.console.shop import COMMITTED, ORDERS, cli, moment
+from lab.monitoring import Lab
+from lab.proof import check
 
 
 def topic_life(tab: Tab, lab: Lab) -> None:
