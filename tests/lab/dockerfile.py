@@ -1,10 +1,7 @@
-"""Carries out a Dockerfile without docker: each stage is a directory, and the last one is the image.
+"""Carries out a Dockerfile without Docker: each stage is a directory, and the last one is the image. Needs root.
 
-    image.py CONTEXT DOCKERFILE DEBIAN DIRECTORY
-
-A stage `FROM rust` runs on this machine, with its files in a directory below DIRECTORY; one `FROM debian` has a copy of the small
-Debian in DEBIAN as its root. The standard output gets the command that starts a container, one word a line. What this script does
-not know in a Dockerfile ends it. Needs root.
+A stage `FROM rust` runs on this machine. A stage `FROM debian` has a copy of a minimal Debian as its root. An instruction that this
+module does not know fails the build.
 """
 
 import json
@@ -15,6 +12,8 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+
+from lab.proof import Failed
 
 
 class Stage:
@@ -27,7 +26,7 @@ class Stage:
         elif image.startswith("debian:"):
             subprocess.run(["cp", "-a", debian, root], check=True)
         else:
-            raise SystemExit(f"nothing here stands in for {image}")
+            raise Failed(f"nothing here stands in for {image}")
 
     def path(self, name):
         """A file of the stage, as the machine names it."""
@@ -82,6 +81,7 @@ def copy_context(context, dockerfile, target):
 
 
 def build(context, dockerfile, debian, directory):
+    """Builds the stages below `directory` and returns the command that starts a container. `debian` is the minimal Debian."""
     stages, stage = {}, None
     for instruction, text in instructions(dockerfile):
         match instruction:
@@ -112,11 +112,7 @@ def build(context, dockerfile, debian, directory):
             case "EXPOSE" | "STOPSIGNAL":
                 pass
             case _:
-                raise SystemExit(f"not known here: {instruction} {text}")
+                raise Failed(f"not known here: {instruction} {text}")
     # Docker gives it to every container.
     stage.path("/etc/hosts").write_text("127.0.0.1 localhost\n")
     return stage.inside([*stage.entrypoint, *stage.command])
-
-
-if __name__ == "__main__":
-    print("\n".join(build(*map(Path, sys.argv[1:]))))
