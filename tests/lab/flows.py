@@ -1,4 +1,4 @@
-"""Stock clients that write or read with a login of their own: the operation `flow` of the drivers in tests/interop/clients.
+"""Stock clients that write or read with a login of their own: the operation `flow` of the drivers in tests/clients.
 
 A flow runs in the background of its driver until its `stop` file exists or it fails.
 
@@ -25,14 +25,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from common import PATIENCE_S, Failed, check, wait_for
-
-from clients import drivers
+from lab.clients import drivers
+from lab.proof import PATIENCE, Failed, check, wait_for
 
 Login = dict[str, str]
 Event = dict[str, Any]
 
-#: What a client is called here, and in tests/interop. The librdkafka of confluent-kafka is built with TLS; that of the Rust driver is not.
+#: What a client is called here, and in `lab.clients`. The librdkafka of confluent-kafka is built with TLS; that of the Rust driver is not.
 CLIENTS = {"librdkafka": "confluent-py", "Java": "java", "franz-go": "franz-go", "Sarama": "sarama", "kafka-python": "kafka-python",
            "kafkajs": "kafkajs"}
 NUMBERS = itertools.count()
@@ -54,7 +53,7 @@ class Driver:
         self.client.process.wait()
 
     def ask(self, op: str, **request: object) -> Any:
-        return self.client.ask(op, timeout=PATIENCE_S, **request)
+        return self.client.ask(op, timeout=PATIENCE, **request)
 
 
 class Flow:
@@ -66,7 +65,7 @@ class Flow:
         self.position = 0
         self.seen: dict[str, list[Event]] = defaultdict(list)
         driver.ask("flow", role=role, bootstrap=bootstrap, login=login, topic=topic, tag=self.tag, group=f"{topic}.{self.tag}",
-                   log=str(self.log), stop=str(self.log.with_suffix(".stop")), patience_ms=PATIENCE_S * 1000, **more)
+                   log=str(self.log), stop=str(self.log.with_suffix(".stop")), patience_ms=PATIENCE * 1000, **more)
 
     def events(self, kind: str) -> list[Event]:
         with self.log.open("rb") as log:

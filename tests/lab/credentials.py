@@ -6,6 +6,8 @@ import subprocess
 import time
 from pathlib import Path
 
+from lab.install import need
+
 DAY_S = 86_400
 STORE_PASSWORD = "for-the-store"
 ELLIPTIC = ("-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256")
@@ -33,6 +35,7 @@ subjectAltName = IP:127.0.0.1, DNS:localhost
 
 
 def openssl(directory: Path, *words: str, stdin: bytes = b"") -> bytes:
+    need("openssl")
     done = subprocess.run(["openssl", *words], cwd=directory, input=stdin, capture_output=True)
     if done.returncode:
         raise SystemExit(f"openssl {' '.join(words)}: {done.stderr.decode()}")
