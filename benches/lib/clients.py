@@ -9,7 +9,12 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 
-from . import BUILT, INTEROP, TOOLS, Failed, run
+from lab import WORK
+from lab.install import once
+from lab.proof import Failed
+
+from . import TOOLS, run
+from .programs import tool
 from .servers import Nats, Server, eventually
 
 #: For librdkafka and the Java client alike.
@@ -32,14 +37,15 @@ def text() -> Path:
     """A megabyte that compresses as the JSON of services does."""
     chance, words = random.Random(1), "order payment user cart item page click session token cache queue retry".split()
     path = TOOLS / "text"
-    path.write_text("".join(f'"{chance.choice(words)}":"{chance.choice(words)} {chance.randrange(1000)}",' for _ in range(60_000)))
+    content = "".join(f'"{chance.choice(words)}":"{chance.choice(words)} {chance.randrange(1000)}",' for _ in range(60_000))
+    once("bench-text", [content], lambda: path.write_text(content))
     return path
 
 
 def replay(server: Server, topic: str, **options: object) -> Work:
     """`options` are those of `replay --help`."""
     flags = [f"--{name}" if value is True else f"--{name}={value}" for name, value in options.items()]
-    printed = run(BUILT / "replay", "--brokers", server.addresses, "--topic", topic, "--text", text(), *flags, timeout=86_400)
+    printed = run(tool("replay"), "--brokers", server.addresses, "--topic", topic, "--text", text(), *flags, timeout=86_400)
     return Work(**json.loads(printed))
 
 
@@ -85,7 +91,7 @@ def produce_with_java(server: Server, topic: str, size: int, count: int) -> Work
     """With kafka-producer-perf-test. Its values come from a file: making random ones would take most of its time."""
     values = server.home / "values"
     values.write_bytes(text().read_bytes()[:size])
-    printed = run("java", "-Xmx512M", "-cp", f"{INTEROP}/tools/*", "org.apache.kafka.tools.ProducerPerformance", "--topic", topic,
+    printed = run("java", "-Xmx512M", "-cp", f"{WORK}/tools/*", "org.apache.kafka.tools.ProducerPerformance", "--topic", topic,
                   "--num-records", count, "--payload-file", values, "--throughput", -1, "--bootstrap-server", server.addresses,
                   "--command-property", *BATCHING)
     return Work(count, count / number(rf"{count} records sent, ([\d.]+) records/sec", printed))

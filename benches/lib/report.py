@@ -8,9 +8,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
+from lab.proof import print_table
+
 from . import REPORTS, machine
 
-COLOURS = {"ottla": "#0072b2", "kafka": "#d55e00", "nats": "#009e73", "bare": "#777777"}
+COLOURS = {"ottla": "#0072b2", "kafka": "#d55e00", "nats": "#009e73", "bare": "#777777", "other": "#cc79a7"}
 STYLE = """body { font: 15px system-ui, sans-serif; margin: 2em auto; max-width: 84em; padding: 0 1em; background: white; color: #222 }
 div { overflow-x: auto } table { border-collapse: collapse } svg { max-width: 100%; height: auto }
 th, td { padding: .2em .7em; border-bottom: 1px solid #ddd; text-align: left; white-space: nowrap }"""
@@ -29,12 +31,6 @@ def spread(values: Sequence[float]) -> str:
     return f"{short(statistics.median(values))} ({short(min(values))}-{short(max(values))})"
 
 
-def print_table(rows: Sequence[Sequence[str]]) -> None:
-    widths = [max(map(len, column)) for column in zip(*rows)]
-    for row in rows:
-        print("  ".join(cell.ljust(width) for cell, width in zip(row, widths)).rstrip())
-
-
 class Report:
     def __init__(self, name: str) -> None:
         self.name = name
@@ -43,7 +39,7 @@ class Report:
 
     def table(self, title: str, head: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
         print(f"\n{title}")
-        print_table([head, *rows])
+        print_table([list(row) for row in (head, *rows)])
         tagged = [("th", head), *(("td", row) for row in rows)]
         lines = ["<tr>" + "".join(f"<{tag}>{html.escape(cell)}" for cell in row) for tag, row in tagged]
         self.parts.append(f"<h2>{html.escape(title)}</h2><div><table>{''.join(lines)}</table></div>")

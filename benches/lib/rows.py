@@ -10,8 +10,11 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
 
+from lab.install import need
+
 from . import clients, machine
 from .clients import Work, ready_topic
+from .programs import setup
 from .servers import Broker, Kafka, Nats, Server
 
 RATE, CPU, CPU_EACH, CALLS = "messages/s", "CPU s/GB", "CPU s/M messages", "system calls/message"
@@ -67,6 +70,7 @@ class Turn:
 
     def warm_up(self) -> None:
         """Lets the JVM compile the paths of large and of small requests."""
+        setup("librdkafka")
         topic = ready_topic(self.server)
         clients.produce(self.server, topic, 100, 2_000_000)
         clients.consume(self.server, topic, 2_000_000)
@@ -80,6 +84,7 @@ class Turn:
         reads = server.nodes == 1 and partitions == 1 and self.wants(f"consume {what}")
         if not reads and not self.wants(f"produce {what}"):
             return
+        setup("librdkafka")
         # NATS takes several times as long for a message.
         count = int(count * self.scale / server.nodes / (4 if isinstance(server, Nats) else 1))
         topic = ready_topic(server, partitions)
@@ -87,6 +92,7 @@ class Turn:
         if reads:
             self.throughput(f"consume {what}", size, count, partial(clients.consume, server, topic), writes=False)
         if server.nodes == 1 and partitions == 1 and isinstance(server, Broker) and self.wants(f"Java produce {what}"):
+            setup("tools")
             self.throughput(f"Java produce {what}", size, count, partial(clients.produce_with_java, server, topic, size), traces=False)
 
     def replayed_rows(self) -> None:
@@ -116,6 +122,7 @@ class Turn:
         for _ in range(9):
             self.throughput("fetch 1 KiB", 1024, count, fetch, writes=False)
         if isinstance(server, Broker) and self.wants("end to end beside cold reads"):
+            setup("librdkafka")
             machine.evict(server.home)
             machine.touch_memory(count << 20)
             with ThreadPoolExecutor() as pool:
@@ -143,6 +150,7 @@ class Turn:
 
     def system_calls(self, load: Callable[[], Work]) -> float:
         """Of all nodes, for each record."""
+        need("strace")
         counts, pids = self.server.home / "calls", self.server.pids()
         words = ["strace", "-c", "-U", "calls", "-f", "-o", str(counts), *(f"-p{pid}" for pid in pids)]
         with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as tracer:
@@ -168,6 +176,7 @@ class Turn:
     def latency(self, row: str, rate: int, seconds: float) -> None:
         if not self.wants(row):
             return
+        setup("librdkafka")
         topic = ready_topic(self.server)
         os.sync()
         taken = clients.latencies(self.server, topic, rate, seconds * self.scale)

@@ -1,25 +1,26 @@
 """The servers that are compared, each as one or three processes on loopback, with their data in a temporary directory."""
 
 import itertools
-import os
-import shutil
 import socket
-import subprocess
-import tempfile
 import time
 from collections.abc import Callable, Sequence
-from pathlib import Path
-from typing import Self, TypeVar
+from contextlib import ExitStack
+from typing import Any, Self, TypeVar
 
-from broker import api_versions, free_port
-from systems import JVM
+import lab.kafka
+import lab.node
+import lab.server
+from lab.binaries import binary
+from lab.cluster import Cluster
+from lab.proof import Failed, workdir
 
-from . import BUILT, ROOT, TOOLS, Failed, machine, run
+from . import TOOLS, machine, run
+from .programs import setup, tool
 
 T = TypeVar("T")
 
 
-def eventually(what: str, attempt: Callable[[], T | None], pause: float = 0.1) -> T:
+def eventually(what: str, attempt: Callable[[], T | None]) -> T:
     """The first true result of `attempt`, which may fail until then."""
     deadline, reason = time.monotonic() + 120, ""
     while time.monotonic() < deadline:
@@ -28,93 +29,63 @@ def eventually(what: str, attempt: Callable[[], T | None], pause: float = 0.1) -
                 return result
         except Failed as error:
             reason = f": {error}"
-        time.sleep(pause)
+        time.sleep(0.1)
     raise Failed(f"waited two minutes for {what}{reason}")
 
 
 class Server:
-    """Runs inside a `with` block. Node i listens on `ports[i]`, and for its peers on the port above."""
+    """Runs inside a `with` block. `config` is more settings, and `options` are passed to each node of the lab."""
 
     name: str
+    kind: Callable[..., lab.server.Server]
 
-    def __init__(self, nodes: int = 1, config: Sequence[str] = (), under: Sequence[str] = ()) -> None:
-        #: `config` is more settings, `under` a program that runs each node.
-        self.nodes, self.config, self.under = nodes, config, under
-        self.ports: list[int] = []
-        while len(self.ports) < nodes:
-            port = free_port()
-            if all(abs(port - taken) > 1 for taken in self.ports):
-                self.ports.append(port)
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+    def __init__(self, nodes: int = 1, config: Sequence[str] = (), **options: Any) -> None:
+        self.nodes, self.config, self.options = nodes, config, options
         self.topics = (f"t{number}" for number in itertools.count())
 
     @property
     def addresses(self) -> str:
         """What clients are given."""
-        return ",".join(f"127.0.0.1:{port}" for port in self.ports)
+        return ",".join(member.bootstrap for member in self.members)
+
+    @property
+    def port(self) -> int:
+        return self.members[0].port
 
     def __enter__(self) -> Self:
-        self.home = Path(tempfile.mkdtemp(prefix=f"bench-{self.name}-"))
-        try:
+        with ExitStack() as stack:
+            self.home = stack.enter_context(workdir(keep_on_failure=False))
+            self.members: list[lab.server.Server] = (
+                Cluster(self.home, self.config, self.nodes, self.kind, **self.options).nodes if self.nodes > 1
+                else [self.kind(self.home / "node", self.config, **self.options)])
             self.start()
-        except BaseException as error:
-            self.__exit__(type(error))
-            raise
+            self.cleanup = stack.pop_all()
         return self
 
     def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
-        for node in list(self.processes):
-            self.kill(node)
-        if error:
-            for log in self.home.glob("*.log"):
+        with self.cleanup:
+            for log in self.home.glob("*.log") if error else ():
                 lines = log.read_text(errors="replace").splitlines()
                 warnings = [line for line in lines[:-8] if " WARN " in line or " ERROR " in line]
                 print(f"{self.name} {log.name}:", *warnings[:20], *lines[-8:], sep="\n")
-        shutil.rmtree(self.home)
-
-    def command(self, node: int, data: Path) -> list[object]:
-        raise NotImplementedError
 
     def create(self, partitions: int = 1, config: Sequence[str] = ()) -> str:
         """Makes a topic with a replica on every node, and returns its name."""
         return next(self.topics)
 
-    def answers(self, port: int) -> bool:
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", port)) == 0
-
     def start(self) -> float:
         """Starts the nodes that do not run; the seconds until all answer."""
-        began = time.monotonic()
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("OTTLA_")}
-        for node in set(range(self.nodes)) - set(self.processes):
-            data = self.home / str(node)
-            data.mkdir(exist_ok=True)
-            with open(self.home / f"{node}.log", "ab") as log:
-                words = [*self.under, *map(str, self.command(node, data))]
-                self.processes[node] = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment)
-        eventually(f"{self.name} to answer", self.is_up, pause=0.002)
-        return time.monotonic() - began
-
-    def is_up(self) -> bool:
-        if any(process.poll() is not None for process in self.processes.values()):
-            raise SystemExit(f"{self.name} has ended")
-        return all(map(self.answers, self.ports))
+        down = [member for member in self.members if not member.is_running]
+        for member in down:
+            member.launch()
+        return max(member.wait(120, pause=0.002) for member in down)
 
     def stop(self) -> None:
-        for process in self.processes.values():
-            process.terminate()
-        for process in self.processes.values():
-            process.wait(300)
-        self.processes.clear()
-
-    def kill(self, node: int) -> None:
-        process = self.processes.pop(node)
-        process.kill()
-        process.wait()
+        for member in self.members:
+            member.stop(300)
 
     def pids(self) -> list[int]:
-        return [process.pid for process in self.processes.values()]
+        return [member.process.pid for member in self.members if member.is_running]
 
     def cpu_seconds(self) -> float:
         return sum(map(machine.cpu_seconds, self.pids()))
@@ -124,31 +95,55 @@ class Server:
         return sum(machine.mib(f"/proc/{pid}/status", kind) for pid in self.pids())
 
 
+class Foreign(lab.server.Server):
+    """A process that does not answer ApiVersions. It counts as started once it accepts a connection."""
+
+    @property
+    def peers(self) -> list[lab.server.Server]:
+        """All nodes of its cluster. A single node has none."""
+        return self.cluster.nodes if self.cluster else []
+
+    def prepare(self) -> None:
+        self.data.mkdir(exist_ok=True)
+
+    def answers(self) -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(self.address) == 0
+
+
+class BareNode(Foreign):
+    kind = "bare"
+
+    def command(self) -> list[str]:
+        followers = self.peers[1:] if self.number == 1 else []
+        return [tool("bare"), self.bootstrap, str(self.data), *(follower.bootstrap for follower in followers)]
+
+
+class NatsNode(Foreign):
+    kind = "nats"
+
+    def command(self) -> list[str]:
+        setup("nats")
+        routes = [f"nats://{peer.host}:{peer.port + 1}" for peer in self.peers]
+        cluster = ["--cluster_name", "bench", "--cluster", routes[self.number - 1], "--routes", ",".join(routes)] if routes else []
+        return [str(TOOLS / "nats-server"), "-js", "-sd", str(self.data), "-a", self.host, "-p", str(self.port), "-n", f"n{self.number}", *cluster]
+
+
 class Bare(Server):
     """The first node leads every partition."""
 
-    name = "bare"
+    name, kind = "bare", BareNode
 
     @property
     def addresses(self) -> str:
-        return f"127.0.0.1:{self.ports[0]}"
-
-    def command(self, node: int, data: Path) -> list[object]:
-        addresses = [f"127.0.0.1:{port}" for port in self.ports]
-        return [BUILT / "bare", addresses[node], data, *([] if node else addresses[1:])]
+        return self.members[0].bootstrap
 
 
 class Broker(Server):
     """A server that stock Kafka clients can use."""
 
-    def answers(self, port: int) -> bool:
-        return api_versions(port) is not None
-
-    def voters(self) -> str:
-        return ",".join(f"{number}@127.0.0.1:{port + 1}" for number, port in enumerate(self.ports, 1))
-
     def admin(self, *words: object) -> str:
-        return run(os.environ.get("OTTLA_BIN", BUILT / "ottla"), *words, "-b", self.addresses)
+        return run(self.options.get("binary") or binary(), *words, "-b", self.addresses)
 
     def create(self, partitions: int = 1, config: Sequence[str] = ()) -> str:
         def attempt() -> str:
@@ -159,31 +154,18 @@ class Broker(Server):
 
 
 class Ottla(Broker):
-    name = "ottla"
-
-    def command(self, node: int, data: Path) -> list[object]:
-        peers = ["--id", node + 1, "--peers", self.voters()] if self.nodes > 1 else []
-        has_listeners = any(pair.startswith("listeners=") for pair in self.config)
-        listen = [] if has_listeners else ["--listen", f"127.0.0.1:{self.ports[node]}"]
-        return [os.environ.get("OTTLA_BIN", BUILT / "ottla"), "node", "start", *listen, "--data", data,
-                *peers, *(f"--config={pair}" for pair in self.config)]
+    name, kind = "ottla", lab.node.Node
 
 
 class Kafka(Broker):
-    name = "kafka"
+    name, kind = "kafka", lab.kafka.Kafka
 
-    def command(self, node: int, data: Path) -> list[object]:
-        return ["env", f"KAFKA_JVM={JVM}", "KAFKA_CLUSTER_ID=b3R0bGEtYmVuY2htYXJrcw", ROOT / "tests/interop/lib/kafka-broker",
-                self.ports[node], data, f"node.id={node + 1}", f"controller.quorum.voters={self.voters()}", *self.config]
+    def __init__(self, nodes: int = 1, config: Sequence[str] = (), **options: Any) -> None:
+        super().__init__(nodes, config, jvm=lab.kafka.STOCK_JVM, **options)
 
 
 class Nats(Server):
-    name = "nats"
-
-    def command(self, node: int, data: Path) -> list[object]:
-        routes = [f"nats://127.0.0.1:{port + 1}" for port in self.ports]
-        cluster = ["--cluster_name", "bench", "--cluster", routes[node], "--routes", ",".join(routes)] if self.nodes > 1 else []
-        return [TOOLS / "nats-server", "-js", "-sd", data, "-a", "127.0.0.1", "-p", self.ports[node], "-n", f"n{node}", *cluster]
+    name, kind = "nats", NatsNode
 
     def admin(self, *words: object) -> str:
         return run(TOOLS / "nats", "--no-context", "-s", self.addresses, *words)

@@ -1,4 +1,4 @@
-"""A polite client that measures, and rude ones that are in its way: `rude.py NAME PORT SECONDS`.
+"""A polite client that measures, and rude ones that are in its way: `python3 -m lib.rude NAME PORT SECONDS`.
 
 Each is a process that connects to a broker on loopback, has a fixed number of connections, and ends after SECONDS."""
 
@@ -13,28 +13,21 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
-sys.dont_write_bytecode = True
-
-import wire  # noqa: E402
-from batch import batch, varint  # noqa: E402
+from lab import wire
+from lab.batch import batch, varint
+from lab.proof import size
+from lab.wire import frame
 
 RATE = 200
-TOPICS = 10_000
-MEMBERS = 3_000
+TOPICS = size("TOPICS", small=1000, full=10_000)
+MEMBERS = size("MEMBERS", small=300, full=3000)
 #: Bytes of the topic that slow readers read.
 FILLED = 16 << 20
 
 
 def text(value: str) -> bytes:
     return struct.pack(">h", len(value)) + value.encode()
-
-
-def frame(key: int, version: int, body: bytes) -> bytes:
-    request = struct.pack(">hhih", key, version, 9, -1) + body
-    return struct.pack(">i", len(request)) + request
 
 
 def connect(port: int) -> socket.socket:
@@ -52,7 +45,7 @@ def prepare(port: int) -> None:
     client = wire.Client(("127.0.0.1", port), timeout=120)
     create(client, {"polite": {}, "bombs": {"cleanup.policy": "compact"}, "filled": {}})
     for first in range(0, TOPICS, 1000):
-        create(client, {f"many-{number}": {} for number in range(first, first + 1000)})
+        create(client, {f"many-{number}": {} for number in range(first, min(first + 1000, TOPICS))})
     value = bytes(range(256)) * 3900
     for _ in range(FILLED // len(value)):
         client.socket.sendall(produce("filled", base64.b64decode(batch([value]))))
@@ -105,18 +98,18 @@ def polite(port: int, seconds: int) -> None:
 
 
 def end_of(topic: str, client: wire.Client) -> int:
-    return client.fetch(topic, 0, 0)[1]
+    return int(client.fetch(topic, 0, 0)[1])
 
 
-def zeros(size: int) -> bytes:
+def zeros(count: int) -> bytes:
     """One record with a key and so many zeros, as a zstd frame of runs: 4 bytes for each 128 KiB."""
-    head = bytes(3) + varint(1) + b"k" + varint(size)
-    head = varint(len(head) + size + 1) + head
+    head = bytes(3) + varint(1) + b"k" + varint(count)
+    head = varint(len(head) + count + 1) + head
 
     def block(kind: int, length: int, data: bytes, last: int = 0) -> bytes:
         return struct.pack("<I", last | kind << 1 | length << 3)[:3] + data
 
-    out, left = b"\x28\xb5\x2f\xfd\x00\x38" + block(0, len(head), head), size + 1
+    out, left = b"\x28\xb5\x2f\xfd\x00\x38" + block(0, len(head), head), count + 1
     while left:
         run = min(left, 1 << 17)
         left -= run
@@ -140,12 +133,12 @@ def keep_busy(connections: list[socket.socket], request: bytes, depth: int = 1) 
     """Keeps so many requests in flight on each connection, and looks at no answer."""
     with selectors.DefaultSelector() as waiting:
         for connection in connections:
-            waiting.register(connection, selectors.EVENT_READ, Answers())
+            waiting.register(connection, selectors.EVENT_READ, (connection, Answers()))
             connection.sendall(request * depth)
         while True:
             for key, _ in waiting.select():
-                done = key.data.take(key.fileobj)
-                key.fileobj.sendall(request * len(done))
+                connection, answers = key.data
+                connection.sendall(request * len(answers.take(connection)))
 
 
 class Answers:
