@@ -1,4 +1,4 @@
-"""Makes a text of at least MB megabytes from the sources of Debian packages, and prints where it is: corpus MB
+"""A text of a given size, made from the sources of Debian packages.
 
 The packages come by `apt-get source`, which checks them against Debian's signature, with lists of its own: the
 machine's apt is not touched. The text is every UTF-8 file of their archives, package after package.
@@ -9,9 +9,9 @@ import os
 import subprocess
 import sys
 import tarfile
-from pathlib import Path
 
 import lab
+from lab.install import locked
 
 WORK = lab.WORK / "text"
 PACKAGES = ["git", "vim", "perl", "python3.11", "postgresql-15", "gdb", "qtbase-opensource-src"]
@@ -82,14 +82,11 @@ def build(path, wanted):
     print(f"corpus: {size} bytes, sha256 {digest.hexdigest()}", file=sys.stderr)
 
 
-def main():
-    megabytes = int(sys.argv[1])
+def text_file(megabytes):
+    """The path of a text of at least that size, which is made on first use."""
     path = WORK / f"corpus-{megabytes}.txt"
     WORK.mkdir(parents=True, exist_ok=True)
-    if not path.exists():
-        build(path, megabytes * 1_000_000)
-    print(path)
-
-
-if __name__ == "__main__":
-    main()
+    with locked("text"):
+        if not path.exists():
+            build(path, megabytes * 1_000_000)
+    return path

@@ -5,87 +5,65 @@ Two librdkafka producers (idempotent, acks=all; a third of the lines each with n
 retry until every line is acknowledged, so at the end each reader must have read each line: none missing, none twice,
 in order per producer and partition.
 
-`--nodes 3` is a cluster of three ottla nodes, and the topic has three replicas with min.insync.replicas=2: the first
-kill is of the leader of partition 0, which is started again at once, the second of the quorum's leader, the third of
-all nodes at once. At the end the replicas are compared with `ottla log dump`: (offset, epoch, checksum) of every batch
-below the high watermark.
+On a cluster the topic has three replicas with min.insync.replicas=2: the first kill is of the leader of partition 0,
+which is started again at once, the second of the quorum's leader, the third of all nodes at once. At the end the
+replicas are compared with `ottla log dump`: (offset, epoch, checksum) of every batch below the high watermark.
 
-`--crash-once` is for disks that lose what was not synced: one kill half-way, the producers give up, the broker starts
+`crash_once` is for disks that lose what was not synced: one kill half-way, the producers give up, the broker starts
 again, and what is there must be a prefix of what was acknowledged, per partition.
-
-BROKER, OTTLA_BIN and BROKER_LAUNCH choose the broker (lib/broker.py). The parts java, tools, rust and kcat of
-lib/setup are needed.
 """
 
-import argparse
 import json
-import os
-import shutil
 import subprocess
-import sys
-import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-from lab import KIND
 from lab.binaries import binary
-from lab.cluster import Cluster, broker
 from lab.install import RUST_RELEASE as PROGRAM
+from lab.install import install
+from lab.proof import Failed, size
+from lab.text.corpus import text_file
 from lab.tools import CLASSES, JVM
 
+MEGABYTES = size("TEXT_MB", small=20, full=200)
+KILLS = 3
 PRODUCERS, PARTITIONS, TOPIC = 2, 8, "text"
 CODECS = "none,lz4,zstd"
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--mb", type=int, default=int(os.environ.get("TEXT_MB", "200")), help="megabytes of text")
-    parser.add_argument("--kills", type=int, default=3)
-    parser.add_argument("--nodes", type=int, choices=[1, 3], default=1)
-    parser.add_argument("--crash-once", action="store_true")
-    parser.add_argument("--config", action="append", default=[], help="key=value for the broker")
-    parser.add_argument("--topic-config", action="append", default=[], help="key=value for the topic")
-    options = parser.parse_args()
-    work = Path(tempfile.mkdtemp(prefix="ottla-text-"))
-    run = Run(options, work)
-    good = False
+def write_and_read(broker, work, crash_once=False, topic_config=()):
+    """Runs the workload on a server or a cluster that is not started yet, and returns the end offset of each partition."""
+    install("tools", "rust-release", "kcat")
+    run = Run(broker, work, crash_once, topic_config)
     try:
-        good = run.all()
+        return run.all()
     finally:
         run.close()
-        if good:
-            shutil.rmtree(work)
-        else:
-            print(f"kept: {work}")
-    sys.exit(0 if good else 1)
 
 
 class Run:
-    def __init__(self, options, work):
-        self.options, self.work = options, work
-        self.broker = (broker if options.nodes == 1 else Cluster)(work / "data", options.config)
+    def __init__(self, broker, work, crashes_once, topic_config):
+        self.broker, self.work, self.crashes_once, self.topic_config = broker, work, crashes_once, topic_config
+        self.is_alone = len(broker.nodes) == 1
         self.producers = []
 
     def all(self):
-        corpus = subprocess.run([sys.executable, "-m", "lab.text.corpus", str(self.options.mb)], check=True, stdout=subprocess.PIPE,
-                                text=True).stdout.strip()
+        corpus = text_file(MEGABYTES)
         with open(corpus, "rb") as file:
             lines = sum(chunk.count(b"\n") for chunk in iter(lambda: file.read(1 << 20), b""))
-        print(f"{lines} lines of {Path(corpus).stat().st_size / 1e6:.1f} MB; {KIND} on {self.broker.bootstrap}, "
+        print(f"{lines} lines of {corpus.stat().st_size / 1e6:.1f} MB; {self.broker.nodes[0].kind} on {self.broker.bootstrap}, "
               f"started in {self.broker.start():.2f} s", flush=True)
-        configs = dict(pair.split("=", 1) for pair in ["retention.ms=-1", *self.options.topic_config])
+        configs = dict(pair.split("=", 1) for pair in ["retention.ms=-1", *self.topic_config])
         self.create_topic(configs)
 
         began = time.monotonic()
         self.producers = [Producer(self, corpus, number) for number in range(PRODUCERS)]
-        codes = self.crash_once(lines) if self.options.crash_once else self.kill_often(lines)
+        codes = self.crash_once(lines) if self.crashes_once else self.kill_often(lines)
         seconds = time.monotonic() - began
         print(f"produced in {seconds:.1f} s, kills included; the producers ended with {codes}", flush=True)
-        if any(codes) and not self.options.crash_once:
-            print(f"a producer gave up:\n{self.broker.tail()}")
-            return False
+        if any(codes) and not self.crashes_once:
+            raise Failed(f"a producer gave up:\n{self.broker.tail()}")
 
         ends = [self.ask(op="list_offsets", topic=TOPIC, partition=p, at="latest")["offset"] for p in range(PARTITIONS)]
         print(f"{sum(ends)} records in partitions that end at {ends}", flush=True)
@@ -96,13 +74,16 @@ class Run:
             check += ["--acked", producer.acked]
         for reader in ("java", "kcat"):
             check += ["--read", f"{reader}={self.work / reader}"]
-        if self.options.crash_once:
+        if self.crashes_once:
             check += ["--lost", "prefix"]
-        good = subprocess.run(check).returncode == 0
-        return good and (self.options.nodes == 1 or self.replicas_are_equal(ends))
+        if subprocess.run(check).returncode:
+            raise Failed("the readers did not read what was acknowledged")
+        if not self.is_alone:
+            self.compare_replicas(ends)
+        return ends
 
     def create_topic(self, configs):
-        if self.options.nodes == 1:
+        if self.is_alone:
             self.ask(op="create_topic", topic=TOPIC, partitions=PARTITIONS, replicas=1, configs=configs)
             return
         configs["min.insync.replicas"] = "2"
@@ -112,7 +93,7 @@ class Run:
 
     def kill_one(self, kill):
         """kill -9 of the node that the kill's number means, and a start at once."""
-        if self.options.nodes == 1 or kill % 3 == 2:
+        if self.is_alone or kill % 3 == 2:
             self.broker.kill()
             return "all", self.broker.start()
         number = None
@@ -121,17 +102,16 @@ class Run:
         self.broker.node(number).kill()
         return f"node {number}", self.broker.node(number).start()
 
-    def replicas_are_equal(self, ends):
+    def compare_replicas(self, ends):
         """Compares the batches of all replicas, once each holds all that is committed."""
         deadline = time.monotonic() + 60
         while True:
             different = [p for p in range(PARTITIONS) if not self.is_replicated(p, ends[p])]
             if not different:
                 print(f"the replicas of all {PARTITIONS} partitions are equal", flush=True)
-                return True
+                return
             if time.monotonic() > deadline:
-                print(f"replicas differ in partitions {different}", flush=True)
-                return False
+                raise Failed(f"replicas differ in partitions {different}")
             time.sleep(1)
 
     def is_replicated(self, partition, end):
@@ -152,8 +132,8 @@ class Run:
 
     def kill_often(self, lines):
         """Kills at even distances of what is acknowledged: with three kills, one in the part of each codec."""
-        for kill in range(self.options.kills):
-            self.wait_for(lines * (2 * kill + 1) // (2 * self.options.kills))
+        for kill in range(KILLS):
+            self.wait_for(lines * (2 * kill + 1) // (2 * KILLS))
             at = sum(producer.count for producer in self.producers)
             whom, seconds = self.kill_one(kill)
             print(f"kill -9 of {whom} after {at} acknowledged lines; answers again after {seconds:.2f} s", flush=True)
@@ -171,11 +151,11 @@ class Run:
         deadline = time.monotonic() + 600
         while sum(producer.count for producer in self.producers) < acknowledged:
             if any(producer.process.poll() for producer in self.producers):
-                raise SystemExit(f"a producer gave up:\n{self.broker.tail()}")
+                raise Failed(f"a producer gave up:\n{self.broker.tail()}")
             if self.broker.process.poll() is not None:
-                raise SystemExit(f"the broker ended by itself:\n{self.broker.tail()}")
+                raise Failed(f"the broker ended by itself:\n{self.broker.tail()}")
             if time.monotonic() > deadline:
-                raise SystemExit(f"{acknowledged} lines were not acknowledged in ten minutes")
+                raise Failed(f"{acknowledged} lines were not acknowledged in ten minutes")
             time.sleep(0.005)
 
     def ask(self, **request):
@@ -184,7 +164,7 @@ class Run:
                               stdout=subprocess.PIPE, text=True, timeout=60)
         answer = json.loads(done.stdout)
         if not answer["ok"]:
-            raise SystemExit(f"{request['op']}: {answer}")
+            raise Failed(f"{request['op']}: {answer}")
         return answer
 
     def read(self, name, ends, reader):
@@ -203,7 +183,7 @@ class Run:
             with ThreadPoolExecutor(2) as pool:
                 list(pool.map(one, range(PARTITIONS)))
         except subprocess.CalledProcessError as error:
-            raise SystemExit(f"{name}: {error}\n{error.stderr.decode(errors='replace')[-2000:]}") from None
+            raise Failed(f"{name}: {error}\n{error.stderr.decode(errors='replace')[-2000:]}") from None
         print(f"{name} read in {time.monotonic() - began:.1f} s", flush=True)
 
     def close(self):
@@ -217,7 +197,7 @@ class Run:
 class Producer:
     def __init__(self, run, corpus, number):
         self.acked, self.count = str(run.work / f"acked-{number}"), 0
-        limit = ["--set", "message.timeout.ms=3000"] if run.options.crash_once else []
+        limit = ["--set", "message.timeout.ms=3000"] if run.crashes_once else []
         command = [PROGRAM, "text-produce", "--bootstrap", run.broker.bootstrap, "--topic", TOPIC, "--corpus", corpus,
                    "--producers", str(PRODUCERS), "--producer", str(number), "--partitions", str(PARTITIONS), "--codecs",
                    CODECS, "--acked", self.acked, *limit]
@@ -241,7 +221,3 @@ def console_consumer(bootstrap, partition, end):
 def kcat(bootstrap, partition, _):
     return ["kcat", "-b", bootstrap, "-C", "-q", "-t", TOPIC, "-p", str(partition), "-o", "beginning", "-e", "-u",
             "-X", "check.crcs=true", "-f", "%s\\n"]
-
-
-if __name__ == "__main__":
-    main()
