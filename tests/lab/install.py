@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from lab import CLIENTS, ROOT, WORK
-from lab.proof import check, output, run
+from lab.proof import check, output
 
 VERSIONS = dict(re.findall(r"^(\w+)=(.*)$", (CLIENTS / "versions").read_text(), re.MULTILINE))
 #: The interpreter that has the Python clients.

@@ -2,11 +2,10 @@
 
 import json
 import re
-import subprocess
 import tempfile
 
 from lab import records, segments
-from lab.clients import CODECS, Refused
+from lab.clients import CODECS
 from lab.matrix import cells
 from lab.matrix.cells import check, same
 from lab.tools import tool
