@@ -1,0 +1,50 @@
+//! The `ottla` command as people and scripts meet it: a real process, its output, its exit code.
+
+mod acl;
+mod alone;
+mod away;
+mod bad_broker;
+mod bench;
+mod cluster;
+mod dev;
+mod fake;
+mod group;
+mod login;
+mod look;
+mod member;
+mod old_broker;
+mod quota;
+mod scripted;
+mod secured;
+mod trouble;
+mod txn;
+mod upgrade;
+mod user;
+mod whole;
+
+use crate::lab::Lab;
+
+/// Members of groups are taken for dead soon.
+const GROUPS: &[&str] = &[
+    "offsets.topic.num.partitions=4",
+    "group.initial.rebalance.delay.ms=0",
+    "group.consumer.min.session.timeout.ms=1000",
+    "group.consumer.session.timeout.ms=3000",
+    "group.consumer.min.heartbeat.interval.ms=100",
+    "group.consumer.heartbeat.interval.ms=500",
+];
+
+impl Lab {
+    /// A node with groups; or the broker of `GROUP_TEST_BROKER`.
+    fn for_groups() -> Self {
+        match std::env::var("GROUP_TEST_BROKER") {
+            Ok(address) => Self::alone_at(address.parse().unwrap()),
+            Err(_) => Self::with(GROUPS),
+        }
+    }
+}
+
+fn numbers(range: std::ops::Range<u32>) -> String {
+    let lines: Vec<_> = range.map(|n| format!("{n}\n")).collect();
+    lines.concat()
+}

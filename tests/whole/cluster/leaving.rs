@@ -1,0 +1,66 @@
+//! A node that leaves the cluster for good, and one that only gives its leaderships away.
+
+use serde_json::Value;
+
+use crate::lab::{Lab, at, until};
+
+impl Lab {
+    fn voters(&self) -> usize {
+        let text = self.run("quorum status --json", "");
+        let status: Value = serde_json::from_str(&text).unwrap();
+        let members = status["members"].as_array().unwrap();
+        members
+            .iter()
+            .filter(|one| one["role"] != "observer")
+            .count()
+    }
+}
+
+#[test]
+fn the_controller_is_decommissioned_and_comes_back_when_it_is_let_in() {
+    let mut lab = Lab::start_three();
+    lab.until_live(&[1, 2, 3]);
+    lab.run("topic create t -p 6 -r 2", "");
+    let lines: Vec<_> = (0..1000).map(|number| number.to_string()).collect();
+    lab.run("produce t", &lines.join("\n"));
+    let (leaving, _) = lab.cluster(1);
+    lab.run(&format!("broker decommission {leaving} --yes --wait"), "");
+    let mut node = lab.take(leaving);
+    until("its process has ended", || !node.is_running().unwrap());
+    assert_eq!(lab.voters(), 2);
+    let replicas = lab.whole("t").unwrap();
+    let is_elsewhere = |ids: &Vec<i64>| ids.len() == 2 && !ids.contains(&i64::from(leaving));
+    assert!(replicas.iter().all(is_elsewhere), "{replicas:?}");
+    let read = lab.run("consume t --from-beginning --exit", "");
+    let mut numbers: Vec<u32> = read.lines().map(|line| line.parse().unwrap()).collect();
+    numbers.sort_unstable();
+    assert!(numbers.into_iter().eq(0..1000));
+
+    // Its --peers and its disk say that it is a member.
+    let refused = lab.commands[at(leaving)].start();
+    let refused = refused.map(|_| ()).unwrap_err().to_string();
+    assert!(refused.contains("ottla broker recommission"), "{refused}");
+    lab.run(&format!("broker decommission {leaving} --yes"), "");
+    lab.run(&format!("broker recommission {leaving}"), "");
+    lab.start_all();
+    lab.until_live(&[1, 2, 3]);
+    until("it votes again", || lab.voters() == 3);
+}
+
+#[test]
+fn a_drained_node_leads_nothing_until_it_is_recommissioned() {
+    let lab = Lab::start_three();
+    lab.until_live(&[1, 2, 3]);
+    lab.run("topic create t -p 6 -r 3", "");
+    let leaders = |id: i64| {
+        let text = lab.run("broker list --json", "");
+        let list: Value = serde_json::from_str(&text).unwrap();
+        let mut brokers = list["brokers"].as_array().unwrap().iter();
+        let broker = brokers.find(|one| one["id"] == id).unwrap();
+        (broker["assignments"].clone(), broker["leaders"].as_u64())
+    };
+    lab.run("broker drain 2", "");
+    assert_eq!(leaders(2), ("replicas".into(), Some(0)));
+    lab.run("broker recommission 2", "");
+    until("it leads again", || leaders(2) == ("all".into(), Some(2)));
+}

@@ -1,0 +1,142 @@
+//! Partitions that move between nodes, by `ottla reassign` and `ottla topic alter`.
+
+use serde_json::json;
+
+use crate::lab::{Lab, named, until};
+
+#[test]
+fn a_topic_gets_replicas_moves_and_comes_back_with_all_its_records() {
+    let lab = Lab::start_three();
+    lab.run("topic create t -p 4 -r 1", "");
+    let lines: Vec<_> = (0..2000).map(|number| number.to_string()).collect();
+    lab.run("produce t", &lines.join("\n"));
+    let read = || {
+        let text = lab.run("consume t --from-beginning --exit", "");
+        let mut numbers: Vec<u32> = text.lines().map(|line| line.parse().unwrap()).collect();
+        numbers.sort_unstable();
+        assert!(numbers.into_iter().eq(0..2000));
+    };
+
+    lab.run("topic alter t --replication-factor 3", "");
+    let has_three = |replicas: Vec<Vec<i64>>| replicas.iter().all(|ids| ids.len() == 3);
+    until("three replicas in sync", || {
+        lab.whole("t").is_some_and(has_three)
+    });
+    read();
+
+    lab.run(
+        "reassign plan t --to 1,3 --replication-factor 2 --out there --back back",
+        "",
+    );
+    let is_there = lab.try_run("reassign verify there", "").code() == 0;
+    assert!(!is_there, "nothing was applied yet");
+    lab.run("reassign apply there --throttle 50MiB --wait", "");
+    lab.run("reassign verify there", "");
+    let moved = lab.whole("t").unwrap();
+    assert!(moved.iter().flatten().all(|id| [1, 3].contains(id)));
+    read();
+
+    lab.run("reassign apply back --wait", "");
+    assert!(has_three(lab.whole("t").unwrap()));
+    read();
+    let plan = lab.run("reassign plan --balance", "");
+    assert!(
+        plan.contains("nothing has to move") || plan.contains("copied"),
+        "{plan}"
+    );
+}
+
+#[test]
+fn a_move_to_a_node_that_is_away_can_be_taken_back() {
+    let mut lab = Lab::start_three();
+    lab.run("topic create t -p 1 -r 1", "");
+    let home = lab.whole("t").unwrap()[0][0];
+    let away = (1..=3).find(|id| i64::from(*id) != home).unwrap();
+    lab.take(away).kill().unwrap();
+    let plan = format!(
+        r#"{{"version":1,"partitions":[{{"topic":"t","partition":0,"replicas":[{home},{away}]}}]}}"#
+    );
+    lab.run("reassign apply - --force", &plan);
+    let status = lab.run("reassign status", "");
+    assert!(status.contains("1 partitions move"), "{status}");
+    assert!(status.contains("replication factor 1 to 2"), "{status}");
+    // It takes writes meanwhile: what is not there yet does not count.
+    lab.run("produce t", "a\n");
+    lab.run("reassign cancel --all", "");
+    assert_eq!(lab.run("reassign status", ""), "nothing moves\n");
+    assert_eq!(lab.whole("t").unwrap(), [[home]]);
+    assert_eq!(lab.run("consume t --from-beginning --exit", ""), "a\n");
+}
+
+#[test]
+fn a_plan_with_one_bad_partition_changes_nothing() {
+    let lab = Lab::start_three();
+    lab.run(
+        "topic create t -p 2 -r 2 --config min.insync.replicas=2",
+        "",
+    );
+    let before = lab.whole("t").unwrap();
+    let good = json!({"topic": "t", "partition": 0, "replicas": [1, 2, 3]});
+    for (replicas, dirs, reason) in [
+        (json!([1, 9]), json!([]), "there is no broker 9"),
+        (json!([2, 2]), json!([]), "broker 2 is named twice"),
+        (json!([1]), json!([]), "min.insync.replicas is 2"),
+        (
+            json!([1, 2]),
+            json!(["/nowhere", "any"]),
+            "no working directory /nowhere",
+        ),
+    ] {
+        let bad = json!({"topic": "t", "partition": 1, "replicas": replicas, "log_dirs": dirs});
+        let plan = json!({"partitions": [good, bad]}).to_string();
+        let done = lab.try_run("reassign apply - --throttle 1MiB", &plan);
+        let text = done.stdout();
+        assert!(done.code() != 0 && text.contains(reason), "{text}");
+    }
+    let foreign = json!({"cluster_id": "another", "partitions": [good]});
+    assert_ne!(
+        lab.try_run("reassign apply -", &foreign.to_string()).code(),
+        0
+    );
+    assert_ne!(
+        lab.try_run("topic alter t --replication-factor 1", "")
+            .code(),
+        0
+    );
+    assert_ne!(
+        lab.try_run("topic alter t --replication-factor 9 --partitions 3", "")
+            .code(),
+        0
+    );
+    assert_eq!(lab.run("reassign status", ""), "nothing moves\n");
+    assert_eq!(lab.whole("t").unwrap(), before);
+}
+
+#[test]
+fn a_move_between_directories_is_shown_cancelled_and_carried_out() {
+    let mut lab = Lab::three();
+    let paths = [lab.data(1), lab.path("second")];
+    lab.commands[0] = lab
+        .command(1, &named(&lab.quorum))
+        .arguments(["--data", paths[1].to_str().unwrap()]);
+    lab.start_all();
+    lab.run("topic create t -p 1 -r 3", "");
+    let records = format!("{}\n", "x".repeat(999)).repeat(3000);
+    lab.run("produce t", &records);
+    let plan = |to: usize| {
+        let target = json!({"topic": "t", "partition": 0, "replicas": [1, 2, 3], "log_dirs": [paths[to], "any", "any"]});
+        json!({"partitions": [target]}).to_string()
+    };
+    lab.run("reassign apply - --wait", &plan(0));
+    lab.run("reassign apply - --throttle 1KiB", &plan(1));
+    let status = lab.run("reassign status", "");
+    assert!(
+        status.contains("1 replicas move to other directories"),
+        "{status}"
+    );
+    assert!(lab.run("reassign cancel --all", "").contains("cancelled"));
+    lab.run("reassign verify -", &plan(0));
+    lab.run("reassign apply - --wait", &plan(1));
+    assert!(paths[1].join("t-0").is_dir() && !paths[0].join("t-0").exists());
+    assert!(lab.run("consume t --from-beginning --exit", "") == records);
+}

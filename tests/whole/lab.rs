@@ -1,0 +1,287 @@
+//! The lab in which the tests run: a temporary directory with one node or a cluster of three.
+//!
+//! This file configures, starts and stops the nodes. Its modules talk to them and wait for them.
+
+pub(crate) mod client;
+pub(crate) mod http;
+pub(crate) mod keys;
+pub(crate) mod member;
+mod own_process;
+pub(crate) mod records;
+pub(crate) mod run;
+pub(crate) mod secured;
+mod wait;
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+
+use ottla_jepsen::launch::{NodeCommand, NodeProcess};
+use ottla_jepsen::port;
+use tempfile::TempDir;
+
+use client::Client;
+use keys::Authority;
+pub(crate) use own_process::in_own_process;
+pub(crate) use wait::{PATIENCE, assert_says, until, until_answer};
+
+/// The binary under test.
+pub(crate) const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
+/// The nodes of a cluster. A node that is alone has the id 1.
+pub(crate) const IDS: [i32; 3] = [1, 2, 3];
+
+/// Nodes with a data directory each. The test fails if a node exits while the lab still owns it.
+pub(crate) struct Lab {
+    nodes: Vec<Option<NodeProcess>>,
+    /// How each node is started, at the index [`at`].
+    pub(crate) commands: Vec<NodeCommand>,
+    /// The quorum addresses of a cluster. A node that is alone has none.
+    pub(crate) quorum: Vec<SocketAddr>,
+    /// The client address of a node that is alone. It stays the same over restarts, so that running clients find
+    /// the node again. The nodes of a cluster get a new port at each start.
+    alone: Option<SocketAddr>,
+    /// The `--listen` and `--config` flags that all nodes get.
+    flags: Vec<String>,
+    authority: Option<Authority>,
+    directory: TempDir,
+}
+
+impl Lab {
+    /// One node that runs.
+    pub(crate) fn start() -> Self {
+        Self::with(&[])
+    }
+
+    /// One node that runs with these settings.
+    pub(crate) fn with(settings: &[&str]) -> Self {
+        let mut lab = Self::alone();
+        lab.listen("PLAINTEXT", settings);
+        lab
+    }
+
+    /// One node that does not run yet.
+    pub(crate) fn alone() -> Self {
+        Self::alone_at(free_address())
+    }
+
+    /// One node that does not run yet, and that clients look for at this address.
+    pub(crate) fn alone_at(address: SocketAddr) -> Self {
+        Self::new(Some(address), &[])
+    }
+
+    /// Three nodes that run.
+    pub(crate) fn start_three() -> Self {
+        let mut lab = Self::three();
+        lab.start_all();
+        lab
+    }
+
+    /// Three nodes that do not run yet.
+    pub(crate) fn three() -> Self {
+        Self::three_at(&free_addresses())
+    }
+
+    /// Three nodes that do not run yet, and that look for their quorum at these addresses.
+    pub(crate) fn three_at(quorum: &[SocketAddr]) -> Self {
+        Self::new(None, quorum)
+    }
+
+    fn new(alone: Option<SocketAddr>, quorum: &[SocketAddr]) -> Self {
+        let mut lab = Self {
+            nodes: (0..quorum.len().max(1)).map(|_| None).collect(),
+            commands: Vec::new(),
+            quorum: quorum.to_vec(),
+            alone,
+            flags: Vec::new(),
+            authority: None,
+            directory: tempfile::tempdir().unwrap(),
+        };
+        lab.configure("PLAINTEXT", &[]);
+        lab
+    }
+
+    /// Gives every node one listener of `protocol` and these settings. `{}` in a setting is the lab's directory.
+    fn configure(&mut self, protocol: &str, settings: &[&str]) {
+        let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let listen = format!("{protocol}://{}", self.alone.unwrap_or(any_port));
+        // The default HTTP port stays free for the test that is about it.
+        let mut all = vec!["http.listener=127.0.0.1:0"];
+        if self.authority.is_some() {
+            all.extend(secured::STORES);
+        }
+        all.extend(settings);
+        let here = self.directory.path().to_str().unwrap();
+        self.flags = vec!["--listen".to_owned(), listen];
+        for setting in all {
+            self.flags
+                .extend(["--config".to_owned(), setting.replace("{}", here)]);
+        }
+        let ids = &IDS[..self.nodes.len()];
+        self.commands = ids
+            .iter()
+            .map(|id| self.command(*id, &named(&self.quorum)))
+            .collect();
+    }
+
+    /// How a node is started with these `--peers`. If there are none, the node is alone.
+    pub(crate) fn command(&self, id: i32, peers: &str) -> NodeCommand {
+        let command = NodeCommand::new(OTTLA)
+            .arguments(["node", "start", "--data"])
+            .arguments([self.data(id)])
+            .arguments(&self.flags);
+        if peers.is_empty() {
+            return command;
+        }
+        command.arguments(["--id", &id.to_string(), "--peers", peers])
+    }
+
+    /// Starts all nodes, or restarts them on their data, with one listener of `protocol` and these settings.
+    /// `{}` in a setting is the lab's directory.
+    pub(crate) fn listen(&mut self, protocol: &str, settings: &[&str]) {
+        for id in self.running() {
+            self.stop(id);
+        }
+        self.configure(protocol, settings);
+        self.start_all();
+    }
+
+    /// Starts a node that may wait for others.
+    pub(crate) fn spawn(&mut self, id: i32) {
+        self.nodes[at(id)] = Some(self.commands[at(id)].spawn().unwrap());
+    }
+
+    /// Starts what does not run, all at once: a node is ready when its cluster is.
+    pub(crate) fn start_all(&mut self) {
+        for (node, command) in self.nodes.iter_mut().zip(&self.commands) {
+            node.get_or_insert_with(|| command.spawn().unwrap());
+        }
+        self.until_ready();
+    }
+
+    /// Waits until a node serves.
+    pub(crate) fn until_serves(&mut self, id: i32) {
+        let node = self.nodes[at(id)].as_mut().expect("the node runs");
+        node.wait_until_ready().unwrap();
+    }
+
+    /// Waits until all nodes that run serve.
+    pub(crate) fn until_ready(&mut self) {
+        for id in self.running() {
+            self.until_serves(id);
+        }
+    }
+
+    /// Takes a node out of the lab, so that it may exit.
+    pub(crate) fn take(&mut self, id: i32) -> NodeProcess {
+        self.nodes[at(id)].take().expect("the node runs")
+    }
+
+    /// Sends SIGTERM. The node must exit with success.
+    #[track_caller]
+    pub(crate) fn stop(&mut self, id: i32) {
+        let status = self.take(id).stop().unwrap();
+        assert!(status.success(), "node {id} stopped with {status}");
+    }
+
+    /// `kill -9`, then the same node again.
+    pub(crate) fn crash_and_restart(&mut self, id: i32) {
+        self.take(id).kill().unwrap();
+        self.spawn(id);
+        self.until_serves(id);
+    }
+
+    /// SIGTERM, then the same node again.
+    pub(crate) fn stop_and_restart(&mut self, id: i32) {
+        self.stop(id);
+        self.spawn(id);
+        self.until_serves(id);
+    }
+
+    /// A new disk in the place of the old one, whose node does not run.
+    pub(crate) fn wipe(&self, id: i32) {
+        fs::remove_dir_all(self.data(id)).unwrap();
+    }
+
+    /// The ids of the nodes that run.
+    pub(crate) fn running(&self) -> Vec<i32> {
+        let ids = IDS.into_iter().zip(&self.nodes);
+        ids.filter(|(_, node)| node.is_some())
+            .map(|(id, _)| id)
+            .collect()
+    }
+
+    pub(crate) fn node(&self, id: i32) -> &NodeProcess {
+        self.nodes[at(id)].as_ref().expect("the node runs")
+    }
+
+    /// Where clients connect to a node.
+    pub(crate) fn address(&self, id: i32) -> SocketAddr {
+        self.alone.unwrap_or_else(|| self.node(id).address())
+    }
+
+    /// The addresses that a client starts with, separated by commas.
+    fn bootstrap(&self) -> String {
+        let ids = if self.alone.is_some() {
+            vec![1]
+        } else {
+            self.running()
+        };
+        let addresses = ids.into_iter().map(|id| self.address(id).to_string());
+        addresses.collect::<Vec<_>>().join(",")
+    }
+
+    pub(crate) fn connect(&self, id: i32) -> Client {
+        Client::connect(self.address(id))
+    }
+
+    /// The data directory of a node.
+    pub(crate) fn data(&self, id: i32) -> PathBuf {
+        self.path(&format!("data-{id}"))
+    }
+
+    /// A file in the lab's directory.
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    /// Replaces the file at once, as tools that renew certificates do.
+    pub(crate) fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
+        fs::write(self.path("new"), bytes).unwrap();
+        fs::rename(self.path("new"), self.path(name)).unwrap();
+    }
+}
+
+impl Drop for Lab {
+    fn drop(&mut self) {
+        for (id, node) in IDS.iter().zip(&mut self.nodes) {
+            let Some(node) = node else { continue };
+            if std::thread::panicking() {
+                eprintln!("node {id} wrote:\n{}", node.output().join("\n"));
+            } else {
+                assert!(node.is_running().unwrap(), "node {id} ended unasked");
+            }
+        }
+    }
+}
+
+/// The index of a node in a list of all nodes.
+pub(crate) fn at(id: i32) -> usize {
+    usize::try_from(id - 1).unwrap()
+}
+
+/// An address where nobody listens. No other test gets it, and the kernel gives its port to no other socket.
+pub(crate) fn free_address() -> SocketAddr {
+    port::listen().unwrap().local_addr().unwrap()
+}
+
+/// Free addresses for a quorum of three.
+pub(crate) fn free_addresses() -> [SocketAddr; 3] {
+    IDS.map(|_| free_address())
+}
+
+/// The `--peers` that name nodes at these addresses.
+pub(crate) fn named(addresses: &[SocketAddr]) -> String {
+    let named = IDS.iter().zip(addresses);
+    let named: Vec<_> = named.map(|(id, at)| format!("{id}@{at}")).collect();
+    named.join(",")
+}

@@ -1,0 +1,71 @@
+//! Requests to the HTTP listener of a node, written by hand.
+
+use std::net::TcpStream;
+
+use base64::Engine as _;
+use ottla_jepsen::launch::NodeProcess;
+
+use super::assert_says;
+use super::client::Transport;
+use super::wait::poll;
+
+/// `HOST:PORT` of the listener, from the node's log. The scheme in the log must begin with `scheme`.
+pub(crate) fn http_address(node: &NodeProcess, scheme: &str) -> String {
+    let words = format!("health at {scheme}");
+    assert_says(node, &[&words]);
+    let output = node.output();
+    let line = output.iter().find(|line| line.contains(&words)).unwrap();
+    line.rsplit_once("://").unwrap().1.to_owned()
+}
+
+/// A connection to the listener, whether it speaks TLS or not.
+pub(crate) fn http_socket(node: &NodeProcess) -> TcpStream {
+    TcpStream::connect(http_address(node, "http")).unwrap()
+}
+
+/// Sends the lines of `head`, an empty line and `body`, and returns the whole response.
+pub(crate) fn exchange(mut stream: impl Transport, head: &str, body: &str) -> String {
+    stream
+        .write_all(format!("{head}\r\n\r\n{body}").as_bytes())
+        .unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response
+}
+
+pub(crate) fn status_and_body(response: &str) -> (u16, String) {
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    (
+        head.split(' ').nth(1).unwrap().parse().unwrap(),
+        body.to_owned(),
+    )
+}
+
+/// The header that logs in as `user:password`.
+pub(crate) fn basic(login: &str) -> String {
+    let encoded = base64::engine::general_purpose::STANDARD.encode(login);
+    format!("Authorization: Basic {encoded}")
+}
+
+/// The status and the body. `login` is `user:password`.
+pub(crate) fn http_get(stream: impl Transport, path: &str, login: Option<&str>) -> (u16, String) {
+    let mut head = vec![get(path)];
+    head.extend(login.map(basic));
+    status_and_body(&exchange(stream, &head.join("\r\n"), ""))
+}
+
+/// Waits for a response that has all of `parts`.
+#[track_caller]
+pub(crate) fn shows(address: &str, path: &str, parts: &[&str]) {
+    poll(|| {
+        let response = exchange(TcpStream::connect(address).unwrap(), &get(path), "");
+        match parts.iter().find(|part| !response.contains(**part)) {
+            Some(part) => Err(format!("{response}\nlacks {part}")),
+            None => Ok(()),
+        }
+    });
+}
+
+fn get(path: &str) -> String {
+    format!("GET {path} HTTP/1.1\r\nHost: localhost")
+}

@@ -1,0 +1,46 @@
+//! Waiting for a condition, with one deadline for all tests.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use ottla::clock::mono;
+use ottla_jepsen::launch::NodeProcess;
+
+/// Far above what anything here takes: only a hang meets it.
+pub(crate) const PATIENCE: Duration = Duration::from_mins(1);
+/// The time between two attempts, which leaves the processor to the nodes.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// Waits until something is so.
+#[track_caller]
+pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+    poll(|| is_so().then_some(()).ok_or_else(|| what.to_owned()));
+}
+
+/// Asks until the answer is the one that is waited for.
+#[track_caller]
+pub(crate) fn until_answer<T: Debug>(ask: impl Fn() -> T, is_it: impl Fn(&T) -> bool) -> T {
+    poll(|| match ask() {
+        found if is_it(&found) => Ok(found),
+        found => Err(format!("still {found:?}")),
+    })
+}
+
+/// Repeats an attempt until it succeeds. At the deadline the test fails with the last error.
+#[track_caller]
+pub(super) fn poll<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let deadline = mono().saturating_add(PATIENCE);
+    loop {
+        match attempt() {
+            Ok(found) => return found,
+            Err(what) => assert!(mono() < deadline, "gave up after {PATIENCE:?}: {what}"),
+        }
+        std::thread::park_timeout(PAUSE);
+    }
+}
+
+/// Waits for a line of the log with all these words.
+#[track_caller]
+pub(crate) fn assert_says(node: &NodeProcess, words: &[&str]) {
+    assert!(node.says(words, PATIENCE), "no line with {words:?}");
+}

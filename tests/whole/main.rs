@@ -1,0 +1,26 @@
+//! Tests of the whole product: real processes, real sockets and real files.
+//!
+//! They are one binary, so that the library is linked once. `cargo test --test whole cluster::` runs one module.
+//! All tests share a process: a test that changes process-wide state must use [`lab::in_own_process`].
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::print_stderr,
+    reason = "a test ends at the first surprise"
+)]
+
+#[path = "../../src/wire/tests/wire/random.rs"]
+#[allow(dead_code, reason = "the tests of the codec use the rest")]
+mod random;
+#[path = "../../src/wire/tests/wire/schema.rs"]
+#[allow(dead_code, reason = "the tests of the codec use the rest")]
+mod schema;
+
+mod lab;
+
+mod cli;
+mod cluster;
+mod node;
+mod quorum;
+mod secure;

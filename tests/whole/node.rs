@@ -1,0 +1,11 @@
+//! Whole nodes: real processes, real sockets, real files. One module a promise.
+
+mod bad_input;
+mod compaction;
+mod counters;
+mod durability;
+mod fail_stop;
+mod foreign_directories;
+mod monitoring;
+mod names;
+mod refused_starts;

@@ -1,0 +1,155 @@
+//! The first administrator, the audit log, and who may ask what over HTTP.
+
+use std::os::unix::fs::PermissionsExt as _;
+
+use ottla::wire::error_code::ErrorCode;
+use ottla::wire::messages::delete_topics::DeleteTopicsRequest;
+use serde_json::{Value, json};
+
+use super::sasl::{create_user, logged_in};
+use super::secured;
+use crate::lab::client::Client;
+use crate::lab::http::{http_get, http_socket};
+use crate::lab::records::create_topic;
+use crate::lab::secured::{AUTHORIZER, PASSWORD};
+
+#[test]
+fn the_first_administrator_stays_one_without_its_file() {
+    let mut lab = secured("SASL_PLAINTEXT", &[AUTHORIZER]);
+    lab.take(1).kill().unwrap();
+    std::fs::remove_file(lab.path("admin.txt")).unwrap();
+    lab.start_all();
+    let node = lab.node(1);
+    assert_eq!(
+        create_topic(
+            &mut logged_in(Client::connect(node.address()), "admin"),
+            "t"
+        ),
+        ErrorCode::None
+    );
+    let raft = lab.data(1).join("raft").metadata().unwrap();
+    assert_eq!(raft.permissions().mode() & 0o777, 0o700);
+}
+
+/// A1, A3.
+#[test]
+fn administrative_acts_are_recorded_before_they_are_answered() {
+    let lab = secured("SASL_PLAINTEXT", &[AUTHORIZER, "audit.log={}/audit"]);
+    let node = lab.node(1);
+    let connect = |name| logged_in(Client::connect(node.address()), name);
+    assert_eq!(create_user(&mut connect("admin"), "bob"), ErrorCode::None);
+    std::fs::rename(lab.path("audit"), lab.path("rotated")).unwrap();
+    assert_eq!(
+        create_topic(&mut connect("bob"), "t"),
+        ErrorCode::TopicAuthorizationFailed
+    );
+
+    let last = |file| {
+        let text = std::fs::read_to_string(lab.path(file)).unwrap();
+        let line: Value = serde_json::from_str(text.lines().last().unwrap()).unwrap();
+        assert!(
+            line["address"].as_str().unwrap().starts_with("127.0.0.1:") && line["time"].is_string()
+        );
+        json!(
+            ["principal", "api", "target", "detail", "allowed", "error"]
+                .map(|field| line[field].clone())
+        )
+    };
+    assert_eq!(
+        last("rotated"),
+        json!([
+            "User:admin",
+            "AlterUserScramCredentials",
+            "User:bob",
+            "set SCRAM-SHA-256",
+            true,
+            null
+        ])
+    );
+    assert_eq!(
+        last("audit"),
+        json!([
+            "User:bob",
+            "CreateTopics",
+            "Topic:t",
+            null,
+            false,
+            "TOPIC_AUTHORIZATION_FAILED"
+        ])
+    );
+    assert_eq!(
+        lab.path("audit").metadata().unwrap().permissions().mode() & 0o777,
+        0o600
+    );
+}
+
+/// A user without any ACL could write gigabytes to the audit log with one request.
+#[test]
+fn a_request_that_fails_for_many_names_has_few_lines() {
+    let lab = secured("PLAINTEXT", &[AUTHORIZER, "audit.log={}/audit"]);
+    let node = lab.node(1);
+    let request = DeleteTopicsRequest {
+        topic_names: (0..1_000)
+            .map(|number| format!("{number:01000}").into())
+            .collect(),
+        ..DeleteTopicsRequest::default()
+    };
+    assert_eq!(
+        Client::connect(node.address()).call(5, &request, |response| response.responses.len()),
+        1_000
+    );
+    let log = std::fs::read_to_string(lab.path("audit")).unwrap();
+    assert!(
+        log.len() < 20_000 && log.contains(r#""target":"980 more","allowed":false"#),
+        "{log}"
+    );
+}
+
+/// A1, A3.
+#[test]
+fn http_has_the_users_and_rules_of_the_clients() {
+    let secret = format!("ssl.keystore.password={PASSWORD}");
+    let jaas = format!("listener.name.x.plain.sasl.jaas.config=M required user_a=\"{PASSWORD}\";");
+    let lab = secured(
+        "SASL_SSL",
+        &[
+            AUTHORIZER,
+            "http.listener=https://127.0.0.1:0",
+            &secret,
+            &jaas,
+        ],
+    );
+    let node = lab.node(1);
+    assert_eq!(
+        create_user(
+            &mut logged_in(lab.connect_tls(node.address()), "admin"),
+            "bob"
+        ),
+        ErrorCode::None
+    );
+    let get = |path, login: Option<&str>| {
+        http_get(
+            lab.authority().encrypt(http_socket(node), None),
+            path,
+            login,
+        )
+    };
+    let (admin, bob) = (format!("admin:{PASSWORD}"), format!("bob:{PASSWORD}"));
+    for path in ["/metrics", "/debug/settings.jsonl", "/debug/node.log"] {
+        let statuses =
+            [None, Some("admin:wrong"), Some(&*bob), Some(&*admin)].map(|login| get(path, login).0);
+        assert_eq!(statuses, [401, 401, 403, 200], "{path}");
+        assert!(!get(path, Some(&admin)).1.contains(PASSWORD));
+    }
+    assert_eq!(get("/livez", None), (200, "{\"ok\":true}\n".to_owned()));
+    assert!(get("/livez", Some(&admin)).1.contains("serving"));
+}
+
+#[test]
+fn metrics_can_be_left_open() {
+    let lab = secured("SASL_PLAINTEXT", &[AUTHORIZER, "http.anonymous=metrics"]);
+    let node = lab.node(1);
+    let statuses = ["/metrics", "/readyz", "/debug/node.log"]
+        .map(|path| http_get(http_socket(node), path, None).0);
+    assert_eq!(statuses, [200, 401, 401]);
+}
