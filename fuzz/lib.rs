@@ -1,25 +1,6 @@
-//! The codec, the quorum's formats and the readers of logins alone, under the names of the crates that they are part of: the
-//! dependencies of the rest would take minutes to build with instrumentation and are not fuzzed.
+//! The modules of `raft/` that read bytes. They are included by path, because most of them are private and the rest of that crate
+//! would take minutes to build with instrumentation.
 
-#[path = "../src/wire/mod.rs"]
-pub mod wire;
-
-// `security`, of which these modules read what strangers send.
-#[path = "security.rs"]
-pub mod security;
-#[path = "../src/config/sasl/token.rs"]
-mod token_config;
-pub mod config {
-    pub mod sasl {
-        pub use crate::token_config::TokenConfig;
-    }
-}
-#[path = "../src/metadata"]
-pub mod metadata {
-    pub mod credential;
-}
-
-// `raft/`, of which only these modules read bytes.
 #[path = "../raft/src/archive.rs"]
 mod archive;
 #[path = "../raft/src/cursor.rs"]

@@ -1,321 +1,96 @@
-//! The command line: `ottla NOUN VERB`.
-//!
-//! - Exit codes: 0 done, 1 it failed (one message on the standard error says what and the way out),
-//!   2 the command line is wrong, 10 the cluster is not healthy.
-//! - The standard output carries results only; messages and progress go to the standard error.
-//! - `anyhow` ends here: no other part of the program uses it.
-
-mod access;
-mod acl;
-mod bench;
-mod broker;
-mod client;
-mod cluster;
-mod completions;
-mod configs;
-mod confirm;
-mod consume;
-mod credentials;
-mod debug;
-mod dev;
-mod embedded;
-mod group;
-mod log;
-mod log_dirs;
-mod node;
-mod output;
-mod produce;
-mod producer;
-mod quorum;
-mod quota;
-mod reassign;
-mod stops;
-mod top;
-mod topic;
-mod txn;
-mod user;
-mod value;
+//! Joins the command line (the crate `ottla-cli`) and the node: the former starts the latter, whose console runs commands in turn.
 
 use std::ffi::OsString;
-use std::future::Future;
+use std::io::Write as _;
 use std::process::ExitCode;
+use std::sync::Arc;
 
-use clap::{Args, Parser, Subcommand};
+use anyhow::{Result, bail};
 
-use self::acl::Denied;
-use self::client::{Client, HostPort};
-use self::cluster::Unhealthy;
-use self::credentials::Credentials;
-use self::output::{OutputFormat, PipeClosed};
 use crate::VERSION;
-use crate::node::Disks;
-
-/// The exit code that says that the cluster is not healthy, as rpk's.
-const UNHEALTHY: u8 = 10;
-
-/// A log store that speaks the Apache Kafka protocol
-#[derive(Debug, Parser)]
-#[command(
-    name = "ottla",
-    version = VERSION,
-    arg_required_else_help = true,
-    max_term_width = 100
-)]
-struct Cli {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Debug, Subcommand)]
-enum Command {
-    /// Run a node
-    #[command(subcommand)]
-    Node(node::Command),
-    /// Run a cluster on this machine, to try things with
-    Dev(dev::Options),
-    /// Create, list, describe, change and delete topics
-    #[command(subcommand)]
-    Topic(topic::Command),
-    /// Write lines of the standard input, or of files, as records
-    Produce(produce::Options),
-    /// Read records
-    Consume(consume::Options),
-    /// Search a topic by key, text or JSON field, newest records first
-    Find(consume::find::Options),
-    /// Topics, partitions, clients and groups by rate, live
-    Top(top::Options),
-    /// Consumer groups: who reads what, how far, and from where on
-    #[command(subcommand)]
-    Group(group::Command),
-    /// Transactions: which are open, and ending one that hangs
-    #[command(subcommand)]
-    Txn(txn::Command),
-    /// The idempotent and transactional producers of a topic
-    #[command(subcommand)]
-    Producer(producer::Command),
-    /// Users and their passwords
-    #[command(subcommand)]
-    User(user::Command),
-    /// Who may do what
-    #[command(subcommand)]
-    Acl(acl::Command),
-    /// How much users, client ids and addresses may use
-    #[command(subcommand)]
-    Quota(quota::Command),
-    /// The brokers
-    #[command(subcommand)]
-    Broker(broker::Command),
-    /// Move partitions to other brokers, or give them more or fewer replicas
-    #[command(subcommand)]
-    Reassign(reassign::Command),
-    /// The cluster as a whole
-    #[command(subcommand)]
-    Cluster(cluster::Command),
-    /// The metadata quorum
-    #[command(subcommand)]
-    Quorum(quorum::Command),
-    /// Measure throughput and latency
-    #[command(subcommand)]
-    Bench(bench::Command),
-    /// Look into files of a data directory, without a node
-    #[command(subcommand)]
-    Log(log::Command),
-    /// Collect what a bug report needs
-    #[command(subcommand)]
-    Debug(debug::Command),
-    /// Print a completion script for a shell
-    Completions(completions::Options),
-}
-
-/// How to reach the cluster: every client command takes these.
-#[derive(Args, Clone, Debug)]
-struct Connect {
-    /// Brokers to ask first; one that answers is enough
-    #[arg(
-        short = 'b',
-        long,
-        visible_alias = "bootstrap-server",
-        alias = "brokers",
-        value_name = "HOST:PORT,...",
-        env = "OTTLA_BOOTSTRAP",
-        value_delimiter = ',',
-        default_value = "127.0.0.1:9092"
-    )]
-    bootstrap: Vec<HostPort>,
-    /// Give up on an answer after this time
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = value::duration)]
-    timeout: std::time::Duration,
-    #[command(flatten)]
-    credentials: Box<Credentials>,
-}
-
-impl Connect {
-    fn client(&self) -> anyhow::Result<Client> {
-        if let Some(relay) = embedded::relay() {
-            return Ok(Client::relayed(relay, self.timeout));
-        }
-        let security = self.credentials.security()?;
-        Ok(Client::new(self.bootstrap.clone(), self.timeout, security))
-    }
-}
-
-/// What every command with a report takes.
-#[derive(Args, Clone, Debug)]
-struct Reporting {
-    #[command(flatten)]
-    connect: Connect,
-    /// Print a table or JSON
-    #[arg(long, value_name = "FORMAT", default_value = "table")]
-    output: OutputFormat,
-    /// The same as --output json
-    #[arg(long, conflicts_with = "output")]
-    json: bool,
-}
-
-impl Reporting {
-    fn format(&self) -> OutputFormat {
-        if self.json {
-            OutputFormat::Json
-        } else {
-            self.output
-        }
-    }
-}
+use crate::config::NodeConfig;
+use crate::monitor::dump::DUMPS;
+use crate::node::{Disks, Ending, Node, StartError};
 
 /// Runs a command line; a node that it starts works on `disks`.
 pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> ExitCode {
-    let outcome = match Cli::parse_from(arguments).command {
-        Command::Node(command) => node::run(command, disks),
-        Command::Dev(options) => block_on(dev::run(options)),
-        Command::Log(command) => log::run(&command),
-        Command::Completions(options) => completions::run(&options),
-        command => block_on(ask_cluster(command)),
+    let server = ottla_cli::Server {
+        version: VERSION,
+        dumps: &DUMPS.map(|(name, _)| name),
+        run_node: &|config| run_node(config, disks),
     };
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) if error.downcast_ref::<PipeClosed>().is_some() => ExitCode::SUCCESS,
-        Err(error) if error.downcast_ref::<Unhealthy>().is_some() => ExitCode::from(UNHEALTHY),
-        Err(error) if error.downcast_ref::<Denied>().is_some() => ExitCode::FAILURE,
-        Err(error) => {
-            let message = message(&error);
-            say(&format!("error: {message}{}", client::if_denied(&message)));
-            ExitCode::FAILURE
+    ottla_cli::run(arguments.into_iter().collect(), &server)
+}
+
+fn run_node(config: NodeConfig, disks: &Disks) -> Result<()> {
+    let node = match Node::start(config, disks) {
+        Ok(node) => node,
+        Err(StartError::Ended(Ending::Asked)) => return Ok(()),
+        Err(error) => return Err(error.into()),
+    };
+    node.open_console(|command| {
+        Box::pin(ottla_cli::run_embedded(
+            command.arguments,
+            command.input,
+            Arc::new(command.relay),
+        ))
+    });
+    announce(&node)?;
+    match node.wait() {
+        ending @ (Ending::Asked | Ending::Decommissioned) => {
+            if ending == Ending::Decommissioned {
+                tracing::info!("{}", ending.reason());
+            }
+            node.stop();
+            Ok(())
+        }
+        // Decision 0021: nothing more is answered, flushed or marked clean by a process that can't trust itself.
+        Ending::Fatal(reason) => {
+            // Its destructors would wait for threads that may never come back.
+            std::mem::forget(node);
+            bail!("the node had to end: {reason}")
         }
     }
 }
 
-/// Runs a command that is a client of a cluster.
-async fn ask_cluster(command: Command) -> anyhow::Result<()> {
-    match command {
-        Command::Topic(command) => topic::run(command).await,
-        Command::Produce(options) => produce::run(options).await,
-        Command::Consume(options) => consume::run(options).await,
-        Command::Find(options) => consume::find::run(options).await,
-        Command::Top(options) => top::run(options).await,
-        Command::Group(command) => group::run(command).await,
-        Command::Txn(command) => txn::run(command).await,
-        Command::Producer(command) => producer::run(command).await,
-        Command::User(command) => user::run(command).await,
-        Command::Acl(command) => acl::run(command).await,
-        Command::Quota(command) => quota::run(command).await,
-        Command::Broker(command) => broker::run(command).await,
-        Command::Reassign(command) => reassign::run(command).await,
-        Command::Cluster(command) => cluster::run(command).await,
-        Command::Quorum(command) => quorum::run(command).await,
-        Command::Bench(command) => bench::run(command).await,
-        Command::Debug(command) => debug::run(command).await,
-        Command::Node(_) | Command::Dev(_) | Command::Log(_) | Command::Completions(_) => {
-            anyhow::bail!("this command needs a process of its own")
-        }
-    }
-}
-
-/// The error and its causes. A cause that the text before names already is not said twice.
-fn message(error: &anyhow::Error) -> String {
-    let mut message = error.to_string();
-    for cause in error.chain().skip(1).map(ToString::to_string) {
-        if !message.contains(&cause) {
-            message.push_str(": ");
-            message.push_str(&cause);
-        }
-    }
-    message
-}
-
-/// Client commands run on one thread: they wait for the network and for the terminal.
-fn block_on(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?
-        .block_on(work)
-}
-
-/// A message for people. A closed standard error is no reason to fail.
-fn say(message: &str) {
-    use std::io::Write;
-    if embedded::say(message).is_none() {
-        let _ = writeln!(std::io::stderr().lock(), "{message}");
-    }
+/// The line that says that the node serves; whoever started it waits for it.
+fn announce(node: &Node) -> Result<()> {
+    let config = node.config();
+    let dirs: Vec<_> = config
+        .storage
+        .dirs
+        .iter()
+        .map(|dir| dir.display().to_string())
+        .collect();
+    let (id, address, dirs) = (config.node_id, node.address(), dirs.join(", "));
+    let mut out = std::io::stdout().lock();
+    writeln!(
+        out,
+        "ottla: node {id} listening on {address}, data in {dirs}"
+    )?;
+    Ok(out.flush()?)
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
-    use super::*;
-
     #[test]
-    fn the_definitions_are_consistent() {
-        Cli::command().debug_assert();
-    }
-
-    #[test]
-    fn a_cause_is_said_once() {
-        let error = anyhow::anyhow!("no such file").context("read a.toml");
-        assert_eq!(message(&error), "read a.toml: no such file");
-        let error = anyhow::anyhow!("no such file").context("read a.toml: no such file");
-        assert_eq!(message(&error), "read a.toml: no such file");
-    }
-
-    #[test]
-    fn every_client_command_takes_the_bootstrap_flag_and_its_aliases() {
-        for command in [
-            "topic create t",
-            "topic list",
-            "topic describe t",
-            "topic delete t",
-            "topic alter t --set a=b",
-            "topic offsets t",
-            "produce t",
-            "consume t",
-            "find t",
-            "top",
-            "group list",
-            "group describe g",
-            "group delete g",
-            "group reset-offsets g --all-topics --to-latest",
-            "group delete-offsets g --topic t",
-            "txn list",
-            "txn describe t",
-            "txn abort t",
-            "producer list t",
-            "user list",
-            "user create u",
-            "acl list",
-            "acl check u read topic:t",
-            "quota set user:u --off",
-            "broker list",
-            "cluster status",
-            "cluster health",
-            "quorum status",
-            "bench produce t",
-            "bench consume t",
-            "bench e2e t",
-        ] {
-            for flag in ["-b", "--bootstrap", "--bootstrap-server"] {
-                let words = ["ottla"].into_iter().chain(command.split(' '));
-                let parsed = Cli::try_parse_from(words.chain([flag, "h1:9092,h2:9093"]));
-                assert!(parsed.is_ok(), "{command} {flag}: {:?}", parsed.err());
+    fn the_command_line_knows_every_command_and_flag_of_the_console() {
+        let root = ottla_cli::definition();
+        for (words, flags) in crate::console::commands::all() {
+            let command = words
+                .split(' ')
+                .try_fold(&root, |command, word| command.find_subcommand(word));
+            let arguments = command.unwrap_or_else(|| panic!("{words}")).get_arguments();
+            let known: Vec<_> = arguments
+                .flat_map(|it| {
+                    it.get_all_aliases()
+                        .into_iter()
+                        .flatten()
+                        .chain(it.get_long())
+                })
+                .collect();
+            for flag in flags {
+                assert!(known.contains(&flag.as_str()), "{words} --{flag}");
             }
         }
     }

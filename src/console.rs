@@ -21,7 +21,9 @@ use crate::monitor::Monitor;
 use crate::quorum::Carriers;
 use crate::security::ClientSecurity;
 
-pub use relay::{Relay, RelayError};
+pub use ottla_cli::Outcome;
+pub use ottla_client::RelayError;
+pub use relay::Relay;
 
 /// Commands that run, or whose answers are being sent.
 const RUNNING_MAX: usize = 16;
@@ -36,17 +38,6 @@ pub struct Invocation {
     pub input: Vec<u8>,
     /// Its way to the brokers.
     pub relay: Relay,
-}
-
-/// What a command has printed.
-#[derive(Debug, Default)]
-pub struct Outcome {
-    /// Its standard output: one JSON document, or nothing.
-    pub report: Vec<u8>,
-    /// Lines of its standard error.
-    pub messages: Vec<String>,
-    /// Why it failed. There may be a report all the same.
-    pub error: Option<String>,
 }
 
 /// Runs a command. The command line lies above the node, so it is handed in.

@@ -1,28 +1,27 @@
-//! ottla: a log store that speaks the Apache Kafka protocol. One binary, no JVM, nothing to format.
+//! ottla is a log store that speaks the Apache Kafka protocol. It is one binary and needs no JVM and no formatting step.
 //!
-//! The binary is `cli`; `ottla node start` builds a `node` out of the components below. ARCHITECTURE.md is the map.
+//! This crate builds a [`node`] out of the crates that it re-exports, and [`cli::run`] is the binary's entry point. ARCHITECTURE.md
+//! describes each crate. The public items exist for ottla's own parts and tests.
 
-pub mod balance;
-pub mod broker;
 pub mod cli;
-pub mod clock;
-pub mod config;
 pub mod console;
-pub mod controller;
-pub mod coordinator;
 pub mod fetcher;
 pub mod http;
-pub mod metadata;
 pub mod monitor;
-pub mod net;
 pub mod node;
-pub mod pattern;
 pub mod quorum;
-pub mod replica;
-pub mod security;
-pub mod telemetry;
-pub mod throttle;
-pub mod wire;
+
+pub use ottla_balance as balance;
+pub use ottla_broker as broker;
+pub use ottla_config::{self as config, pattern};
+pub use ottla_controller as controller;
+pub use ottla_coordinator as coordinator;
+pub use ottla_metadata as metadata;
+pub use ottla_net as net;
+pub use ottla_replica::{self as replica, throttle};
+pub use ottla_security as security;
+pub use ottla_telemetry::{self as telemetry, clock};
+pub use ottla_wire as wire;
 
 /// The version of the package and, in a release build, the commit.
 pub const VERSION: &str = env!("VERSION_AND_COMMIT");

@@ -6,8 +6,8 @@
 use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
-use ottla::security::subject::{MappingRules, distinguished_name};
-use ottla::security::trust::ClientTrust;
+use ottla_security::subject::{MappingRules, distinguished_name};
+use ottla_security::trust::ClientTrust;
 use rcgen::{CertificateParams, DnType, KeyPair};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;

@@ -3,14 +3,14 @@
 //! The first byte says where the parts meet. A frame is cut at the same place whether its bytes come at once or not.
 #![no_main]
 
-#[path = "../../tests/wire/dispatch.rs"]
-#[allow(dead_code, reason = "shared with tests/wire")]
+#[path = "../../src/wire/tests/wire/dispatch.rs"]
+#[allow(dead_code, reason = "shared with the tests of ottla-wire")]
 mod dispatch;
 
 use bytes::BytesMut;
 use dispatch::Direction;
 use libfuzzer_sys::fuzz_target;
-use ottla::wire::{
+use ottla_wire::{
     frame::{self, FrameError},
     header::RequestHeader,
     reader::Reader,

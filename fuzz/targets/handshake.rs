@@ -7,8 +7,8 @@
 use std::sync::{Arc, LazyLock};
 
 use libfuzzer_sys::fuzz_target;
-use ottla::security::tls::handshake::Handshake;
-use ottla::security::trust::{ClientTrust, provider};
+use ottla_security::tls::handshake::Handshake;
+use ottla_security::trust::{ClientTrust, provider};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig};

@@ -4,9 +4,9 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla::metadata::credential::ScramHash;
-use ottla::security::messages::{Bearer, Plain};
-use ottla::security::scram::{Client, ClientFirst, SaltedPassword};
+use ottla_metadata::credential::ScramHash;
+use ottla_security::messages::{Bearer, Plain};
+use ottla_security::scram::{Client, ClientFirst, SaltedPassword};
 
 fuzz_target!(|input: &[u8]| {
     if let Some(plain) = Plain::parse(input) {

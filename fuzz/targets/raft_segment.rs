@@ -5,7 +5,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla::inspect;
+use ottla_fuzz::inspect;
 
 const HEADER: usize = 32;
 
@@ -13,7 +13,7 @@ fuzz_target!(|input: &[u8]| {
     let mut bytes = input.to_vec();
     if bytes.starts_with(b"OTRP") {
         seal_message(&mut bytes);
-        ottla::is_raft_message(&bytes);
+        ottla_fuzz::is_raft_message(&bytes);
         return;
     }
     seal_frames(&mut bytes);

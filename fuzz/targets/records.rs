@@ -8,9 +8,9 @@ use std::io::IoSlice;
 use std::sync::{Arc, LazyLock};
 
 use libfuzzer_sys::fuzz_target;
-use ottla::security::tls::handshake::Handshake;
-use ottla::security::tls::records::{RECORD_MAX, Records};
-use ottla::security::trust::provider;
+use ottla_security::tls::handshake::Handshake;
+use ottla_security::tls::records::{RECORD_MAX, Records};
+use ottla_security::trust::provider;
 use rustls::crypto::cipher::{MessageEncrypter, OutboundPlainMessage};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::version::{TLS12, TLS13};

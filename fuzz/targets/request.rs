@@ -3,13 +3,13 @@
 //! Three bytes choose the message: which API, request or response, which version.
 #![no_main]
 
-#[path = "../../tests/wire/dispatch.rs"]
-#[allow(dead_code, reason = "shared with tests/wire")]
+#[path = "../../src/wire/tests/wire/dispatch.rs"]
+#[allow(dead_code, reason = "shared with the tests of ottla-wire")]
 mod dispatch;
 
 use dispatch::{Direction, recode};
 use libfuzzer_sys::fuzz_target;
-use ottla::wire::api::ApiKey;
+use ottla_wire::api::ApiKey;
 
 fuzz_target!(|input: &[u8]| {
     let Some(([api, direction, version], body)) = input.split_first_chunk() else {

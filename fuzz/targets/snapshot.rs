@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla::inspect;
+use ottla_fuzz::inspect;
 
 const HEADER: usize = 24;
 

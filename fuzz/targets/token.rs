@@ -9,8 +9,8 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use libfuzzer_sys::fuzz_target;
-use ottla::config::sasl::TokenConfig;
-use ottla::security::token::KeySet;
+use ottla_config::sasl::TokenConfig;
+use ottla_security::token::KeySet;
 use ottla_storage::time::WallMillis;
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 

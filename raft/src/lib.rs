@@ -11,6 +11,8 @@
 //! A broken invariant, a failed sync and damage to what was durable end the node: see
 //! [`Raft::fatal`]. A full disk does not: new commands are refused while the log lives on the space
 //! it has written in advance.
+//!
+//! The public items of this crate exist for ottla's own parts and tests.
 
 mod archive;
 mod config;

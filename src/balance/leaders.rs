@@ -7,8 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use ottla_metadata::BrokerId;
+
 use super::Place;
-use crate::metadata::BrokerId;
 
 /// Puts replicas in an order in which each broker that stays is the first of about as many partitions. `topics` has the topic
 /// of each.

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_metadata::BrokerId;
+
 use super::{Movable, Place, Room};
-use crate::metadata::BrokerId;
 
 /// Brokers whose disks differ by less than this, or by less than a fifth of what one has on average, exchange nothing.
 const GAP_BYTES_MIN: u64 = 1 << 30;

@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use crate::telemetry::activity::{ClientRow, GroupRow, LagRow, LogRow};
+use ottla_telemetry::activity::{ClientRow, GroupRow, LagRow, LogRow};
 
 /// Rows on their way. They are shared by all who ask within a second.
 pub type Sampled<T> = Pin<Box<dyn Future<Output = Arc<Vec<T>>>>>;

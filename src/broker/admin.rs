@@ -7,22 +7,22 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::{Layers, Overrides};
+use ottla_controller::command::ProducerIdBlock;
+use ottla_controller::{ControllerError, ControllerHandle, QuorumView};
+use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::ControllerRequest as _;
+use ottla_wire::messages::allocate_producer_ids::{
+    AllocateProducerIdsRequest, AllocateProducerIdsResponse,
+};
+use ottla_wire::reader::Reader;
 use tokio::sync::{Mutex, watch};
 
 use super::Broker;
 use super::context::ConnectionContext;
 use super::controller_channel::{ClientRequest, ControllerChannel, Unanswered};
 use super::partitions::is_shown;
-use crate::config::{Layers, Overrides};
-use crate::controller::command::ProducerIdBlock;
-use crate::controller::{ControllerError, ControllerHandle, QuorumView};
-use crate::metadata::{BrokerEpoch, BrokerId, MetadataImage};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::ControllerRequest as _;
-use crate::wire::messages::allocate_producer_ids::{
-    AllocateProducerIdsRequest, AllocateProducerIdsResponse,
-};
-use crate::wire::reader::Reader;
 
 /// A client that gives the controller no time at all still gets this much: the usual answer takes
 /// milliseconds, and a time-out would leave it in doubt for nothing.
@@ -224,12 +224,12 @@ impl Broker {
     }
 
     /// The cluster's id as clients are told.
-    pub(crate) fn cluster_id<'a>(&'a self, image: &'a MetadataImage) -> &'a str {
+    pub fn cluster_id<'a>(&'a self, image: &'a MetadataImage) -> &'a str {
         image.cluster_id().unwrap_or(&self.admin.cluster_id)
     }
 
     /// The layers of a resource's configs on this broker.
-    pub(crate) fn config_layers<'a>(
+    pub fn config_layers<'a>(
         &'a self,
         image: &'a MetadataImage,
         topic: Option<&'a Overrides>,

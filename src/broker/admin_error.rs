@@ -1,31 +1,29 @@
 //! The controller's refusals in the protocol's words: every variant is named, so a new one does not
 //! compile until it has a code.
 
-use crate::config::subscription::SubscriptionError;
-use crate::controller::command::{
+use ottla_config::subscription::SubscriptionError;
+use ottla_controller::command::{
     AllocateError, AlterConfigsError, AlterPartitionError, AssignReplicaError, ChangeBrokerError,
     CreatePartitionsError, CreateTopicError, DeleteTopicError, ElectionError, ReassignError,
     RegisterError,
 };
-use crate::wire::error_code::ErrorCode;
+use ottla_wire::error_code::ErrorCode;
 
-impl From<&CreateTopicError> for ErrorCode {
-    fn from(error: &CreateTopicError) -> Self {
-        match error {
-            CreateTopicError::Duplicate
-            | CreateTopicError::Reserved
-            | CreateTopicError::NumberWithAssignment { .. } => Self::InvalidRequest,
-            CreateTopicError::Name(_) | CreateTopicError::Collision { .. } => {
-                Self::InvalidTopicException
+use super::ToErrorCode;
+
+impl ToErrorCode for CreateTopicError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Duplicate | Self::Reserved | Self::NumberWithAssignment { .. } => {
+                ErrorCode::InvalidRequest
             }
-            CreateTopicError::Exists { .. } => Self::TopicAlreadyExists,
-            CreateTopicError::NullConfig { .. } | CreateTopicError::Config(_) => {
-                Self::InvalidConfig
-            }
-            CreateTopicError::Assignment(_) => Self::InvalidReplicaAssignment,
-            CreateTopicError::Partitions => Self::InvalidPartitions,
-            CreateTopicError::Placement(_) => Self::InvalidReplicationFactor,
-            CreateTopicError::TooLarge(_) => Self::PolicyViolation,
+            Self::Name(_) | Self::Collision { .. } => ErrorCode::InvalidTopicException,
+            Self::Exists { .. } => ErrorCode::TopicAlreadyExists,
+            Self::NullConfig { .. } | Self::Config(_) => ErrorCode::InvalidConfig,
+            Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
+            Self::Partitions => ErrorCode::InvalidPartitions,
+            Self::Placement(_) => ErrorCode::InvalidReplicationFactor,
+            Self::TooLarge(_) => ErrorCode::PolicyViolation,
         }
     }
 }
@@ -47,150 +45,138 @@ pub(crate) trait DeleteTopicErrorCode {
     fn code(&self, version: i16) -> ErrorCode;
 }
 
-impl From<&CreatePartitionsError> for ErrorCode {
-    fn from(error: &CreatePartitionsError) -> Self {
-        match error {
-            CreatePartitionsError::Duplicate | CreatePartitionsError::Internal { .. } => {
-                Self::InvalidRequest
-            }
-            CreatePartitionsError::UnknownTopic => Self::UnknownTopicOrPartition,
-            CreatePartitionsError::Unchanged { .. } | CreatePartitionsError::Fewer { .. } => {
-                Self::InvalidPartitions
-            }
-            CreatePartitionsError::Assignment(_) => Self::InvalidReplicaAssignment,
-            CreatePartitionsError::Placement(_) => Self::InvalidReplicationFactor,
-            CreatePartitionsError::TooLarge(_) => Self::PolicyViolation,
+impl ToErrorCode for CreatePartitionsError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Duplicate | Self::Internal { .. } => ErrorCode::InvalidRequest,
+            Self::UnknownTopic => ErrorCode::UnknownTopicOrPartition,
+            Self::Unchanged { .. } | Self::Fewer { .. } => ErrorCode::InvalidPartitions,
+            Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
+            Self::Placement(_) => ErrorCode::InvalidReplicationFactor,
+            Self::TooLarge(_) => ErrorCode::PolicyViolation,
         }
     }
 }
 
-impl From<&ElectionError> for ErrorCode {
-    fn from(error: &ElectionError) -> Self {
-        match error {
-            ElectionError::UnknownPartition => Self::UnknownTopicOrPartition,
-            ElectionError::NotNeeded => Self::ElectionNotNeeded,
-            ElectionError::PreferredNotAvailable => Self::PreferredLeaderNotAvailable,
-            ElectionError::NobodyAvailable => Self::EligibleLeadersNotAvailable,
-            ElectionError::TooLarge(_) => Self::PolicyViolation,
+impl ToErrorCode for ElectionError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+            Self::NotNeeded => ErrorCode::ElectionNotNeeded,
+            Self::PreferredNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
+            Self::NobodyAvailable => ErrorCode::EligibleLeadersNotAvailable,
+            Self::TooLarge(_) => ErrorCode::PolicyViolation,
         }
     }
 }
 
-impl From<&ReassignError> for ErrorCode {
-    fn from(error: &ReassignError) -> Self {
-        match error {
-            ReassignError::UnknownPartition { .. } => Self::UnknownTopicOrPartition,
-            ReassignError::Duplicate { .. } => Self::InvalidRequest,
-            ReassignError::NotReassigning => Self::NoReassignmentInProgress,
-            ReassignError::Assignment(_) | ReassignError::Unclean { .. } => {
-                Self::InvalidReplicaAssignment
-            }
-            ReassignError::OtherFactor { .. } => Self::InvalidReplicationFactor,
-            ReassignError::Level { .. } => Self::UnsupportedVersion,
-            ReassignError::TooLarge(_) => Self::PolicyViolation,
+impl ToErrorCode for ReassignError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::UnknownPartition { .. } => ErrorCode::UnknownTopicOrPartition,
+            Self::Duplicate { .. } => ErrorCode::InvalidRequest,
+            Self::NotReassigning => ErrorCode::NoReassignmentInProgress,
+            Self::Assignment(_) | Self::Unclean { .. } => ErrorCode::InvalidReplicaAssignment,
+            Self::OtherFactor { .. } => ErrorCode::InvalidReplicationFactor,
+            Self::Level { .. } => ErrorCode::UnsupportedVersion,
+            Self::TooLarge(_) => ErrorCode::PolicyViolation,
         }
     }
 }
 
-impl From<&AlterConfigsError> for ErrorCode {
-    fn from(error: &AlterConfigsError) -> Self {
-        match error {
-            AlterConfigsError::DuplicateResource
-            | AlterConfigsError::DuplicateKey { .. }
-            | AlterConfigsError::NullValue { .. }
-            | AlterConfigsError::BrokerName { .. }
-            | AlterConfigsError::UnsupportedResource { .. }
-            | AlterConfigsError::GroupName
-            | AlterConfigsError::Subscription(
+impl ToErrorCode for AlterConfigsError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::DuplicateResource
+            | Self::DuplicateKey { .. }
+            | Self::NullValue { .. }
+            | Self::BrokerName { .. }
+            | Self::UnsupportedResource { .. }
+            | Self::GroupName
+            | Self::Subscription(
                 SubscriptionError::NoName | SubscriptionError::UnknownKey { .. } | SubscriptionError::Interval(_),
             )
-            | AlterConfigsError::ReadOnly { .. }
-            | AlterConfigsError::Unused { .. } => Self::InvalidRequest,
-            AlterConfigsError::UnknownTopic { .. } => Self::UnknownTopicOrPartition,
-            AlterConfigsError::Name(_) => Self::InvalidTopicException,
-            AlterConfigsError::UnknownBroker { .. } => Self::BrokerIdNotRegistered,
-            AlterConfigsError::NotAList { .. }
-            | AlterConfigsError::Topic(_)
-            | AlterConfigsError::UnknownBrokerKey { .. }
-            | AlterConfigsError::NotPerBroker { .. }
-            | AlterConfigsError::OnlyPerBroker { .. }
-            | AlterConfigsError::Conflict(_)
+            | Self::ReadOnly { .. }
+            | Self::Unused { .. } => ErrorCode::InvalidRequest,
+            Self::UnknownTopic { .. } => ErrorCode::UnknownTopicOrPartition,
+            Self::Name(_) => ErrorCode::InvalidTopicException,
+            Self::UnknownBroker { .. } => ErrorCode::BrokerIdNotRegistered,
+            Self::NotAList { .. }
+            | Self::Topic(_)
+            | Self::UnknownBrokerKey { .. }
+            | Self::NotPerBroker { .. }
+            | Self::OnlyPerBroker { .. }
+            | Self::Conflict(_)
             // kafka-configs.sh says of UNSUPPORTED_VERSION that the cluster lacks the API, and nothing else.
-            | AlterConfigsError::Level { .. }
-            | AlterConfigsError::Group(_)
-            | AlterConfigsError::Subscription(SubscriptionError::Value(_) | SubscriptionError::Pattern { .. })
-            | AlterConfigsError::Value(_)
-            | AlterConfigsError::ValueTooLong { .. } => Self::InvalidConfig,
-            AlterConfigsError::NoRoom { .. } | AlterConfigsError::NobodyLeft => Self::InvalidReplicationFactor,
-            AlterConfigsError::TooLarge(_) => Self::PolicyViolation,
+            | Self::Level { .. }
+            | Self::Group(_)
+            | Self::Subscription(SubscriptionError::Value(_) | SubscriptionError::Pattern { .. })
+            | Self::Value(_)
+            | Self::ValueTooLong { .. } => ErrorCode::InvalidConfig,
+            Self::NoRoom { .. } | Self::NobodyLeft => ErrorCode::InvalidReplicationFactor,
+            Self::TooLarge(_) => ErrorCode::PolicyViolation,
         }
     }
 }
 
-impl From<&ChangeBrokerError> for ErrorCode {
-    fn from(error: &ChangeBrokerError) -> Self {
-        match error {
+impl ToErrorCode for ChangeBrokerError {
+    fn code(&self) -> ErrorCode {
+        match self {
             // An epoch without a registration is of one that is gone.
-            ChangeBrokerError::NotRegistered { .. } | ChangeBrokerError::StaleEpoch { .. } => {
-                Self::StaleBrokerEpoch
-            }
+            Self::NotRegistered { .. } | Self::StaleEpoch { .. } => ErrorCode::StaleBrokerEpoch,
         }
     }
 }
 
-impl From<&RegisterError> for ErrorCode {
-    fn from(error: &RegisterError) -> Self {
-        match error {
-            RegisterError::Duplicate { .. } => Self::DuplicateBrokerRegistration,
-            RegisterError::Directories | RegisterError::DirectoryOwned { .. } => {
-                Self::InvalidRegistration
-            }
-            RegisterError::Feature { .. } => Self::UnsupportedVersion,
-            RegisterError::Decommissioned { .. } => Self::BrokerIdNotRegistered,
-            RegisterError::NoEpochLeft => Self::UnknownServerError,
+impl ToErrorCode for RegisterError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Duplicate { .. } => ErrorCode::DuplicateBrokerRegistration,
+            Self::Directories | Self::DirectoryOwned { .. } => ErrorCode::InvalidRegistration,
+            Self::Feature { .. } => ErrorCode::UnsupportedVersion,
+            Self::Decommissioned { .. } => ErrorCode::BrokerIdNotRegistered,
+            Self::NoEpochLeft => ErrorCode::UnknownServerError,
         }
     }
 }
 
-impl From<&AlterPartitionError> for ErrorCode {
-    fn from(error: &AlterPartitionError) -> Self {
-        match error {
-            AlterPartitionError::UnknownTopic => Self::UnknownTopicId,
-            AlterPartitionError::UnknownPartition => Self::UnknownTopicOrPartition,
-            AlterPartitionError::NotController => Self::NotController,
-            AlterPartitionError::FencedLeaderEpoch { .. } => Self::FencedLeaderEpoch,
-            AlterPartitionError::InvalidUpdateVersion { .. } => Self::InvalidUpdateVersion,
-            AlterPartitionError::NotLeader
-            | AlterPartitionError::NotReplicas
-            | AlterPartitionError::WithoutLeader
-            | AlterPartitionError::RecoveryState
-            | AlterPartitionError::Duplicate => Self::InvalidRequest,
-            AlterPartitionError::IneligibleReplica { .. } => Self::IneligibleReplica,
-            AlterPartitionError::NotAttempted => Self::OperationNotAttempted,
-            AlterPartitionError::NewLeaderElected => Self::NewLeaderElected,
+impl ToErrorCode for AlterPartitionError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::UnknownTopic => ErrorCode::UnknownTopicId,
+            Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+            Self::NotController => ErrorCode::NotController,
+            Self::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
+            Self::InvalidUpdateVersion { .. } => ErrorCode::InvalidUpdateVersion,
+            Self::NotLeader
+            | Self::NotReplicas
+            | Self::WithoutLeader
+            | Self::RecoveryState
+            | Self::Duplicate => ErrorCode::InvalidRequest,
+            Self::IneligibleReplica { .. } => ErrorCode::IneligibleReplica,
+            Self::NotAttempted => ErrorCode::OperationNotAttempted,
+            Self::NewLeaderElected => ErrorCode::NewLeaderElected,
         }
     }
 }
 
-impl From<&AssignReplicaError> for ErrorCode {
-    fn from(error: &AssignReplicaError) -> Self {
-        match error {
-            AssignReplicaError::UnknownTopic => Self::UnknownTopicId,
-            AssignReplicaError::UnknownPartition => Self::UnknownTopicOrPartition,
-            AssignReplicaError::NotReplica => Self::NotLeaderOrFollower,
-            AssignReplicaError::NotADirectory | AssignReplicaError::Duplicate => {
-                Self::InvalidRequest
-            }
-            AssignReplicaError::NotAttempted => Self::OperationNotAttempted,
+impl ToErrorCode for AssignReplicaError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::UnknownTopic => ErrorCode::UnknownTopicId,
+            Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+            Self::NotReplica => ErrorCode::NotLeaderOrFollower,
+            Self::NotADirectory | Self::Duplicate => ErrorCode::InvalidRequest,
+            Self::NotAttempted => ErrorCode::OperationNotAttempted,
         }
     }
 }
 
-impl From<&AllocateError> for ErrorCode {
-    fn from(error: &AllocateError) -> Self {
-        match error {
-            AllocateError::Broker(error) => error.into(),
-            AllocateError::NoneLeft => Self::UnknownServerError,
+impl ToErrorCode for AllocateError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Broker(error) => error.code(),
+            Self::NoneLeft => ErrorCode::UnknownServerError,
         }
     }
 }

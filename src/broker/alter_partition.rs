@@ -9,24 +9,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::{
+    BrokerEpoch, BrokerId, MetadataImage, PartitionEpoch, PartitionIndex, TopicId,
+};
+use ottla_replica::ReplicaKey;
+use ottla_replica::isr_change::{IsrAnswer, IsrProposal};
 use ottla_storage::LeaderEpoch;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::ControllerRequest;
+use ottla_wire::messages::alter_partition::{
+    AlterPartitionRequest, AlterPartitionResponse, BrokerState, PartitionData,
+    RequestedPartitionData, RequestedTopicData,
+};
+use ottla_wire::reader::Reader;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::Broker;
 use super::controller_channel::ControllerChannel;
-use crate::metadata::{
-    BrokerEpoch, BrokerId, MetadataImage, PartitionEpoch, PartitionIndex, TopicId,
-};
-use crate::replica::ReplicaKey;
-use crate::replica::isr_change::{IsrAnswer, IsrProposal};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::ControllerRequest;
-use crate::wire::messages::alter_partition::{
-    AlterPartitionRequest, AlterPartitionResponse, BrokerState, PartitionData,
-    RequestedPartitionData, RequestedTopicData,
-};
-use crate::wire::reader::Reader;
 
 /// Before what was not answered is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);

@@ -10,18 +10,18 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::{Layers, LiveConfig, StaticConfig, TopicConfig};
+use ottla_metadata::publisher::{Published, Subscription};
+use ottla_metadata::{
+    BrokerId, BrokerImage, ConfigResource, ImageVersion, MetadataDelta, MetadataImage,
+    PartitionImage, PartitionIndex, TopicId,
+};
+use ottla_replica::request::Refusal;
+use ottla_replica::{PartitionChange, ReplicaKey, Replicas};
 use ottla_storage::DirectoryId;
 use ottla_storage::journal::{LogKey, LogState};
 
 use super::{Broker, housekeeping};
-use crate::config::{Layers, LiveConfig, StaticConfig, TopicConfig};
-use crate::metadata::publisher::{Published, Subscription};
-use crate::metadata::{
-    BrokerId, BrokerImage, ConfigResource, ImageVersion, MetadataDelta, MetadataImage,
-    PartitionImage, PartitionIndex, TopicId,
-};
-use crate::replica::request::Refusal;
-use crate::replica::{PartitionChange, ReplicaKey, Replicas};
 
 /// Whose replicas follow the metadata, and what it was told at start.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +35,8 @@ pub struct Here<'a> {
 }
 
 impl Broker {
-    pub(crate) fn here(&self) -> Here<'_> {
+    /// The facts about this broker that decide its part in a partition.
+    pub fn here(&self) -> Here<'_> {
         Here {
             id: self.id,
             fixed: &self.config.values,
@@ -72,7 +73,9 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
             // The first change begins with nothing: it does not tell of topics that went since the logs were looked through.
             set_strays_aside(broker.here(), &image);
         }
-        broker.recently_live.apply(crate::clock::mono(), &delta);
+        broker
+            .recently_live
+            .apply(ottla_telemetry::clock::mono(), &delta);
         apply(broker.here(), &delta, &image);
         if is_about_broker(broker.id, &delta) {
             let live = LiveConfig::resolve(&broker.config_layers(&image, None));

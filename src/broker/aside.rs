@@ -9,6 +9,8 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use ottla_controller::ControllerError;
+use ottla_wire::api::ApiKey;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::LocalSet;
 
@@ -16,8 +18,6 @@ use super::Broker;
 use super::context::{Body, ConnectionContext, Context};
 use super::core::Core;
 use super::reply::{CloseReason, Holding, Reply, Response};
-use crate::controller::ControllerError;
-use crate::wire::api::ApiKey;
 
 const THREAD_COUNT: usize = 4;
 /// Requests on their way to a thread that has not taken them over yet.

@@ -9,21 +9,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, MetadataImage, PartitionIndex, TopicId};
+use ottla_replica::ReplicaKey;
 use ottla_storage::DirectoryId;
-
-use super::Broker;
-use super::controller_channel::ControllerChannel;
-use crate::metadata::{
-    BrokerEpoch, BrokerId, ImageVersion, MetadataImage, PartitionIndex, TopicId,
-};
-use crate::replica::ReplicaKey;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::ControllerRequest;
-use crate::wire::messages::assign_replicas_to_dirs::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::ControllerRequest;
+use ottla_wire::messages::assign_replicas_to_dirs::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, RequestedDirectoryData,
     RequestedPartitionData, RequestedTopicData,
 };
-use crate::wire::reader::Reader;
+use ottla_wire::reader::Reader;
+
+use super::Broker;
+use super::controller_channel::ControllerChannel;
 
 /// Before what was not taken is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -212,10 +210,10 @@ fn by_replica(response: AssignReplicasToDirsResponse) -> BTreeMap<ReplicaKey, Er
 
 #[cfg(test)]
 mod tests {
+    use ottla_metadata::record::{Entry, PartitionState, Record};
     use uuid::Uuid;
 
     use super::*;
-    use crate::metadata::record::{Entry, PartitionState, Record};
 
     fn me() -> BrokerId {
         BrokerId::from_wire(1).unwrap()

@@ -6,13 +6,14 @@ mod targets;
 
 use std::collections::BTreeMap;
 
+use ottla_security::audit::Act;
+use ottla_security::shortened;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::header::decode_response_header;
+use ottla_wire::reader::Reader;
+
 use super::context::{Body, Context};
 use super::reply::Reply;
-use crate::security::audit::Act;
-use crate::security::shortened;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::header::decode_response_header;
-use crate::wire::reader::Reader;
 use targets::Target;
 
 /// Bytes of a frame's size.

@@ -1,15 +1,16 @@
-//! How handlers ask whether the connection's principal may. The rules are in [`crate::security::authorizer`].
+//! How handlers ask whether the connection's principal may. The rules are in [`ottla_security::authorizer`].
 
 use std::sync::Arc;
 
+use ottla_coordinator::group::request::Sight;
+
 use super::context::Context;
 use super::partitions::{self, Missing, Named};
-use crate::coordinator::group::request::Sight;
-pub use crate::metadata::acl::Operation;
-use crate::metadata::{MetadataImage, TopicImage};
-use crate::security::authorizer::Caller;
-pub use crate::security::authorizer::Resource;
-use crate::wire::error_code::ErrorCode;
+pub use ottla_metadata::acl::Operation;
+use ottla_metadata::{MetadataImage, TopicImage};
+use ottla_security::authorizer::Caller;
+pub use ottla_security::authorizer::Resource;
+use ottla_wire::error_code::ErrorCode;
 
 /// What can be done to a group.
 pub const GROUP_OPERATIONS: &[Operation] = &[

@@ -5,14 +5,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::{PartitionIndex, TopicId};
+use ottla_replica::Replica;
+use ottla_replica::view::View;
 use ottla_storage::Offset;
+use ottla_telemetry::clock;
+use ottla_wire::backlog::{self, Backlog, Position};
 
 use super::Broker;
-use crate::clock;
-use crate::metadata::{PartitionIndex, TopicId};
-use crate::replica::Replica;
-use crate::replica::view::View;
-use crate::wire::backlog::{self, Backlog, Position};
 
 /// Concurrent lookups, and so the most threads that a hung disk can block.
 pub(super) const LOOKUPS_MAX: usize = 2;

@@ -15,12 +15,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
+use ottla_config::subscription::Subscription;
+use ottla_metadata::{ConfigResource, MetadataDelta, MetadataImage};
+use ottla_security::shortened;
+use ottla_telemetry::clients::ClientInstance;
+use ottla_telemetry::clock;
 
-use crate::clock;
-use crate::config::subscription::Subscription;
-use crate::metadata::{ConfigResource, MetadataDelta, MetadataImage};
-use crate::security::shortened;
-use crate::telemetry::clients::ClientInstance;
 use instances::Instances;
 pub(super) use instances::{Push, Refusal};
 pub(super) use terms::Client;

@@ -11,21 +11,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use ottla_controller::ControllerError;
+use ottla_metadata::quota::QuotaKey;
+use ottla_replica::ReplicaKey;
 use ottla_storage::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
+use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::frame;
+use ottla_wire::reader::{DecodeError, Reader};
+use ottla_wire::writer::Writer;
 
 use super::Broker;
 use super::admin::NoAnswer;
 use super::core::Core;
 use super::quota::Allowance;
 use super::reply::{CloseReason, FileSlice, Holding, Reply, Response};
-use crate::controller::ControllerError;
-use crate::metadata::quota::QuotaKey;
-use crate::replica::ReplicaKey;
-use crate::wire::api::ApiKey;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::frame;
-use crate::wire::reader::{DecodeError, Reader};
-use crate::wire::writer::Writer;
 
 /// How long a request that names no time waits for the controller: Kafka's default of request.timeout.ms.
 pub(crate) const REQUEST_TIMEOUT_MS: i32 = 30_000;

@@ -13,18 +13,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use ottla_controller::QuorumView;
+use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion};
 use ottla_raft::{NodeId, Peer};
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
+use ottla_wire::envelope::{Answer, BrokerCall, Envelope, ForwardCall};
+use ottla_wire::messages::ControllerRequest;
+use ottla_wire::writer::{EncodeError, Writer};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::controller_service::ControllerService;
-use crate::clock;
-use crate::controller::QuorumView;
-use crate::metadata::{BrokerEpoch, BrokerId, ImageVersion};
-use crate::wire::envelope::{Answer, BrokerCall, Envelope, ForwardCall};
-use crate::wire::messages::ControllerRequest;
-use crate::wire::writer::{EncodeError, Writer};
 
 /// Between two looks for the controller.
 const PAUSE_MIN: Duration = Duration::from_millis(10);

@@ -7,36 +7,37 @@
 
 use std::sync::Arc;
 
-use ottla_storage::ids::DirectoryId;
-use uuid::Uuid;
-
-use super::admin::NoAnswer;
-use crate::controller::command::{
+use ottla_controller::command::{
     AlterPartition, AlterPartitionError, AlterPartitionOne, AlteredPartition, AssignReplicas,
     AssignedReplica, Heartbeat, RegisterBroker,
 };
-use crate::controller::{ControllerError, ControllerHandle, QuorumView};
-use crate::metadata::image::FeatureRange;
-use crate::metadata::record::{EndpointRecord, FEATURE};
-use crate::metadata::{BrokerEpoch, BrokerId, ImageVersion, Incarnation, Publisher, TopicId};
-use crate::wire::api::ControllerApi;
-use crate::wire::envelope::{Answer, BrokerCall, Envelope};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::allocate_producer_ids::{
+use ottla_controller::{ControllerError, ControllerHandle, QuorumView};
+use ottla_metadata::image::FeatureRange;
+use ottla_metadata::record::{EndpointRecord, FEATURE};
+use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, Incarnation, Publisher, TopicId};
+use ottla_storage::ids::DirectoryId;
+use ottla_wire::api::ControllerApi;
+use ottla_wire::envelope::{Answer, BrokerCall, Envelope};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::allocate_producer_ids::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse,
 };
-use crate::wire::messages::alter_partition::{
+use ottla_wire::messages::alter_partition::{
     AlterPartitionRequest, AlterPartitionResponse, PartitionData, TopicData,
 };
-use crate::wire::messages::assign_replicas_to_dirs::{
+use ottla_wire::messages::assign_replicas_to_dirs::{
     self, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
 };
-use crate::wire::messages::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
-use crate::wire::messages::broker_registration::{
+use ottla_wire::messages::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use ottla_wire::messages::broker_registration::{
     BrokerRegistrationRequest, BrokerRegistrationResponse,
 };
-use crate::wire::reader::{DecodeError, Reader};
-use crate::wire::writer::{Segments, Writer};
+use ottla_wire::reader::{DecodeError, Reader};
+use ottla_wire::writer::{Segments, Writer};
+use uuid::Uuid;
+
+use super::admin::NoAnswer;
+use crate::ToErrorCode as _;
 
 /// The controller's side of the calls. Clones are the same one.
 #[derive(Clone, Debug)]
@@ -114,7 +115,7 @@ impl ControllerService {
     }
 
     /// Why a call is not for this node now; `None` if it is.
-    pub(crate) fn refusal(&self, envelope: &Envelope) -> Option<Answer<'static>> {
+    pub fn refusal(&self, envelope: &Envelope) -> Option<Answer<'static>> {
         if envelope.cluster != self.0.cluster || envelope.addressee != self.0.node.get() {
             return Some(Answer::Stranger);
         }
@@ -135,7 +136,7 @@ impl ControllerService {
     }
 
     /// The body of an answer: of what was done, and this node's image by now.
-    pub(crate) fn answered(&self, body: &[u8]) -> Vec<u8> {
+    pub fn answered(&self, body: &[u8]) -> Vec<u8> {
         let image_version = self.0.metadata.load().version().0;
         encode(&Answer::Ok {
             image_version,
@@ -247,7 +248,7 @@ impl ControllerService {
             )),
             Ok(Err(error)) => {
                 tracing::info!(%broker, %error, "a registration was refused");
-                refused((&error).into())
+                refused(error.code())
             }
             Err(code) => refused(code),
         }
@@ -382,7 +383,7 @@ impl ControllerService {
                 producer_id_len: block.count,
                 ..AllocateProducerIdsResponse::default()
             }),
-            Ok(Err(error)) => refused((&error).into()),
+            Ok(Err(error)) => refused(error.code()),
             Err(code) => refused(code),
         }
     }
@@ -483,7 +484,7 @@ pub fn partition_data(
         },
         Err(error) => PartitionData {
             partition_index,
-            error_code: (&error).into(),
+            error_code: error.code(),
             ..PartitionData::default()
         },
     }
@@ -495,7 +496,7 @@ fn directory_data(
     let partition = |(partition_index, result): AssignedReplica| {
         let error_code = match result {
             Ok(()) => ErrorCode::None,
-            Err(error) => (&error).into(),
+            Err(error) => error.code(),
         };
         assign_replicas_to_dirs::PartitionData {
             partition_index,
@@ -530,7 +531,7 @@ fn unanswerable() -> Served {
 }
 
 /// The body of an answer; one that is too long for a frame can't be given.
-pub(crate) fn encode(answer: &Answer<'_>) -> Vec<u8> {
+pub fn encode(answer: &Answer<'_>) -> Vec<u8> {
     let encoded = answer.encode().or_else(|_| Answer::Unanswerable.encode());
     encoded.unwrap_or_default()
 }

@@ -8,10 +8,10 @@ use std::rc::Rc;
 use std::task::Waker;
 
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
 use tokio::sync::Notify;
 
 use super::timer::{TimerId, Wheel};
-use crate::clock;
 
 /// The part of the broker that belongs to one core and never leaves it.
 #[derive(Debug)]

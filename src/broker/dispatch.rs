@@ -11,6 +11,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use ottla_metadata::quota::QuotaKey;
+use ottla_telemetry::callers::CallerTraffic;
+use ottla_wire::api::ApiKey;
+use ottla_wire::frame::encode_request;
+use ottla_wire::header::{RequestHeader, decode_response_header};
+use ottla_wire::messages::{self, Request};
+use ottla_wire::private;
+use ottla_wire::reader::Reader;
 
 use super::Broker;
 use super::aside::Aside;
@@ -21,14 +29,6 @@ use super::handler;
 use super::metrics::RequestKind;
 use super::quota::{Meter, amount};
 use super::reply::{CloseReason, Holding, Reply, Served, Service};
-use crate::metadata::quota::QuotaKey;
-use crate::telemetry::callers::CallerTraffic;
-use crate::wire::api::ApiKey;
-use crate::wire::frame::encode_request;
-use crate::wire::header::{RequestHeader, decode_response_header};
-use crate::wire::messages::{self, Request};
-use crate::wire::private;
-use crate::wire::reader::Reader;
 
 /// What answers the requests of one connection.
 #[derive(Debug)]
@@ -148,7 +148,7 @@ impl Dispatcher {
     }
 
     /// The response to a request in its newest version that this node makes in the client's name.
-    pub(crate) async fn ask<R: Request>(&self, request: &R) -> Option<Bytes> {
+    pub async fn ask<R: Request>(&self, request: &R) -> Option<Bytes> {
         let header = RequestHeader {
             api: R::API,
             version: R::API.served().max,

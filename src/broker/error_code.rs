@@ -1,183 +1,185 @@
 //! Our errors in the protocol's words: every variant is named, so a new one does not compile until it
 //! has a code.
 
+use ottla_coordinator::core::Unserved;
+use ottla_coordinator::group::error::GroupError;
+use ottla_coordinator::transaction::request::TxnError;
+use ottla_replica::request::{Refusal, RequestError};
 use ottla_storage::ReadError;
 use ottla_storage::batch::BatchError;
 use ottla_storage::log::PrepareError;
 use ottla_storage::producer_state::ProducerError;
 use ottla_storage::validate::ValidateError;
+use ottla_wire::error_code::ErrorCode;
 
 use super::fetch_session::SessionError;
-use crate::coordinator::core::Unserved;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::transaction::request::TxnError;
-use crate::replica::request::{Refusal, RequestError};
-use crate::wire::error_code::ErrorCode;
 
-impl From<Refusal> for ErrorCode {
-    fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::NotLeader => Self::NotLeaderOrFollower,
-            Refusal::Gone => Self::UnknownTopicOrPartition,
-            Refusal::Offline => Self::KafkaStorageError,
-            Refusal::NotEnoughReplicas => Self::NotEnoughReplicas,
-            Refusal::TimedOut => Self::RequestTimedOut,
-            Refusal::OffsetOutOfRange => Self::OffsetOutOfRange,
+/// An error that a response reports with one of the protocol's error codes.
+pub trait ToErrorCode {
+    /// The code that the client receives.
+    fn code(&self) -> ErrorCode;
+}
+
+impl ToErrorCode for Refusal {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::NotLeader => ErrorCode::NotLeaderOrFollower,
+            Self::Gone => ErrorCode::UnknownTopicOrPartition,
+            Self::Offline => ErrorCode::KafkaStorageError,
+            Self::NotEnoughReplicas => ErrorCode::NotEnoughReplicas,
+            Self::TimedOut => ErrorCode::RequestTimedOut,
+            Self::OffsetOutOfRange => ErrorCode::OffsetOutOfRange,
         }
     }
 }
 
-impl From<&GroupError> for ErrorCode {
-    fn from(error: &GroupError) -> Self {
-        match error {
-            GroupError::NotCoordinator => Self::NotCoordinator,
-            GroupError::LoadInProgress => Self::CoordinatorLoadInProgress,
-            GroupError::NotAvailable => Self::CoordinatorNotAvailable,
-            GroupError::InvalidGroupId => Self::InvalidGroupId,
-            GroupError::InvalidSessionTimeout => Self::InvalidSessionTimeout,
-            GroupError::InvalidRequest(_) => Self::InvalidRequest,
-            GroupError::UnknownMemberId => Self::UnknownMemberId,
-            GroupError::MemberIdRequired => Self::MemberIdRequired,
-            GroupError::GroupMaxSizeReached => Self::GroupMaxSizeReached,
-            GroupError::InconsistentGroupProtocol => Self::InconsistentGroupProtocol,
-            GroupError::IllegalGeneration => Self::IllegalGeneration,
-            GroupError::RebalanceInProgress => Self::RebalanceInProgress,
-            GroupError::FencedInstanceId => Self::FencedInstanceId,
-            GroupError::UnreleasedInstanceId => Self::UnreleasedInstanceId,
-            GroupError::FencedMemberEpoch(_) => Self::FencedMemberEpoch,
-            GroupError::StaleMemberEpoch => Self::StaleMemberEpoch,
-            GroupError::UnsupportedAssignor => Self::UnsupportedAssignor,
-            GroupError::InvalidRegularExpression(_) => Self::InvalidRegularExpression,
-            GroupError::OffsetMetadataTooLarge => Self::OffsetMetadataTooLarge,
+impl ToErrorCode for GroupError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::NotCoordinator => ErrorCode::NotCoordinator,
+            Self::LoadInProgress => ErrorCode::CoordinatorLoadInProgress,
+            Self::NotAvailable => ErrorCode::CoordinatorNotAvailable,
+            Self::InvalidGroupId => ErrorCode::InvalidGroupId,
+            Self::InvalidSessionTimeout => ErrorCode::InvalidSessionTimeout,
+            Self::InvalidRequest(_) => ErrorCode::InvalidRequest,
+            Self::UnknownMemberId => ErrorCode::UnknownMemberId,
+            Self::MemberIdRequired => ErrorCode::MemberIdRequired,
+            Self::GroupMaxSizeReached => ErrorCode::GroupMaxSizeReached,
+            Self::InconsistentGroupProtocol => ErrorCode::InconsistentGroupProtocol,
+            Self::IllegalGeneration => ErrorCode::IllegalGeneration,
+            Self::RebalanceInProgress => ErrorCode::RebalanceInProgress,
+            Self::FencedInstanceId => ErrorCode::FencedInstanceId,
+            Self::UnreleasedInstanceId => ErrorCode::UnreleasedInstanceId,
+            Self::FencedMemberEpoch(_) => ErrorCode::FencedMemberEpoch,
+            Self::StaleMemberEpoch => ErrorCode::StaleMemberEpoch,
+            Self::UnsupportedAssignor => ErrorCode::UnsupportedAssignor,
+            Self::InvalidRegularExpression(_) => ErrorCode::InvalidRegularExpression,
+            Self::OffsetMetadataTooLarge => ErrorCode::OffsetMetadataTooLarge,
             // Kafka has no code for it.
-            GroupError::TooLarge => Self::UnknownServerError,
-            GroupError::GroupIdNotFound => Self::GroupIdNotFound,
-            GroupError::NonEmptyGroup => Self::NonEmptyGroup,
-            GroupError::GroupSubscribedToTopic => Self::GroupSubscribedToTopic,
-            GroupError::UnsupportedVersion(_) => Self::UnsupportedVersion,
+            Self::TooLarge => ErrorCode::UnknownServerError,
+            Self::GroupIdNotFound => ErrorCode::GroupIdNotFound,
+            Self::NonEmptyGroup => ErrorCode::NonEmptyGroup,
+            Self::GroupSubscribedToTopic => ErrorCode::GroupSubscribedToTopic,
+            Self::UnsupportedVersion(_) => ErrorCode::UnsupportedVersion,
             // Producers send offsets again after this one, and they are verified again.
-            GroupError::Producer(ProducerError::NotVerified { .. }) => {
-                Self::CoordinatorLoadInProgress
+            Self::Producer(ProducerError::NotVerified { .. }) => {
+                ErrorCode::CoordinatorLoadInProgress
             }
-            GroupError::Producer(error) => error.into(),
+            Self::Producer(error) => error.code(),
         }
     }
 }
 
-impl From<TxnError> for ErrorCode {
-    fn from(error: TxnError) -> Self {
-        match error {
-            TxnError::Unserved(Unserved::NotCoordinator) => Self::NotCoordinator,
-            TxnError::Unserved(Unserved::NotAvailable) => Self::CoordinatorNotAvailable,
-            TxnError::Unserved(Unserved::LoadInProgress) | TxnError::NeedsProducerId => {
-                Self::CoordinatorLoadInProgress
+impl ToErrorCode for TxnError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Unserved(Unserved::NotCoordinator) => ErrorCode::NotCoordinator,
+            Self::Unserved(Unserved::NotAvailable) => ErrorCode::CoordinatorNotAvailable,
+            Self::Unserved(Unserved::LoadInProgress) | Self::NeedsProducerId => {
+                ErrorCode::CoordinatorLoadInProgress
             }
-            TxnError::EmptyId => Self::InvalidRequest,
-            TxnError::NotFound => Self::TransactionalIdNotFound,
-            TxnError::InvalidTimeout => Self::InvalidTransactionTimeout,
-            TxnError::WrongProducerId => Self::InvalidProducerIdMapping,
-            TxnError::Fenced => Self::ProducerFenced,
-            TxnError::InvalidState => Self::InvalidTxnState,
-            TxnError::Concurrent => Self::ConcurrentTransactions,
+            Self::EmptyId => ErrorCode::InvalidRequest,
+            Self::NotFound => ErrorCode::TransactionalIdNotFound,
+            Self::InvalidTimeout => ErrorCode::InvalidTransactionTimeout,
+            Self::WrongProducerId => ErrorCode::InvalidProducerIdMapping,
+            Self::Fenced => ErrorCode::ProducerFenced,
+            Self::InvalidState => ErrorCode::InvalidTxnState,
+            Self::Concurrent => ErrorCode::ConcurrentTransactions,
             // Kafka has no code for it.
-            TxnError::TooLarge => Self::UnknownServerError,
+            Self::TooLarge => ErrorCode::UnknownServerError,
         }
     }
 }
 
-impl From<&RequestError> for ErrorCode {
-    fn from(error: &RequestError) -> Self {
-        match error {
-            RequestError::Refused(refusal) => (*refusal).into(),
-            RequestError::Prepare(error) => error.into(),
-            RequestError::Write(_) => Self::KafkaStorageError,
+impl ToErrorCode for RequestError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Refused(refusal) => refusal.code(),
+            Self::Prepare(error) => error.code(),
+            Self::Write(_) => ErrorCode::KafkaStorageError,
         }
     }
 }
 
-impl From<&PrepareError> for ErrorCode {
-    fn from(error: &PrepareError) -> Self {
-        match error {
+impl ToErrorCode for PrepareError {
+    fn code(&self) -> ErrorCode {
+        match self {
             // The log takes nothing just now, or never again on this broker: another may.
-            PrepareError::GroupFull
-            | PrepareError::Truncating
-            | PrepareError::DiskFull
-            | PrepareError::Backlogged
-            | PrepareError::Offline(_)
-            | PrepareError::Failed
-            | PrepareError::OffsetsExhausted => Self::KafkaStorageError,
-            PrepareError::StaleEpoch { .. } => Self::NotLeaderOrFollower,
-            PrepareError::LargerThanSegment { .. } => Self::RecordListTooLarge,
-            PrepareError::Batch(error) => error.into(),
-            PrepareError::Invalid(error) => error.into(),
-            PrepareError::Check(_) => Self::CorruptMessage,
-            PrepareError::Producer(error) => error.into(),
+            Self::GroupFull
+            | Self::Truncating
+            | Self::DiskFull
+            | Self::Backlogged
+            | Self::Offline(_)
+            | Self::Failed
+            | Self::OffsetsExhausted => ErrorCode::KafkaStorageError,
+            Self::StaleEpoch { .. } => ErrorCode::NotLeaderOrFollower,
+            Self::LargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
+            Self::Batch(error) => error.code(),
+            Self::Invalid(error) => error.code(),
+            Self::Check(_) => ErrorCode::CorruptMessage,
+            Self::Producer(error) => error.code(),
         }
     }
 }
 
-impl From<&BatchError> for ErrorCode {
-    fn from(error: &BatchError) -> Self {
-        match error {
-            BatchError::Truncated { .. }
-            | BatchError::OldMagic { .. }
-            | BatchError::NegativeBaseOffset { .. } => Self::InvalidRecord,
-            BatchError::UnknownMagic { .. } | BatchError::Length { .. } => Self::CorruptMessage,
+impl ToErrorCode for BatchError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Truncated { .. } | Self::OldMagic { .. } | Self::NegativeBaseOffset { .. } => {
+                ErrorCode::InvalidRecord
+            }
+            Self::UnknownMagic { .. } | Self::Length { .. } => ErrorCode::CorruptMessage,
         }
     }
 }
 
-impl From<&ValidateError> for ErrorCode {
-    fn from(error: &ValidateError) -> Self {
-        match error {
-            ValidateError::NoBatch { .. }
-            | ValidateError::OldMagic { .. }
-            | ValidateError::SeveralBatches { .. }
-            | ValidateError::BaseOffset { .. }
-            | ValidateError::OffsetRange { .. }
-            | ValidateError::ControlBatch
-            | ValidateError::TransactionWithoutProducer
-            | ValidateError::MissingSequence { .. }
-            | ValidateError::MissingEpoch { .. }
-            | ValidateError::DeleteHorizon
-            | ValidateError::Decompress(_)
-            | ValidateError::Malformed(_)
-            | ValidateError::InvalidRecords { .. } => Self::InvalidRecord,
-            ValidateError::Corrupt | ValidateError::Crc { .. } => Self::CorruptMessage,
-            ValidateError::TooLarge { .. } | ValidateError::DecompressedTooLarge { .. } => {
-                Self::MessageTooLarge
+impl ToErrorCode for ValidateError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::NoBatch { .. }
+            | Self::OldMagic { .. }
+            | Self::SeveralBatches { .. }
+            | Self::BaseOffset { .. }
+            | Self::OffsetRange { .. }
+            | Self::ControlBatch
+            | Self::TransactionWithoutProducer
+            | Self::MissingSequence { .. }
+            | Self::MissingEpoch { .. }
+            | Self::DeleteHorizon
+            | Self::Decompress(_)
+            | Self::Malformed(_)
+            | Self::InvalidRecords { .. } => ErrorCode::InvalidRecord,
+            Self::Corrupt | Self::Crc { .. } => ErrorCode::CorruptMessage,
+            Self::TooLarge { .. } | Self::DecompressedTooLarge { .. } => ErrorCode::MessageTooLarge,
+            Self::LargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
+            Self::LogAppendTime | Self::InvalidTimestamps { .. } => ErrorCode::InvalidTimestamp,
+            Self::UnknownCompression(_) | Self::ZstdTooEarly => {
+                ErrorCode::UnsupportedCompressionType
             }
-            ValidateError::LargerThanSegment { .. } => Self::RecordListTooLarge,
-            ValidateError::LogAppendTime | ValidateError::InvalidTimestamps { .. } => {
-                Self::InvalidTimestamp
-            }
-            ValidateError::UnknownCompression(_) | ValidateError::ZstdTooEarly => {
-                Self::UnsupportedCompressionType
-            }
-            ValidateError::Recompress(_) => Self::UnknownServerError,
+            Self::Recompress(_) => ErrorCode::UnknownServerError,
         }
     }
 }
 
-impl From<&ProducerError> for ErrorCode {
-    fn from(error: &ProducerError) -> Self {
-        match error {
-            ProducerError::InvalidEpoch { .. } => Self::InvalidProducerEpoch,
-            ProducerError::OutOfOrderSequence { .. } => Self::OutOfOrderSequenceNumber,
-            ProducerError::InvalidTxnState { .. } => Self::InvalidTxnState,
+impl ToErrorCode for ProducerError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::InvalidEpoch { .. } => ErrorCode::InvalidProducerEpoch,
+            Self::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
+            Self::InvalidTxnState { .. } => ErrorCode::InvalidTxnState,
             // Producers send the batch again after this one, without looking for another leader.
-            ProducerError::NotVerified { .. } => Self::NotEnoughReplicas,
-            ProducerError::CoordinatorFenced { .. } => Self::TransactionCoordinatorFenced,
+            Self::NotVerified { .. } => ErrorCode::NotEnoughReplicas,
+            Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
         }
     }
 }
 
-impl From<&ReadError> for ErrorCode {
-    fn from(error: &ReadError) -> Self {
-        match error {
-            ReadError::OutOfRange { .. } => Self::OffsetOutOfRange,
-            ReadError::Segment { .. } | ReadError::Longer => Self::KafkaStorageError,
-            ReadError::Records { .. } => Self::CorruptMessage,
+impl ToErrorCode for ReadError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+            Self::Segment { .. } | Self::Longer => ErrorCode::KafkaStorageError,
+            Self::Records { .. } => ErrorCode::CorruptMessage,
         }
     }
 }

@@ -18,9 +18,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
+use ottla_metadata::TopicId;
 use ottla_storage::time::MonoMillis;
-
-use crate::metadata::TopicId;
 
 /// How long a session must be idle, or old, before another may take its place.
 const EVICTION_AFTER: Duration = Duration::from_mins(2);

@@ -70,9 +70,10 @@ pub(crate) mod unregister_broker;
 pub(crate) mod update_features;
 pub(crate) mod write_txn_markers;
 
+use ottla_wire::api::ApiKey;
+
 use super::context::{Body, Context};
 use super::reply::Reply;
-use crate::wire::api::ApiKey;
 
 /// Answers what is read and not served: any future version of `ApiVersions`, and Produce 0-2.
 pub(crate) fn unserved(cx: &Context, body: &Body) -> Reply {

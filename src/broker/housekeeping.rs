@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
+use ottla_replica::Replica;
+
 use super::Broker;
-use crate::replica::Replica;
 
 /// Partitions that are looked at before other work of the thread has its turn.
 const TURN_COUNT: usize = 16;

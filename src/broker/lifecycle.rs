@@ -8,9 +8,8 @@
 
 use std::time::Duration;
 
+use ottla_metadata::BrokerEpoch;
 use ottla_storage::time::MonoMillis;
-
-use crate::metadata::BrokerEpoch;
 
 mod driver;
 

@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ottla_telemetry::clock;
+use ottla_telemetry::histogram::Histogram;
+use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
 use tokio::runtime::{Handle, RuntimeMetrics};
 
 use super::reply::Served;
-use crate::clock;
-use crate::telemetry::histogram::Histogram;
-use crate::wire::api::ApiKey;
-use crate::wire::error_code::ErrorCode;
 
 const SHARD_COUNT: usize = 64;
 /// A stall makes thousands of requests slow at once.

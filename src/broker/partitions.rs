@@ -4,21 +4,22 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use ottla_metadata::{
+    BrokerId, BrokerImage, ImageVersion, MetadataImage, PartitionImage, PartitionIndex, TopicId,
+    TopicImage,
+};
+use ottla_replica::request::Refusal;
+use ottla_replica::view::{Led, View};
+use ottla_replica::{OPEN_PAUSE, Replica};
 use ottla_storage::LeaderEpoch;
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
 use uuid::Uuid;
 
 use super::Broker;
 use super::context::Context;
 use super::purgatory::WakeCell;
-use crate::clock;
-use crate::metadata::{
-    BrokerId, BrokerImage, ImageVersion, MetadataImage, PartitionImage, PartitionIndex, TopicId,
-    TopicImage,
-};
-use crate::replica::request::Refusal;
-use crate::replica::view::{Led, View};
-use crate::replica::{OPEN_PAUSE, Replica};
-use crate::wire::error_code::ErrorCode;
+use crate::ToErrorCode as _;
 
 /// How long a request waits for this broker to catch up with what its clients know already.
 const APPLY_PATIENCE: Duration = Duration::from_secs(1);
@@ -195,7 +196,7 @@ pub(crate) async fn open_view(
     let now = || match &**replica.view() {
         View::Led(led) if led.state.leader_epoch < leader_epoch => None,
         View::Led(led) => Some(Ok(led.clone())),
-        View::Refused(refusal) => Some(Err(ErrorCode::from(*refusal))),
+        View::Refused(refusal) => Some(Err(refusal.code())),
         View::Followed(_) => Some(Err(ErrorCode::NotLeaderOrFollower)),
         View::Closed => None,
     };

@@ -1,31 +1,16 @@
 //! Requests of this broker to another one, over the listener that brokers share.
 
-use std::fmt;
-use std::pin::Pin;
-
-use bytes::Bytes;
+use ottla_metadata::{BrokerId, MetadataImage};
+use ottla_wire::frame::encode_request;
+use ottla_wire::header::{RequestHeader, decode_response_header};
+use ottla_wire::messages::Request;
+use ottla_wire::reader::Reader;
 
 use super::Broker;
-use crate::metadata::{BrokerId, MetadataImage};
-use crate::wire::api::ApiKey;
-use crate::wire::frame::encode_request;
-use crate::wire::header::{RequestHeader, decode_response_header};
-use crate::wire::messages::Request;
-use crate::wire::reader::Reader;
-use crate::wire::writer::{EncodeError, Segments};
+
+pub use ottla_net::peers::{Called, Encode, Peers};
 
 const CLIENT_ID: &str = "ottla-broker";
-
-/// Makes a request's frame for a correlation id.
-pub type Encode = Box<dyn FnOnce(i32) -> Result<Segments, EncodeError> + Send>;
-/// The frame of the answer, or why there is none. The other broker may have acted all the same.
-pub type Called = Pin<Box<dyn Future<Output = Result<Bytes, String>> + Send>>;
-
-/// The connections to other brokers.
-pub trait Peers: fmt::Debug + Send + Sync {
-    /// Sends a request. Each API has a connection of its own, so that answers to one never wait behind those to another.
-    fn call(&self, address: (String, u16), api: ApiKey, encode: Encode) -> Called;
-}
 
 impl Broker {
     /// Asks another broker in the newest version of an API, and returns what `read` makes of its response. Gives up as soon as

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Waker;
 
-use crate::replica::view::{Change, Watch};
+use ottla_replica::view::{Change, Watch};
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 

@@ -5,24 +5,23 @@
 //! - All connections of an entity draw on one bucket. A default gives each user or client id a bucket of its own.
 //! - Nodes have no quotas, and followers' fetches are not charged.
 
-mod bucket;
-
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ottla_config::QuotaWindows;
+use ottla_metadata::image::QuotasImage;
+use ottla_metadata::quota::{EntityName, QuotaEntity, QuotaKey};
+use ottla_security::principal;
+use ottla_telemetry::clock;
+use ottla_telemetry::counters::Counter;
+
 use super::Broker;
 use super::context::{ConnectionContext, Context};
-use crate::clock;
-use crate::config::QuotaWindows;
-use crate::metadata::image::QuotasImage;
-use crate::metadata::quota::{EntityName, QuotaEntity, QuotaKey};
-use crate::security::principal;
-use crate::telemetry::counters::Counter;
 
-pub use bucket::Bucket;
+pub use ottla_net::Bucket;
 
 /// Buckets that are kept before those without a connection and without a debt are forgotten.
 const SWEEP_FROM: usize = 1_024;
@@ -313,8 +312,9 @@ impl Mutations<'_> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_metadata::quota::QuotaValue;
+
     use super::*;
-    use crate::metadata::quota::QuotaValue;
 
     #[test]
     fn the_most_specific_of_kafkas_eight_entities_applies() {

@@ -8,9 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ottla_metadata::{BrokerId, MetadataDelta};
 use ottla_storage::time::MonoMillis;
-
-use crate::metadata::{BrokerId, MetadataDelta};
 
 /// How long a dead broker stays listed. librdkafka asks for metadata within a second of losing a leader.
 const GRACE: Duration = Duration::from_secs(3);

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_metadata::quota::QuotaKey;
 use ottla_storage::fs::read_exact_at;
+use ottla_wire::api::ApiKey;
+use ottla_wire::header::RequestHeader;
+use ottla_wire::reader::Reader;
+use ottla_wire::relay::RelayCall;
+use ottla_wire::writer::Piece;
 
 use super::Broker;
 use super::context::ConnectionContext;
 use super::dispatch::{Dispatcher, SIZE_BYTES};
 use super::quota::Meter;
 use super::reply::{Reply, Response, Service as _};
-use crate::metadata::quota::QuotaKey;
-use crate::wire::api::ApiKey;
-use crate::wire::header::RequestHeader;
-use crate::wire::reader::Reader;
-use crate::wire::relay::RelayCall;
-use crate::wire::writer::Piece;
 
 /// The response to the request in a call, without its size. Empty if there is none: a client's connection would be closed.
 pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {

@@ -8,12 +8,13 @@ pub(crate) use markers::write_markers;
 pub use sender::send_markers;
 pub(crate) use verify::{Claim, Unverified, begin_verification, confirm};
 
+use ottla_config::min_insync_replicas;
+use ottla_coordinator::core::Unserved;
+use ottla_coordinator::transaction::request::{Operation, Request, Response, TxnError};
+use ottla_metadata::record::TRANSACTIONS_SINCE;
+use ottla_metadata::{MetadataImage, PartitionIndex, TRANSACTION_TOPIC};
+
 use super::Broker;
-use crate::config::min_insync_replicas;
-use crate::coordinator::core::Unserved;
-use crate::coordinator::transaction::request::{Operation, Request, Response, TxnError};
-use crate::metadata::record::TRANSACTIONS_SINCE;
-use crate::metadata::{MetadataImage, PartitionIndex, TRANSACTION_TOPIC};
 
 /// Whether every broker of the cluster knows transactions.
 pub(crate) fn are_enabled(image: &MetadataImage) -> bool {

@@ -6,13 +6,13 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 
+use ottla_replica::Replica;
+use ottla_replica::request::{AskedBy, Asker, Done, Refusal, RequestError};
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
 
 use super::context::Context;
 use super::purgatory::WakeCell;
-use crate::clock;
-use crate::replica::Replica;
-use crate::replica::request::{AskedBy, Asker, Done, Refusal, RequestError};
 
 /// How one part ended.
 pub(crate) type Outcome = Result<Done, RequestError>;

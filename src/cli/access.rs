@@ -1,11 +1,10 @@
 //! Asks a node about its access control: its rules besides the ACLs, and whom it has denied or would deny.
 
 use anyhow::{Context as _, Result};
-
-use super::client::{Answer, told};
-use crate::security::access::{AccessStatus, DENIAL_ENTRY, Denial, STATUS_ENTRY, STATUS_RESOURCE};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_client::{Answer, told};
+use ottla_security::access::{AccessStatus, DENIAL_ENTRY, Denial, STATUS_ENTRY, STATUS_RESOURCE};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 
 /// The node that gets it answers for itself.
 pub(super) fn request() -> DescribeConfigsRequest<'static> {

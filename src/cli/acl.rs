@@ -13,22 +13,23 @@ use anyhow::{Context as _, Result};
 use serde::Serialize;
 
 pub(super) use self::check::Denied;
-use super::client::{Client, told};
 use super::output::{Report, Table};
-use crate::metadata::acl::{ANY, Acl, Operation, PatternType, Permission, ResourceType};
-use crate::wire::messages::describe_acls::DescribeAclsRequest;
+use ottla_client::{Client, told};
+use ottla_metadata::acl::{ANY, Acl, Operation, PatternType, Permission, ResourceType};
+use ottla_wire::messages::describe_acls::DescribeAclsRequest;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
-    /// Allow or deny operations on resources
+    /// Add ACLs that allow or deny operations on resources
     Add(add::Options),
-    /// List ACLs; with a resource, those that apply to it
+    /// List all ACLs, or those that apply to a resource
     #[command(visible_alias = "ls")]
     List(list::Options),
-    /// Remove the ACLs that match
+    /// Remove the matching ACLs
     #[command(visible_alias = "rm")]
     Remove(remove::Options),
-    /// Say whether a user may do something, and by which rule: exit code 0, or 1 if not
+    /// Check whether a user may perform an operation, and show the deciding rule (exit code 0 if
+    /// allowed, 1 if denied)
     Check(check::Options),
 }
 

@@ -14,19 +14,19 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use ottla_client::Topics;
+use ottla_telemetry::clock;
 use tokio::sync::Notify;
 
 use self::load::Load;
 use self::meter::Meter;
 use self::pace::Pace;
 use self::payload::{Content, Payloads, STAMP_BYTES};
-use super::client::Topics;
 use super::consume::{self, Extent};
 use super::output::print;
 use super::produce::{Acks, Codec, Partitioner, Sender, Sending, Shape};
 use super::value::{duration, size};
 use super::{Reporting, say};
-use crate::clock;
 
 /// How long records are written when neither a count nor a duration is given.
 const DURATION: Duration = Duration::from_secs(10);
@@ -35,13 +35,13 @@ const SIZE_MAX: usize = 64 << 20;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
-    /// Write generated records; measure throughput and the time to each acknowledgement
+    /// Produce generated records, and measure throughput and acknowledgement latency
     Produce(Writing),
-    /// Read a topic from its start to its present end; measure throughput
+    /// Consume a topic from its start to its current end, and measure throughput
     Consume(Reading),
-    /// Write generated records and read them back; measure the time from producer to consumer
+    /// Produce generated records and consume them, and measure end-to-end latency
     #[command(
-        mut_arg("rate", |rate| rate.default_value("1000").help("Records a second")),
+        mut_arg("rate", |rate| rate.default_value("1000").help("Records per second")),
         mut_arg("linger", |linger| linger.default_value("0ms"))
     )]
     E2e(Writing),
@@ -49,19 +49,20 @@ pub(super) enum Command {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Writing {
-    /// The topic to write to. The records stay in it: use one that is there for this purpose
+    /// The topic to write to; use a separate topic, because the records remain in it
     #[arg(value_name = "TOPIC")]
     topic: String,
     /// Stop after this many records
     #[arg(short = 'n', long, alias = "num-records", value_name = "N", value_parser = positive)]
     records: Option<NonZeroU64>,
-    /// Stop after this time; with --rate, once all records that were due by then are written [default: 10s, unless --records is given]
+    /// Stop after this time; with --rate, first write all records scheduled until then
+    /// [default: 10s, unless --records is given]
     #[arg(short, long, value_name = "TIME", value_parser = with_unit)]
     duration: Option<Duration>,
-    /// Records a second [default: as many as the cluster takes]
+    /// Records per second [default: unlimited]
     #[arg(short, long, alias = "throughput", value_name = "N", value_parser = positive)]
     rate: Option<NonZeroU64>,
-    /// The size of a record's value; several sizes take turns
+    /// The size of each record's value; several sizes are used in turn
     #[arg(
         short,
         long,
@@ -71,13 +72,13 @@ pub(super) struct Writing {
     )]
     #[arg(value_delimiter = ',', value_parser = bounded_size)]
     size: Vec<usize>,
-    /// What values hold
+    /// The kind of data in the values
     #[arg(long, value_name = "KIND", default_value = "text")]
     content: Content,
-    /// Compress batches
+    /// Compress batches with this codec
     #[arg(short = 'z', long, value_name = "CODEC", default_value = "none")]
     compression: Codec,
-    /// Which replicas must have a record before it counts: 0 none, 1 the leader, all
+    /// The acknowledgements to wait for: 0 (none), 1 (the leader) or all (all in-sync replicas)
     #[arg(
         long,
         value_name = "ACKS",
@@ -88,7 +89,7 @@ pub(super) struct Writing {
     /// Wait this long for a batch to fill
     #[arg(long, value_name = "TIME", default_value = "5ms", value_parser = duration)]
     linger: Duration,
-    /// Send a batch when its records have this size
+    /// Send a batch when its records reach this size
     #[arg(long, value_name = "SIZE", default_value = "512KiB", value_parser = bounded_size)]
     batch_size: usize,
     #[command(flatten)]

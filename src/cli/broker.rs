@@ -10,16 +10,16 @@ use anyhow::Result;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
-    /// List the registered brokers, fenced ones among them
+    /// List the registered brokers, including fenced ones
     #[command(visible_alias = "ls")]
     List(list::Options),
-    /// Show one broker: its disks, and the topics that take the most room there
+    /// Show a broker, its disks, and the topics that use the most space on it
     Describe(describe::Options),
-    /// Have brokers lead nothing that others can lead, until they are recommissioned
+    /// Move leadership away from brokers wherever possible, until they are recommissioned
     Drain(drain::Options),
-    /// Take a broker out of the cluster for good: its replicas move to others, and its node ends
+    /// Remove a broker permanently: its replicas move to other brokers, and then its node exits
     Decommission(decommission::Options),
-    /// Let brokers have leaderships and replicas again
+    /// Cancel a drain or a decommission, so that brokers can lead and receive replicas again
     Recommission(drain::Back),
 }
 

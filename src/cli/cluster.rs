@@ -16,11 +16,11 @@ use self::upgrade::Options as UpgradeOptions;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
-    /// Show brokers, the quorum, and what is wrong with partitions
+    /// Show the brokers, the metadata quorum, and any problems with partitions
     Status(StatusOptions),
-    /// Say whether everything is well: exit code 0, or 10 when something is missing
+    /// Check the cluster's health (exit code 0 if healthy, 10 if not)
     Health(HealthOptions),
-    /// Use what only the newest release knows, once every node has it
+    /// Raise the cluster's feature level after every node has been updated to a new release
     Upgrade(UpgradeOptions),
 }
 

@@ -3,13 +3,12 @@
 use std::io::Write;
 
 use anyhow::Result;
-use clap::CommandFactory;
 
 use super::output::{Stdout, classify};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
-    /// The shell to complete for
+    /// The shell to generate the script for
     shell: clap_complete::Shell,
 }
 
@@ -18,7 +17,7 @@ pub(super) fn run(options: &Options) -> Result<()> {
     let mut script = Vec::new();
     clap_complete::generate(
         options.shell,
-        &mut super::Cli::command(),
+        &mut super::definition(),
         "ottla",
         &mut script,
     );

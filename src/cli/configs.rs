@@ -1,10 +1,9 @@
 //! Settings of topics and brokers that commands of `ottla` read and change by themselves.
 
 use anyhow::{Result, bail};
-
-use super::client::Client;
-use crate::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
-use crate::wire::messages::incremental_alter_configs::{
+use ottla_client::Client;
+use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 

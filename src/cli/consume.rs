@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Result, bail};
+use ottla_client::{At, Client, Isolation, ListedOffsets, Metadata, Topics};
 
 use self::cursor::{Cursor, Key};
 use self::format::{DIRECTIVES, RecordFormat};
@@ -29,7 +30,6 @@ use self::position::{Bounds, StartAt};
 use self::printer::{Printer, Style};
 use self::reader::Reader;
 use super::Connect;
-use super::client::{At, Client, Isolation, ListedOffsets, Metadata, Topics};
 use super::output::OutputFormat;
 
 #[derive(Debug, clap::Args)]
@@ -38,15 +38,15 @@ pub(super) struct Options {
     /// The topics to read
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Read as a member of this group: go on where it is, share the partitions with its other
-    /// members, commit what was printed
+    /// Consume as a member of this group: resume from its committed offsets, share partitions with
+    /// other members, and commit the offsets of printed records
     #[arg(short, long, value_name = "GROUP", conflicts_with = "partition")]
     group: Option<String>,
-    /// Only these partitions
+    /// Read only these partitions
     #[arg(short, long, value_name = "N,...", value_delimiter = ',')]
     partition: Vec<i32>,
-    /// Where to start: start, end, an offset, +N after the start, -N before the end, @TIME (ms or
-    /// RFC 3339)
+    /// Where to start: start, end, an offset, +N (after the start), -N (before the end), or @TIME
+    /// (milliseconds since 1970 or RFC 3339)
     #[arg(
         short,
         long,
@@ -55,19 +55,19 @@ pub(super) struct Options {
         allow_hyphen_values = true
     )]
     offset: StartAt,
-    /// Start with the oldest record: `--offset start`
+    /// Start with the oldest record; the same as --offset start
     #[arg(long, conflicts_with = "offset")]
     from_beginning: bool,
     /// Stop after this many records
     #[arg(short = 'n', long, visible_short_alias = 'c', value_name = "N")]
     max_messages: Option<u64>,
-    /// How to print a record, see below [default: the value and a newline]
+    /// The format in which to print each record (see below) [default: the value and a newline]
     #[arg(short, long, value_name = "FORMAT", conflicts_with_all = ["output", "json"])]
     format: Option<RecordFormat>,
-    /// Stop at what is the end of the partitions now
+    /// Stop at the end offsets that the partitions had when the command started
     #[arg(short, long)]
     exit: bool,
-    /// Which records count
+    /// The isolation level; `read_committed` hides the records of open and aborted transactions
     #[arg(
         long,
         alias = "isolation-level",
@@ -78,7 +78,7 @@ pub(super) struct Options {
     /// Print values, or one JSON object per record
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     output: OutputFormat,
-    /// `--output json`
+    /// The same as --output json
     #[arg(short = 'J', long)]
     json: bool,
     #[command(flatten)]

@@ -12,17 +12,16 @@ use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::builder::FalseyValueParser;
-
-use super::client::Security;
-use crate::config::sasl::{Mechanism, PasswordLogin};
-use crate::config::security::Lookup;
-use crate::config::tls::{Store, TlsConfig};
-use crate::config::{Secret, SecurityProtocol, file};
-use crate::metadata::credential::ScramHash;
-use crate::security::client::Login;
-use crate::security::files::read_secret;
-use crate::security::node_secret::NodeSecret;
-use crate::security::tls::ClientTls;
+use ottla_client::Security;
+use ottla_config::sasl::{Mechanism, PasswordLogin};
+use ottla_config::security::Lookup;
+use ottla_config::tls::{Store, TlsConfig};
+use ottla_config::{Secret, SecurityProtocol, file};
+use ottla_metadata::credential::ScramHash;
+use ottla_security::client::Login;
+use ottla_security::files::read_secret;
+use ottla_security::node_secret::NodeSecret;
+use ottla_security::tls::ClientTls;
 
 const HEADING: &str = "Encryption and login";
 const USER: &str = "OTTLA_USER";
@@ -31,19 +30,20 @@ const TOKEN_FILE: &str = "OTTLA_TOKEN_FILE";
 
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct Credentials {
-    /// Kafka's client properties: security.protocol, sasl.mechanism, sasl.jaas.config, ssl.*
+    /// A Kafka client properties file with security.protocol, sasl.mechanism, sasl.jaas.config and
+    /// ssl.*
     #[arg(long, value_name = "FILE", env = "OTTLA_COMMAND_CONFIG", hide_env_values = true, help_heading = HEADING)]
     command_config: Option<PathBuf>,
-    /// Encrypt, and trust the system's certificate authorities
+    /// Use TLS, and trust the system's certificate authorities
     #[arg(long, env = "OTTLA_TLS", value_parser = FalseyValueParser::new(), hide_env_values = true, help_heading = HEADING)]
     tls: bool,
-    /// Encrypt, and trust the certificates in this file
+    /// Use TLS, and trust the certificates in this file
     #[arg(long, value_name = "FILE", env = "OTTLA_TLS_CA", hide_env_values = true, help_heading = HEADING)]
     tls_ca: Option<PathBuf>,
-    /// Encrypt, and show this certificate
+    /// Use TLS, and present this client certificate
     #[arg(long, value_name = "FILE", env = "OTTLA_TLS_CERT", hide_env_values = true, help_heading = HEADING)]
     tls_cert: Option<PathBuf>,
-    /// The key of --tls-cert, if it is not in the same file
+    /// The private key for --tls-cert, if it is not in the same file
     #[arg(long, value_name = "FILE", env = "OTTLA_TLS_KEY", requires = "tls_cert", hide_env_values = true, help_heading = HEADING)]
     tls_key: Option<PathBuf>,
     /// Log in as this user
@@ -55,16 +55,18 @@ pub(super) struct Credentials {
         env = "OTTLA_PASSWORD_FILE",
         hide_env_values = true,
         help_heading = HEADING,
-        help = "A file with the password of --user; without it OTTLA_PASSWORD, or a prompt"
+        help = "A file with the password of --user [default: OTTLA_PASSWORD, or a prompt]"
     )]
     password_file: Option<PathBuf>,
-    /// SCRAM-SHA-512, SCRAM-SHA-256, PLAIN or OAUTHBEARER [default: the first of these that is offered; PLAIN only over TLS]
+    /// The SASL mechanism: SCRAM-SHA-512, SCRAM-SHA-256, PLAIN or OAUTHBEARER [default for
+    /// passwords: the first of these that the broker offers; PLAIN only over TLS]
     #[arg(long, value_name = "NAME", env = "OTTLA_MECHANISM", value_parser = mechanism, hide_env_values = true, help_heading = HEADING)]
     mechanism: Option<Mechanism>,
     /// Log in with the token in this file (OAUTHBEARER)
     #[arg(long, value_name = "FILE", env = TOKEN_FILE, hide_env_values = true, help_heading = HEADING)]
     token_file: Option<PathBuf>,
-    /// Log in as a node, with the cluster's secret: for when the administrator's password is lost
+    /// Log in as a node, using the cluster secret in this file; use this if the administrator's
+    /// password is lost
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     secret_file: Option<PathBuf>,
     #[arg(skip)]

@@ -13,14 +13,13 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use ottla_config::DEFAULT_HTTP;
+use ottla_telemetry::clock;
 
 use self::http::{Site, Url};
 use super::credentials::Credentials;
 use super::output::{Stdout, classify};
-use super::{message, say, value};
-use crate::config::DEFAULT_HTTP;
-use crate::monitor::dump::DUMPS;
-use crate::{VERSION, clock};
+use super::{Server, message, say, value};
 
 /// Files of the archive and their pages, besides the dumps.
 const PAGES: [(&str, &str); 3] = [
@@ -32,28 +31,30 @@ const INCLUDED_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
-    /// Pack a node's log, settings, metrics and state into an archive; run it on the node's machine
+    /// Collect a node's log, settings, metrics and state in an archive; run this on the node's
+    /// machine
     Bundle(Options),
 }
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
-    /// The archive to make [default: ottla-bundle-TIME.tar.gz]
+    /// The archive to create [default: ottla-bundle-TIME.tar.gz]
     file: Option<PathBuf>,
-    /// The HTTP listeners of the nodes, with https:// in front for TLS
+    /// The HTTP listeners of the nodes; prefix an address with https:// to use TLS
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = DEFAULT_HTTP)]
     http: Vec<Url>,
-    /// Add a file as it is, such as the log of a process that ended; its last 64 MiB (repeatable)
+    /// Add a file unchanged, such as the log of a process that has exited; only its last 64 MiB are
+    /// included (repeatable)
     #[arg(long, value_name = "FILE")]
     include: Vec<PathBuf>,
-    /// Give up on an answer after this time
+    /// How long to wait for a response
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = value::duration)]
     timeout: Duration,
     #[command(flatten)]
     credentials: Box<Credentials>,
 }
 
-pub(super) async fn run(Command::Bundle(options): Command) -> Result<()> {
+pub(super) async fn run(Command::Bundle(options): Command, server: &Server<'_>) -> Result<()> {
     let (mut files, mut missing) = (Vec::new(), Vec::new());
     for (number, path) in (1..).zip(&options.include) {
         let name = path.file_name().unwrap_or_default().display();
@@ -79,7 +80,12 @@ pub(super) async fn run(Command::Bundle(options): Command) -> Result<()> {
         let pages = PAGES
             .map(|(name, path)| (name, path.to_owned()))
             .into_iter();
-        for (name, path) in pages.chain(DUMPS.map(|(name, _)| (name, format!("/debug/{name}")))) {
+        for (name, path) in pages.chain(
+            server
+                .dumps
+                .iter()
+                .map(|&name| (name, format!("/debug/{name}"))),
+        ) {
             match site.get(&path).await {
                 Ok(page) => files.push((format!("{}-{}/{name}", node.host, node.port), page)),
                 Err(error) => missing.push(format!("{node}{path}: {}", message(&error))),
@@ -94,7 +100,8 @@ pub(super) async fn run(Command::Bundle(options): Command) -> Result<()> {
     }
     let now = jiff::Timestamp::from_millisecond(clock::wall().as_millis())?;
     let mut about = format!(
-        "made by ottla {VERSION} at {now}\non {:?}\n",
+        "made by ottla {} at {now}\non {:?}\n",
+        server.version,
         rustix::system::uname()
     );
     for reason in &missing {

@@ -28,16 +28,17 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
-    /// How many nodes
+    /// The number of nodes
     #[arg(short, long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100))]
     nodes: u16,
-    /// Keep the data here, and go on with what is there [default: a temporary directory]
+    /// Keep the data in this directory, and reuse it on the next run [default: a temporary
+    /// directory]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Clients connect to node 1 at this port, to node 2 at the next, ... [default: free ports]
+    /// The client port of node 1; node 2 uses the next port, and so on [default: free ports]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// A setting of every node under its Kafka name (repeatable)
+    /// A setting for every node, by its Kafka name (repeatable)
     #[arg(short, long, value_name = "KEY=VALUE")]
     config: Vec<KeyValue>,
 }

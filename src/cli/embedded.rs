@@ -1,20 +1,31 @@
 //! A command that runs inside a node, for the console. Its streams are buffers, and its requests take a relay instead of sockets.
 
 use std::cell::RefCell;
-use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use clap::Parser as _;
+use ottla_client::{Relay, if_denied};
 
-use super::{Cli, Denied, client, message};
-use crate::console::{Invocation, Outcome, Relay};
+use super::{Cli, Denied, message};
 
 /// More lines of messages are dropped.
 const MESSAGES_MAX: usize = 100;
 
+/// What a command has printed.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// Its standard output: one JSON document, or nothing.
+    pub report: Vec<u8>,
+    /// Lines of its standard error.
+    pub messages: Vec<String>,
+    /// Why it failed. There may be a report all the same.
+    pub error: Option<String>,
+}
+
 /// What a command has in place of a process.
 struct Surroundings {
-    relay: Relay,
+    relay: Arc<dyn Relay>,
     input: Vec<u8>,
     outcome: RefCell<Outcome>,
 }
@@ -23,48 +34,43 @@ tokio::task_local! {
     static SURROUNDINGS: Rc<Surroundings>;
 }
 
-/// The [`Runner`](crate::console::Runner) of the console.
-pub(super) fn run(
-    Invocation {
-        arguments,
-        input,
+/// Runs a client command inside a node. `arguments` lack the program's name, and `input` is the command's standard input.
+pub async fn run_embedded(
+    arguments: Vec<String>,
+    input: Vec<u8>,
+    relay: Arc<dyn Relay>,
+) -> Outcome {
+    let surroundings = Rc::new(Surroundings {
         relay,
-    }: Invocation,
-) -> Pin<Box<dyn Future<Output = Outcome>>> {
-    Box::pin(async move {
-        let surroundings = Rc::new(Surroundings {
-            relay,
-            input,
-            outcome: RefCell::default(),
-        });
-        let error = match Cli::try_parse_from(std::iter::once("ottla".to_owned()).chain(arguments))
+        input,
+        outcome: RefCell::default(),
+    });
+    let error = match Cli::try_parse_from(std::iter::once("ottla".to_owned()).chain(arguments)) {
+        Ok(cli) => match SURROUNDINGS
+            .scope(
+                surroundings.clone(),
+                Box::pin(super::ask_cluster(cli.command)),
+            )
+            .await
         {
-            Ok(cli) => match SURROUNDINGS
-                .scope(
-                    surroundings.clone(),
-                    Box::pin(super::ask_cluster(cli.command)),
-                )
-                .await
-            {
-                Err(error) if error.downcast_ref::<Denied>().is_none() => {
-                    let message = message(&error);
-                    Some(format!("{message}{}", client::if_denied(&message)))
-                }
-                _ => None,
-            },
-            // Its first paragraph: the rest is about `--help`.
-            Err(error) => error
-                .to_string()
-                .trim_start_matches("error: ")
-                .split("\n\n")
-                .next()
-                .map(str::to_owned),
-        };
-        Outcome {
-            error,
-            ..surroundings.outcome.take()
-        }
-    })
+            Err(error) if error.downcast_ref::<Denied>().is_none() => {
+                let message = message(&error);
+                Some(format!("{message}{}", if_denied(&message)))
+            }
+            _ => None,
+        },
+        // Its first paragraph: the rest is about `--help`.
+        Err(error) => error
+            .to_string()
+            .trim_start_matches("error: ")
+            .split("\n\n")
+            .next()
+            .map(str::to_owned),
+    };
+    Outcome {
+        error,
+        ..surroundings.outcome.take()
+    }
 }
 
 pub(super) fn is_inside_node() -> bool {
@@ -72,7 +78,7 @@ pub(super) fn is_inside_node() -> bool {
 }
 
 /// The way to the brokers; `None` in a process of its own, as for all below.
-pub(super) fn relay() -> Option<Relay> {
+pub(super) fn relay() -> Option<Arc<dyn Relay>> {
     SURROUNDINGS.try_with(|it| it.relay.clone()).ok()
 }
 
@@ -98,33 +104,4 @@ pub(super) fn say(message: &str) -> Option<()> {
         }
     };
     SURROUNDINGS.try_with(keep).ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::CommandFactory as _;
-
-    use super::*;
-
-    #[test]
-    fn the_command_line_knows_every_command_and_flag_of_the_console() {
-        let root = Cli::command();
-        for (words, flags) in crate::console::commands::all() {
-            let command = words
-                .split(' ')
-                .try_fold(&root, |command, word| command.find_subcommand(word));
-            let arguments = command.unwrap_or_else(|| panic!("{words}")).get_arguments();
-            let known: Vec<_> = arguments
-                .flat_map(|it| {
-                    it.get_all_aliases()
-                        .into_iter()
-                        .flatten()
-                        .chain(it.get_long())
-                })
-                .collect();
-            for flag in flags {
-                assert!(known.contains(&flag.as_str()), "{words} --{flag}");
-            }
-        }
-    }
 }

@@ -19,15 +19,15 @@ pub(super) enum Command {
     /// List groups
     #[command(visible_alias = "ls")]
     List(list::Options),
-    /// Show how far groups are, who their members are, or what state they are in
+    /// Show the offsets and lag, the members, or the state of groups
     Describe(describe::Options),
-    /// Delete groups without members, and their offsets
+    /// Delete groups that have no members, along with their offsets
     #[command(visible_alias = "rm")]
     Delete(delete::Options),
-    /// Choose where a group without members goes on reading
+    /// Reset the committed offsets of a group that has no members
     #[command(visible_alias = "seek")]
     ResetOffsets(reset::Options),
-    /// Forget the offsets of topics that the group does not read any more
+    /// Delete a group's committed offsets for topics that it no longer consumes
     DeleteOffsets(delete_offsets::Options),
 }
 

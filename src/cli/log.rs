@@ -35,7 +35,7 @@ pub(super) struct Dump {
     /// *-checkpoint, meta.properties, partition.metadata
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Also what batches, quorum entries and snapshots carry; decompresses
+    /// Also print the contents of batches (decompressed), quorum entries and snapshots
     #[arg(long, visible_alias = "print-data-log")]
     records: bool,
     /// Print a table, or one JSON object per line

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use tokio::task::JoinSet;
-
-use super::client::Client;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_log_dirs::{
+use ottla_client::Client;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_log_dirs::{
     DescribableLogDirTopic, DescribeLogDirsRequest, DescribeLogDirsResult,
 };
+use tokio::task::JoinSet;
 
 /// Bytes by topic and partition, and by broker.
 pub(super) type Sizes = BTreeMap<(String, i32), BTreeMap<i32, u64>>;

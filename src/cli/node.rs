@@ -3,43 +3,43 @@
 mod log_level;
 mod settings;
 
-use std::io::Write as _;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
+use ottla_client::HostPort;
+use ottla_config::{NodeConfig, Sources};
 use rustix::process::{
     Pid, Resource, Rlimit, Signal, getppid, getrlimit, set_parent_process_death_signal, setrlimit,
 };
 
-use crate::config::{NodeConfig, Sources};
-use crate::node::{Disks, Ending, Node, StartError};
-use crate::telemetry;
-
-use super::client::HostPort;
+use super::Server;
 use super::value::KeyValue;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
     /// Start a node and run it until SIGTERM or Ctrl-C
     Start(Start),
-    /// Check the settings that `start` would have, and show where each comes from
+    /// Validate the settings that `start` would use, and show the source of each
     Config(settings::Options),
-    /// Show or change what running nodes log, by module
+    /// Show or change the log levels of running nodes, by module
     LogLevel(log_level::Options),
 }
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Start {
-    /// This node's id (node.id); needed with more than one peer
+    /// This node's id (node.id); required if there is more than one peer
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     id: Option<i32>,
-    /// Where clients connect (listeners), with `SSL://` or `SASL_SSL://` in front to secure it [default: 127.0.0.1:9092, or :9092 if --advertise names another host]
+    /// The address on which to accept clients (listeners); prefix it with `SSL://` or `SASL_SSL://`
+    /// to secure it [default: 127.0.0.1:9092, or :9092 if --advertise names another host]
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
-    /// The address that clients are told (advertised.listeners), where it is another one
+    /// The address that clients should connect to (advertised.listeners), if it differs from
+    /// --listen
     #[arg(long, value_name = "HOST:PORT")]
     advertise: Option<HostPort>,
-    /// Where metrics and health are served (http.listener), with https:// in front for TLS, or off [default: 127.0.0.1:9644, if it is free]
+    /// The address for metrics and health checks (http.listener), or off; prefix it with https://
+    /// to use TLS [default: 127.0.0.1:9644, if it is free]
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
     /// The failure domain of this node (broker.rack)
@@ -48,27 +48,30 @@ pub(super) struct Start {
     /// A data directory (log.dirs, repeatable) [default: ./ottla-data]
     #[arg(long, value_name = "DIR")]
     data: Vec<PathBuf>,
-    /// The voters of the metadata quorum (controller.quorum.voters); without it, this node alone
+    /// The voters of the metadata quorum (controller.quorum.voters) [default: only this node]
     #[arg(long, value_name = "ID@HOST:PORT,...")]
     peers: Option<String>,
-    /// A file with a secret that all nodes share and prove to each other (cluster.secret.file)
+    /// A file with the shared secret that the nodes use to authenticate each other
+    /// (cluster.secret.file)
     #[arg(long, value_name = "FILE")]
     secret_file: Option<String>,
-    /// A file with the password of the user `admin`, who is created if the cluster has no user (admin.password.file)
+    /// A file with the password of the user `admin`, which is created if the cluster has no users
+    /// (admin.password.file)
     #[arg(long, value_name = "FILE")]
     admin_password_file: Option<String>,
-    /// A setting under its Kafka name (repeatable); goes before the environment and the file
+    /// A setting, by its Kafka name (repeatable); overrides the environment and the configuration
+    /// file
     #[arg(short, long, value_name = "KEY=VALUE")]
     config: Vec<KeyValue>,
-    /// A server.properties, or a .toml file
+    /// The configuration file: a server.properties or a .toml file
     #[arg(long, value_name = "FILE", env = "OTTLA_CONFIG_FILE")]
     config_file: Option<PathBuf>,
-    /// End when this process, which must be the one that started the node, has ended
+    /// Exit when this process exits; it must be the node's parent process
     #[arg(long, value_name = "PID", hide = true)]
     parent: Option<i32>,
 }
 
-pub(super) fn run(command: Command, disks: &Disks) -> Result<()> {
+pub(super) fn run(command: Command, server: &Server<'_>) -> Result<()> {
     let start = match command {
         Command::Start(start) => start,
         Command::Config(options) => return settings::run(&options),
@@ -79,31 +82,10 @@ pub(super) fn run(command: Command, disks: &Disks) -> Result<()> {
     }
     let file = start.config_file.clone();
     let config = NodeConfig::load(&Sources::with_process_env(start.settings()?, file))?;
-    telemetry::start()?;
+    ottla_telemetry::start()?;
     raise_descriptor_limit();
     config.report_unused();
-    let node = match Node::start(config, disks) {
-        Ok(node) => node,
-        Err(StartError::Ended(Ending::Asked)) => return Ok(()),
-        Err(error) => return Err(error.into()),
-    };
-    node.open_console(super::embedded::run);
-    announce(&node)?;
-    match node.wait() {
-        ending @ (Ending::Asked | Ending::Decommissioned) => {
-            if ending == Ending::Decommissioned {
-                tracing::info!("{}", ending.reason());
-            }
-            node.stop();
-            Ok(())
-        }
-        // Decision 0021: nothing more is answered, flushed or marked clean by a process that can't trust itself.
-        Ending::Fatal(reason) => {
-            // Its destructors would wait for threads that may never come back.
-            std::mem::forget(node);
-            bail!("the node had to end: {reason}")
-        }
-    }
+    (server.run_node)(config)
 }
 
 /// Lets this process have as many descriptors as it may: each connection takes one, and each segment that is written or read.
@@ -128,24 +110,6 @@ fn end_with(parent: i32) -> Result<()> {
         bail!("process {parent}, which started this node, has ended");
     }
     Ok(())
-}
-
-/// The line that says that the node serves; whoever started it waits for it.
-fn announce(node: &Node) -> Result<()> {
-    let config = node.config();
-    let dirs: Vec<_> = config
-        .storage
-        .dirs
-        .iter()
-        .map(|dir| dir.display().to_string())
-        .collect();
-    let (id, address, dirs) = (config.node_id, node.address(), dirs.join(", "));
-    let mut out = std::io::stdout().lock();
-    writeln!(
-        out,
-        "ottla: node {id} listening on {address}, data in {dirs}"
-    )?;
-    Ok(out.flush()?)
 }
 
 impl Start {

@@ -11,13 +11,15 @@ use std::io::{self, BufWriter, StdoutLock, Write};
 
 use serde::Serialize;
 
+pub(crate) use ottla_client::printable;
+
 /// To the top left corner of a terminal, and nothing below it.
 pub(crate) const CLEAR: &str = "\x1b[H\x1b[2J";
 
 /// How a command prints its report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum OutputFormat {
-    /// Columns for people
+    /// Human-readable columns
     #[default]
     Table,
     /// One JSON document (`consume`: one per record), for scripts
@@ -150,22 +152,6 @@ fn write_line<'a>(
         line.extend(std::iter::repeat_n(' ', padding));
     }
     writeln!(out, "{}", line.trim_end())
-}
-
-/// A cell's text: never empty, and without control characters.
-pub(crate) fn printable(text: &str) -> String {
-    if text.is_empty() {
-        return "-".to_owned();
-    }
-    let mut clean = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c.is_control() {
-            clean.extend(c.escape_default());
-        } else {
-            clean.push(c);
-        }
-    }
-    clean
 }
 
 /// `1,2,3`, or `-` when there is nothing.

@@ -34,25 +34,26 @@ pub(super) struct Options {
     /// The topic to write to
     #[arg(value_name = "TOPIC")]
     topic: String,
-    /// Files to read, `-` for the standard input [default: the standard input]
+    /// The files to read, or `-` for standard input [default: standard input]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// What ends a record, one byte; all others are taken as they are [default: the end of a line]
+    /// The single byte that ends a record; all other bytes are sent unchanged [default: the end of
+    /// a line]
     #[arg(short = 'D', long, value_name = "BYTE", value_parser = escaped_bytes)]
     delimiter: Option<Bytes>,
     /// Split each line into key and value at the first SEP; a line without it has no key
     #[arg(short = 'K', long, value_name = "SEP", value_parser = escaped_bytes)]
     key_separator: Option<Bytes>,
-    /// The key of every record that brings none
+    /// The key for records that have none
     #[arg(short, long, value_name = "KEY")]
     key: Option<String>,
-    /// A header of every record (repeatable); without `=`, one without a value
+    /// Add this header to every record (repeatable); without `=`, the header has no value
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE")]
     headers: Vec<String>,
     /// Send empty keys and values as null
     #[arg(short = 'Z', long)]
     null_on_empty: bool,
-    /// Which replicas must have a record before it counts: 0 none, 1 the leader, all
+    /// The acknowledgements to wait for: 0 (none), 1 (the leader) or all (all in-sync replicas)
     #[arg(
         long,
         value_name = "ACKS",
@@ -60,34 +61,35 @@ pub(super) struct Options {
         allow_hyphen_values = true
     )]
     acks: Acks,
-    /// The partition for all records
+    /// Send all records to this partition
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    /// How partitions are chosen
+    /// How to choose the partition of each record
     #[arg(long, value_name = "NAME", default_value = "murmur2")]
     partitioner: Partitioner,
-    /// Compress batches
+    /// Compress batches with this codec
     #[arg(short = 'z', long, value_name = "CODEC", default_value = "none")]
     compression: Codec,
     /// Wait this long for a batch to fill
     #[arg(long, value_name = "TIME", default_value = "5ms", value_parser = duration)]
     linger: Duration,
-    /// Send a batch when its records have this size
+    /// Send a batch when its records reach this size
     #[arg(long, value_name = "SIZE", default_value = "128KiB", value_parser = size)]
     batch_size: usize,
-    /// Give up when a record waits this long for its acknowledgement
+    /// Fail when a record has waited this long for its acknowledgement
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = duration)]
     delivery_timeout: Duration,
-    /// Let retries write records twice; needed for brokers that give out no producer ids
+    /// Disable idempotence, so a retry may write a record twice; required for brokers that do not
+    /// issue producer ids
     #[arg(long)]
     no_idempotence: bool,
-    /// Write all records in one transaction under this id: all of them count, or none
+    /// Write all records atomically, in one transaction with this transactional id
     #[arg(long, value_name = "ID", conflicts_with = "no_idempotence", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     transactional_id: Option<String>,
-    /// The brokers abort the transaction if it is open for longer
+    /// The brokers abort the transaction if it stays open longer than this
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = duration, requires = "transactional_id")]
     transaction_timeout: Duration,
-    /// Print nothing when all went well
+    /// Print nothing on success
     #[arg(short, long)]
     quiet: bool,
     #[command(flatten)]

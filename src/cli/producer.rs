@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_client::{Client, ClientError, Metadata, Topics};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_producers::{DescribeProducersRequest, TopicRequest};
 use serde::Serialize;
 
 use super::Reporting;
-use super::client::{Client, ClientError, Metadata, Topics};
 use super::output::{Report, Table, optional, print};
 use super::value::rfc3339;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_producers::{DescribeProducersRequest, TopicRequest};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
-    /// List the producers of each partition, and where their open transactions begin
+    /// List the producers of each partition, and the first offsets of their open transactions
     #[command(visible_alias = "ls")]
     List(Options),
 }

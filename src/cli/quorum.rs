@@ -3,16 +3,15 @@
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
-use serde::Serialize;
-
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_quorum::{
+use ottla_client::Client;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, PartitionData, ReplicaState,
     RequestedPartitionData, RequestedTopicData,
 };
+use serde::Serialize;
 
 use super::Reporting;
-use super::client::Client;
 use super::output::{Report, Table, optional, print};
 use super::topic::topic_id;
 use super::value::rfc3339;
@@ -204,7 +203,7 @@ mod tests {
 
     impl Quorum {
         /// A quorum of the nodes 1 and 2.
-        pub(in crate::cli) fn led_by(leader: Option<i32>) -> Self {
+        pub(crate) fn led_by(leader: Option<i32>) -> Self {
             let partition = PartitionData {
                 leader_id: leader.unwrap_or(-1),
                 leader_epoch: 1,

@@ -8,7 +8,7 @@ use anyhow::Result;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
-    /// Set or remove quotas of a user, a client id, both together, or an address
+    /// Set or remove the quotas of a user, a client id, a combination of both, or an IP address
     Set(set::Options),
     /// List quotas
     #[command(visible_alias = "ls")]

@@ -19,8 +19,7 @@ mod throttle;
 mod verify;
 
 use anyhow::Result;
-
-use super::client::Client;
+use ottla_client::Client;
 
 pub(super) use self::apply::Moving;
 pub(super) use self::factor::with_factor;
@@ -29,19 +28,19 @@ pub(super) use self::throttle::{clear_if_idle as unthrottle, set_for as throttle
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
-    /// Say what would have to move, and store it as a plan
+    /// Generate a reassignment plan, and show which replicas would move
     Plan(plan::Options),
-    /// Begin what a plan says; doing so again changes nothing
+    /// Start the reassignments in a plan; applying it again has no effect
     Apply(apply::Options),
-    /// Show the moves that are going on
+    /// Show the reassignments in progress
     Status(status::Options),
-    /// Say how far a plan is carried out; once it is, throttles are taken away
+    /// Check the progress of a plan, and remove the throttles if it is complete
     Verify(verify::Options),
-    /// Take moves back: partitions stay where they were
+    /// Cancel reassignments, so that partitions keep their original replicas
     Cancel(cancel::Options),
-    /// Hold the moves that are going on to a rate, or to none
+    /// Set or remove the rate limit of the reassignments in progress
     Throttle(throttle::Options),
-    /// Have the controller keep replicas, their bytes and leaders even by itself, or not
+    /// Turn automatic balancing of replicas, disk usage and leaders on or off
     Auto(auto::Options),
 }
 

@@ -8,17 +8,17 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use ottla_client::{Client, ClientError, Link, Topics, told};
+use ottla_telemetry::activity::{ACTIVITY_RESOURCE, ClientRow, GroupRow, LagRow, LogRow, Section};
+use ottla_telemetry::clients::ClientInstance;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
-use super::client::{Client, ClientError, Link, Topics, told};
 use super::output::{CLEAR, OutputFormat, Report as _, Stdout, classify, print, printable};
 use super::{Reporting, message, say, value};
-use crate::telemetry::activity::{ACTIVITY_RESOURCE, ClientRow, GroupRow, LagRow, LogRow, Section};
-use crate::telemetry::clients::ClientInstance;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 
 /// What is shown if no section is named.
 const OVERVIEW: [Section; 4] = [
@@ -37,22 +37,23 @@ const LIVE_ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
-    /// What to show [default: topics, partitions, clients and groups]
+    /// The table to show [default: topics, partitions, clients and groups]
     #[arg(value_name = "WHAT")]
     section: Option<Section>,
     /// Only these topics, groups or client ids
     #[arg(value_name = "NAME")]
     names: Vec<String>,
-    /// What comes first
+    /// The sort order
     #[arg(short, long, value_name = "ORDER", default_value = "rate")]
     sort: Order,
-    /// Rows of each table [default: what fits on the terminal, or all]
+    /// The number of rows in each table [default: as many as fit on the terminal, or all without
+    /// one]
     #[arg(short = 'n', long, value_name = "N")]
     rows: Option<usize>,
-    /// Print once and end, as without a terminal or with --json
+    /// Print once and exit; implied by --json, or if there is no terminal
     #[arg(long)]
     once: bool,
-    /// Between two looks
+    /// The time between refreshes
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = value::duration)]
     interval: Duration,
     #[command(flatten)]
@@ -61,9 +62,9 @@ pub(super) struct Options {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Order {
-    /// The busiest
+    /// Highest rate first
     Rate,
-    /// The largest topics, and the groups that are furthest behind
+    /// Largest topics first, and groups with the most lag first
     #[value(alias = "lag")]
     Size,
 }

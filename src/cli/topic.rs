@@ -12,14 +12,13 @@ mod settings;
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
-
-use crate::wire::error_code::ErrorCode;
 
 pub(super) use self::describe::topic_id;
 pub(super) use self::settings::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
-use super::client::if_denied;
 use super::output::{OutputFormat, Report, Table, print};
+use ottla_client::if_denied;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
@@ -33,9 +32,9 @@ pub(super) enum Command {
     /// Delete topics and their records
     #[command(visible_alias = "rm")]
     Delete(delete::Options),
-    /// Change settings, add partitions, or give them more or fewer replicas
+    /// Change the settings, partition count or replication factor of topics
     Alter(alter::Options),
-    /// Show where partitions start and end, or which offset stands at a time
+    /// Show the earliest or latest offset of each partition, or the offset for a timestamp
     Offsets(offsets::Options),
 }
 

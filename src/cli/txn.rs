@@ -9,12 +9,12 @@ use anyhow::Result;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
-    /// List transactional ids, or find transactions that hang
+    /// List transactional ids, or find hanging transactions
     #[command(visible_alias = "ls")]
     List(list::Options),
     /// Show the producer of a transactional id, and its last transaction
     Describe(describe::Options),
-    /// Abort the open transaction of an id, or one that hangs in a partition
+    /// Abort the open transaction of a transactional id, or a hanging transaction in a partition
     Abort(abort::Options),
 }
 

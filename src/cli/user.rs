@@ -10,27 +10,27 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result};
-use serde::Serialize;
-
-use super::client::{Client, told};
-use super::output::{Report, Table};
-use crate::metadata::credential::ScramHash;
-use crate::wire::messages::alter_user_scram_credentials::{
+use ottla_client::{Client, told};
+use ottla_metadata::credential::ScramHash;
+use ottla_wire::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion,
 };
-use crate::wire::messages::describe_user_scram_credentials::DescribeUserScramCredentialsRequest;
+use ottla_wire::messages::describe_user_scram_credentials::DescribeUserScramCredentialsRequest;
+use serde::Serialize;
+
+use super::output::{Report, Table};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
     /// Create a user with a password
     Create(password::CreateOptions),
-    /// List users and their mechanisms
+    /// List users and their SASL mechanisms
     #[command(visible_alias = "ls")]
     List(list::Options),
-    /// Delete users; their ACLs and quotas stay
+    /// Delete users; their ACLs and quotas are kept
     #[command(visible_alias = "rm")]
     Delete(delete::Options),
-    /// Give a user another password
+    /// Change a user's password
     Passwd(password::NewPassword),
 }
 

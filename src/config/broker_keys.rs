@@ -8,9 +8,10 @@
 //!   are derived; `offsets.topic.segment.bytes` is no smaller than a topic's may be; of assignors there are the broker's own;
 //!   `group.consumer.assignment.interval.ms` is 0, because members should not wait for an assignment that takes no time.
 
-use crate::config::key::{ConfigKey, Effect, Kind, Update, Valid};
-use crate::config::{security_keys, unused_keys};
-use crate::metadata::image::{ASSIGNMENTS, Assignments};
+use ottla_metadata::image::{ASSIGNMENTS, Assignments};
+
+use crate::key::{ConfigKey, Effect, Kind, Update, Valid};
+use crate::{security_keys, unused_keys};
 
 /// The broker key called `name`, used or not.
 pub fn find(name: &str) -> Option<ConfigKey> {

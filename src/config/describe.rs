@@ -2,9 +2,9 @@
 //!
 //! A secret's text never leaves this file.
 
-use crate::config::key::{ConfigKey, Kind};
-use crate::config::layers::Found;
-use crate::config::{
+use crate::key::{ConfigKey, Kind};
+use crate::layers::Found;
+use crate::{
     ConfigSource, Layers, Overrides, broker_keys, group_keys, subscription, topic, topic_keys,
 };
 
@@ -176,7 +176,7 @@ fn shown(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Overrides, Sources, StaticConfig};
+    use crate::{Overrides, Sources, StaticConfig};
 
     fn fixed(pairs: &[(&str, &str)]) -> StaticConfig {
         let flags = pairs

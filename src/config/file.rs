@@ -9,13 +9,16 @@ use std::path::Path;
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use java_properties::PropertiesIter;
 
-use crate::config::ConfigError;
+use crate::ConfigError;
 
 /// The largest file that is read: a configuration is pages, not data.
 const FILE_SIZE_MAX: u64 = 4 << 20;
 
 /// The keys and values of the file, in its order.
-pub(crate) fn read(path: &Path) -> Result<Vec<(String, String)>, ConfigError> {
+///
+/// # Errors
+/// [`ConfigError`] if the file cannot be read or parsed.
+pub fn read(path: &Path) -> Result<Vec<(String, String)>, ConfigError> {
     let failed = |source| ConfigError::Read {
         path: path.to_owned(),
         source,

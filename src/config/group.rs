@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use crate::config::{Overrides, group_keys};
+use crate::{Overrides, group_keys};
 
 /// `group.*` and `offsets.*` of the broker, as far as decisions depend on them.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,9 +3,9 @@
 //! A group without one has the broker's. The node's bounds hold for every value, also for one that was set while they
 //! were wider.
 
-use crate::config::group::{ConsumerGroupConfig, Timing};
-use crate::config::key::{ConfigKey, Effect, Kind, Update, Valid, ValueError};
-use crate::config::{Overrides, suggest};
+use crate::group::{ConsumerGroupConfig, Timing};
+use crate::key::{ConfigKey, Effect, Kind, Update, Valid, ValueError};
+use crate::{Overrides, suggest};
 
 /// A group's config and the broker config that gives its default.
 #[derive(Clone, Copy, Debug)]
@@ -158,7 +158,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::config::GroupConfig;
+    use crate::GroupConfig;
 
     fn overrides(pairs: &[(&str, &str)]) -> Overrides {
         pairs

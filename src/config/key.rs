@@ -4,7 +4,7 @@
 //!   that came through it parses, lies in the legal range and reads the same on every node.
 //! - Names, types, defaults and ranges are Kafka's (4.4.0) unless the key's table says otherwise.
 
-use crate::config::units;
+use crate::units;
 
 /// The type of a value, with the number that `DescribeConfigs` gives it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

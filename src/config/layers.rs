@@ -7,10 +7,10 @@
 //! What was given at start is a node's own. A value that the controller and a partition's leader must agree on is not asked
 //! there: the controller makes the one that it was given the cluster's when the cluster begins.
 
-use crate::config::key::ConfigKey;
-use crate::config::topic_keys::TopicKey;
-use crate::config::{StaticConfig, broker_keys};
-pub use crate::metadata::Overrides;
+use crate::key::ConfigKey;
+use crate::topic_keys::TopicKey;
+use crate::{StaticConfig, broker_keys};
+pub use ottla_metadata::Overrides;
 
 /// The minimum of in-sync replicas. The leader commits nothing below it, and the controller takes replicas that left
 /// the set above it for complete: with two minimums records are committed that the next leader lacks (KIP-966).
@@ -194,7 +194,7 @@ fn found(values: &Overrides, name: &str, source: ConfigSource) -> Option<Found> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Sources, topic_keys};
+    use crate::{Sources, topic_keys};
 
     fn fixed(pairs: &[(&str, &str)]) -> StaticConfig {
         let flags = pairs

@@ -3,9 +3,10 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use crate::config::ConfigError;
-use crate::config::key::list_items;
-use crate::metadata::BrokerId;
+use ottla_metadata::BrokerId;
+
+use crate::ConfigError;
+use crate::key::list_items;
 
 /// Whether a listener encrypts, and whether its clients log in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -112,7 +113,7 @@ impl fmt::Display for Listener {
 }
 
 /// An IPv6 address in brackets, as it stands before a port.
-pub(crate) struct Bracketed<'a>(pub(crate) &'a str);
+pub struct Bracketed<'a>(pub &'a str);
 
 impl fmt::Display for Bracketed<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

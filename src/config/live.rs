@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use ottla_storage::compact::CleanerConfig;
 
-use crate::config::listener::conflict;
-use crate::config::node::Typed;
-use crate::config::{ConfigError, ConfigSource, Layers, broker_keys};
+use crate::listener::conflict;
+use crate::node::Typed;
+use crate::{ConfigError, ConfigSource, Layers, broker_keys};
 
 /// The room for the keys of one round of the log cleaner.
 const CLEANER_MEMORY: &str = "log.cleaner.dedupe.buffer.size";
@@ -142,10 +142,11 @@ fn whole(number: f64) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_metadata::image::ASSIGNMENTS;
+
     use super::*;
-    use crate::config::key::{Effect, Update};
-    use crate::config::{NodeConfig, Sources, topic_keys};
-    use crate::metadata::image::ASSIGNMENTS;
+    use crate::key::{Effect, Update};
+    use crate::{NodeConfig, Sources, topic_keys};
 
     /// The keys behind [`LiveConfig`].
     const KEYS: &[&str] = &[

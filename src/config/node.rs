@@ -3,19 +3,20 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::config::group::{
+use ottla_metadata::BrokerId;
+use ottla_metadata::image::ASSIGNMENTS;
+
+use crate::group::{
     Assignor, ConsumerGroupConfig, CoordinatorTopicConfig, GroupConfig, MigrationPolicy,
 };
-use crate::config::key::NOT_ZERO;
-use crate::config::listener::{conflict, parse_listeners, parse_peers, parse_servers, protocol_of};
-use crate::config::security::Listeners;
-use crate::config::transaction::TransactionConfig;
-use crate::config::{
+use crate::key::NOT_ZERO;
+use crate::listener::{conflict, parse_listeners, parse_peers, parse_servers, protocol_of};
+use crate::security::Listeners;
+use crate::transaction::TransactionConfig;
+use crate::{
     ConfigError, Endpoint, HttpConfig, Layers, Listener, LiveConfig, Peer, SecurityConfig, Sources,
     StaticConfig, broker_keys, topic_keys,
 };
-use crate::metadata::BrokerId;
-use crate::metadata::image::ASSIGNMENTS;
 
 /// What those look for who come with Kafka's controllers and brokers in processes of their own.
 const BOTH_ROLES: &str = "a node of ottla is broker and controller, whatever process.roles says";

@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use ottla_metadata::credential::ScramHash;
+
 use super::listener::conflict;
 use super::security::{Lookup, Secret};
 use super::{ConfigError, jaas};
-use crate::metadata::credential::ScramHash;
 
 pub use token::TokenConfig;
 

@@ -3,7 +3,7 @@
 //! - Their values are checked where a listener needs them: a Kafka file with settings for a listener that it does not use starts.
 //! - Different from Kafka on purpose: `sasl.enabled.mechanisms` defaults to SCRAM, because there is no GSSAPI.
 
-use crate::config::key::{ConfigKey, Effect, Kind, Update, Valid};
+use crate::key::{ConfigKey, Effect, Kind, Update, Valid};
 
 /// Before the keys of one listener: `listener.name.internal.ssl.client.auth`.
 pub(super) const LISTENER_PREFIX: &str = "listener.name.";

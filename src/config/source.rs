@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use crate::config::key::{ConfigKey, Effect, ValueError};
-use crate::config::{broker_keys, file, listener, suggest};
+use crate::key::{ConfigKey, Effect, ValueError};
+use crate::{broker_keys, file, listener, suggest};
 
 /// Keys of older Kafkas, and prefixes of plugins' keys: kept like unused keys, never typos.
 const TOLERATED: &[&str] = &[

@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use crate::config::key::{ConfigKey, Effect, Kind, Update, Valid, ValueError, list_items};
-use crate::config::{Overrides, suggest};
+use crate::key::{ConfigKey, Effect, Kind, Update, Valid, ValueError, list_items};
 use crate::pattern::Pattern;
+use crate::{Overrides, suggest};
 
 const INTERVAL: &str = "interval.ms";
 const MATCH: &str = "match";

@@ -1,7 +1,7 @@
 //! The key that a typo probably meant.
 
-use crate::config::security_keys::LISTENER_PREFIX;
-use crate::config::{broker_keys, topic_keys};
+use crate::security_keys::LISTENER_PREFIX;
+use crate::{broker_keys, topic_keys};
 
 /// The keys without which a node lets in more than its operator meant, and no client notices.
 const AUTHORIZER: &str = "authorizer.class.name";

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::config::key::{Effect, ValueError};
-use crate::config::{Layers, Overrides, broker_keys, suggest, topic_keys};
+use crate::key::{Effect, ValueError};
+use crate::{Layers, Overrides, broker_keys, suggest, topic_keys};
 
 /// What happens to old segments. Neither keeps everything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -264,7 +264,7 @@ fn producer_id_expiration(layers: &Layers<'_>) -> Duration {
     Duration::from_millis(given.unwrap_or(u64::MAX))
 }
 
-pub(crate) fn min_insync_replicas(layers: &Layers<'_>) -> MinInsyncReplicas {
+pub fn min_insync_replicas(layers: &Layers<'_>) -> MinInsyncReplicas {
     let given = topic_keys::find("min.insync.replicas")
         .and_then(|entry| layers.topic_answers(entry).into_iter().next())
         .and_then(|answer| answer.text.parse().ok());
@@ -340,7 +340,7 @@ impl Typed<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::StaticConfig;
+    use crate::StaticConfig;
 
     fn overrides(pairs: &[(&str, &str)]) -> Overrides {
         pairs

@@ -4,7 +4,7 @@
 //! - A synonym is the broker key whose value is a topic's default, the first given one winning.
 //! - `internal.segment.bytes` is left out on purpose: it exists for Kafka's own tests.
 
-use crate::config::key::{ConfigKey, Effect, Kind, Update, Valid};
+use crate::key::{ConfigKey, Effect, Kind, Update, Valid};
 
 /// What one step of a broker key's value is worth in the topic key's unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -662,7 +662,7 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::broker_keys;
+    use crate::broker_keys;
 
     #[test]
     fn the_table_is_sorted_and_its_defaults_are_legal() {

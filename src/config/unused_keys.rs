@@ -7,7 +7,7 @@
 //!
 //! What decides who belongs to a cluster or where data lies is never ignored: it takes effect, or is refused.
 
-use crate::config::key::{ConfigKey, Effect, Kind, Update, Valid};
+use crate::key::{ConfigKey, Effect, Kind, Update, Valid};
 
 /// The unused key called `name`.
 pub(super) fn find(name: &str) -> Option<ConfigKey> {

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::{RelayError, Relayed};
+
 use super::User;
 use crate::broker::controller_channel::{Carry as _, CarryClass, CarryError};
 use crate::broker::{Broker, relay};
@@ -26,16 +28,6 @@ impl std::fmt::Debug for Relay {
             .field("user", &self.user)
             .finish_non_exhaustive()
     }
-}
-
-/// Why a request has no answer.
-#[derive(Debug, thiserror::Error)]
-pub enum RelayError {
-    #[error("{0}")]
-    NotSent(String),
-    /// It may have been carried out.
-    #[error("{0}")]
-    Unanswered(String),
 }
 
 impl Relay {
@@ -140,5 +132,20 @@ impl Relay {
             .filter(|one| one.endpoint(&self.listener).is_some_and(is_there));
         // A broker that was replaced may still be registered at its successor's address.
         there.max_by_key(|one| one.is_active()).map(|one| one.id)
+    }
+}
+
+impl ottla_client::Relay for Relay {
+    fn own_address(&self) -> (String, u16) {
+        Self::own_address(self)
+    }
+
+    fn call<'a>(
+        &'a self,
+        address: (&'a str, u16),
+        frame: &'a [u8],
+        within: Duration,
+    ) -> Relayed<'a> {
+        Box::pin(Self::call(self, address, frame, within))
     }
 }

@@ -12,16 +12,15 @@ mod security;
 
 use std::collections::BTreeMap;
 
+use ottla_config::TopicConfigError;
+use ottla_config::group_keys::GroupConfigError;
+use ottla_config::key::ValueError;
+use ottla_config::subscription::SubscriptionError;
+use ottla_metadata::acl::{Acl, AclFilter};
+use ottla_metadata::image::FeatureRange;
+use ottla_metadata::record::EndpointRecord;
+use ottla_metadata::{BrokerEpoch, BrokerId, Incarnation, Overrides, TopicId};
 use ottla_storage::ids::DirectoryId;
-
-use crate::config::TopicConfigError;
-use crate::config::group_keys::GroupConfigError;
-use crate::config::key::ValueError;
-use crate::config::subscription::SubscriptionError;
-use crate::metadata::acl::{Acl, AclFilter};
-use crate::metadata::image::FeatureRange;
-use crate::metadata::record::EndpointRecord;
-use crate::metadata::{BrokerEpoch, BrokerId, Incarnation, Overrides, TopicId};
 
 pub use directories::{
     AssignReplicaError, AssignReplicas, AssignedReplica, AssignedReplicas, ByDirectory,

@@ -22,16 +22,16 @@ mod topics;
 
 use std::time::Duration;
 
+use ottla_config::group::ConsumerGroupConfig;
+use ottla_config::layers::MIN_INSYNC_REPLICAS;
+use ottla_config::{Layers, NodeConfig, StaticConfig, TopicConfig};
+use ottla_metadata::image::CLUSTER_ID;
+use ottla_metadata::record::{Record, Resource};
+use ottla_metadata::{ImageVersion, MetadataImage, TopicImage};
 use ottla_storage::LogId;
 
-use crate::config::group::ConsumerGroupConfig;
-use crate::config::layers::MIN_INSYNC_REPLICAS;
-use crate::config::{Layers, NodeConfig, StaticConfig, TopicConfig};
-use crate::controller::Sessions;
-use crate::controller::command::{Command, Outcome};
-use crate::metadata::image::CLUSTER_ID;
-use crate::metadata::record::{Record, Resource};
-use crate::metadata::{ImageVersion, MetadataImage, TopicImage};
+use crate::Sessions;
+use crate::command::{Command, Outcome};
 
 pub use draw::Draw;
 pub use features::update as update_features;

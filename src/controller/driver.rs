@@ -12,8 +12,6 @@
 mod consequences;
 mod entries;
 mod events;
-#[cfg(test)]
-pub(crate) mod fake;
 pub mod group;
 mod quorum;
 mod watch;
@@ -22,19 +20,19 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::record::{Entry, Record};
+use ottla_metadata::{BrokerId, ImageVersion, MetadataImage, Publisher};
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
+use ottla_telemetry::counters::Counters;
 use tokio::sync::watch::Receiver;
 
-use crate::clock;
-use crate::controller::Command;
-use crate::controller::command::LogSizes;
-use crate::controller::decide::{Draw, Settings, first_records};
-use crate::controller::handle::{ControllerError, Request, Requests};
-use crate::controller::machine::Applied;
-use crate::controller::probe::Prober;
-use crate::metadata::record::{Entry, Record};
-use crate::metadata::{BrokerId, ImageVersion, MetadataImage, Publisher};
-use crate::telemetry::counters::Counters;
+use crate::Command;
+use crate::command::LogSizes;
+use crate::decide::{Draw, Settings, first_records};
+use crate::handle::{ControllerError, Request, Requests};
+use crate::machine::Applied;
+use crate::probe::Prober;
 
 pub use quorum::{Leader, Quorum, QuorumError, QuorumView, RaftQuorum, RaftView};
 

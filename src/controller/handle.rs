@@ -1,8 +1,10 @@
 //! How the rest of the node asks the controller.
 
+use ottla_metadata::acl::{Acl, AclFilter};
+use ottla_metadata::{BrokerEpoch, BrokerId};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::controller::command::{
+use crate::command::{
     AllocateError, AlterConfigs, AlterConfigsError, AlterCredentials, AlterPartition, AlterQuotas,
     AlterReassignments, AlteredPartitions, AssignReplicas, AssignedReplicas, ChangeBroker,
     ChangeBrokerError, CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics,
@@ -10,9 +12,7 @@ use crate::controller::command::{
     Heartbeat, HeartbeatAnswer, ProducerIdBlock, ReassignError, RegisterBroker, RegisterError,
     SecurityError, TopicElections, UpdateFeatures,
 };
-use crate::controller::{Command, Outcome};
-use crate::metadata::acl::{Acl, AclFilter};
-use crate::metadata::{BrokerEpoch, BrokerId};
+use crate::{Command, Outcome};
 
 /// Commands that may wait at once, of each kind. A full queue holds back the connections that ask.
 pub(super) const QUEUE_MAX: usize = 1_024;

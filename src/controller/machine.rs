@@ -7,13 +7,12 @@
 use std::error::Error;
 use std::sync::Arc;
 
+use ottla_metadata::image::{RecordError, Rejection};
+use ottla_metadata::record::{DecodeError, Entry};
+use ottla_metadata::snapshot::{self, LoadError};
+use ottla_metadata::{ImageVersion, MetadataImage, Publisher};
 use ottla_raft::{LogIndex, StateMachine};
 use tokio::sync::watch;
-
-use crate::metadata::image::{RecordError, Rejection};
-use crate::metadata::record::{DecodeError, Entry};
-use crate::metadata::snapshot::{self, LoadError};
-use crate::metadata::{ImageVersion, MetadataImage, Publisher};
 
 /// Why a node can't go on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -178,8 +177,9 @@ impl StateMachine for MetadataMachine {
 mod tests {
     use std::sync::Mutex;
 
+    use ottla_metadata::record::{FEATURE, FEATURE_MAX, Record};
+
     use super::*;
-    use crate::metadata::record::{FEATURE, FEATURE_MAX, Record};
 
     fn machine() -> (MetadataMachine, Publisher, Arc<Mutex<Vec<MachineError>>>) {
         let publisher = Publisher::default();

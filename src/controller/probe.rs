@@ -2,7 +2,7 @@
 //!
 //! Only a proof counts: silence, a failed look-up and an open port prove nothing, and the broker's session decides.
 
-use crate::metadata::record::EndpointRecord;
+use ottla_metadata::record::EndpointRecord;
 
 /// Knocks at addresses.
 pub trait Prober {

@@ -11,12 +11,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_metadata::image::BrokerImage;
+use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, MetadataImage};
 use ottla_storage::time::MonoMillis;
 
-use crate::controller::Command;
-use crate::controller::command::{Heartbeat, RegisterBroker};
-use crate::metadata::image::BrokerImage;
-use crate::metadata::{BrokerEpoch, BrokerId, ImageVersion, MetadataImage};
+use crate::Command;
+use crate::command::{Heartbeat, RegisterBroker};
 
 /// A fence that did not come about is tried again after this long.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);

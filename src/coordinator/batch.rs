@@ -7,10 +7,9 @@ use ottla_storage::batch::{
 };
 use ottla_storage::producer_state::MarkerAppend;
 use ottla_storage::time::WallMillis;
-
-use crate::wire::reader::DecodeError;
-use crate::wire::versioned::VersionedError;
-use crate::wire::writer::EncodeError;
+use ottla_wire::reader::DecodeError;
+use ottla_wire::versioned::VersionedError;
+use ottla_wire::writer::EncodeError;
 
 /// A batch of ours is not compressed, and no larger than a segment.
 const BATCH_BYTES_MAX: usize = 1 << 30;
@@ -138,9 +137,10 @@ pub fn replay<R: LogRecord>(
 mod tests {
     use std::collections::BTreeMap;
 
+    use ottla_metadata::{PartitionIndex, TopicId};
+
     use super::*;
-    use crate::coordinator::group::record::{ConsumerCurrentValue, Fact, Record};
-    use crate::metadata::{PartitionIndex, TopicId};
+    use crate::group::record::{ConsumerCurrentValue, Fact, Record};
 
     /// Told to give a partition up, a member may commit for it with the epoch since which it has had it (KIP-1251), until it
     /// has given it up. The log had that epoch of what stays alone, so that after a move of the coordinator in between the

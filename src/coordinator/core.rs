@@ -5,11 +5,10 @@ pub mod uncommitted;
 
 use std::sync::Arc;
 
+use ottla_metadata::MetadataImage;
 use ottla_storage::Offset;
 use ottla_storage::producer_state::ProducerError;
 use ottla_storage::time::{MonoMillis, WallMillis};
-
-use crate::metadata::MetadataImage;
 
 /// Who waits for an answer; never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -6,6 +6,8 @@ mod crowd;
 use std::convert::Infallible;
 use std::marker::PhantomData;
 
+use ottla_config::GroupConfig;
+use ottla_metadata::{GROUP_TOPIC, PartitionIndex};
 use ottla_storage::Sequence;
 use ottla_storage::batch::{BatchBuilder, BatchView, ProducerStamp};
 use ottla_storage::producer_state::TxnContext;
@@ -17,8 +19,6 @@ use super::group::error::GroupError;
 use super::group::request::{AskId, Question, Request, Response};
 use super::group::shard::{Action, Event, Shard};
 use super::runtime::{Answer, Coordinators, Encoded, Machine, Output};
-use crate::config::GroupConfig;
-use crate::metadata::{GROUP_TOPIC, PartitionIndex};
 use crowd::Crowd;
 
 /// One partition of `__consumer_offsets`.

@@ -13,6 +13,8 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread::JoinHandle;
 
+use ottla_metadata::{BrokerId, MetadataDelta, MetadataImage, PartitionIndex};
+use ottla_replica::Replicas;
 use ottla_storage::LeaderEpoch;
 use ottla_storage::batch::BatchView;
 use ottla_storage::producer_state::TxnContext;
@@ -22,8 +24,6 @@ use tokio::sync::{mpsc, oneshot};
 use super::batch::{UnreadableError, UnwritableError};
 use super::core::{AskId, BatchId, Cx, Event, Unserved};
 use super::partition_of;
-use crate::metadata::{BrokerId, MetadataDelta, MetadataImage, PartitionIndex};
-use crate::replica::Replicas;
 use inbox::{Asked, Inbox, News};
 
 /// A shard together with its formats.

@@ -2,6 +2,8 @@
 
 mod codec;
 
+use ottla_config::TransactionConfig;
+use ottla_metadata::TRANSACTION_TOPIC;
 use ottla_storage::batch::BatchView;
 use ottla_storage::producer_state::TxnContext;
 use ottla_storage::time::MonoMillis;
@@ -11,8 +13,6 @@ use super::core::AskId;
 use super::runtime::{Encoded, Machine, Output};
 use super::transaction::request::{Request, Response};
 use super::transaction::shard::{Action, Cx, Event, Markers, Shard};
-use crate::config::TransactionConfig;
-use crate::metadata::TRANSACTION_TOPIC;
 
 /// One partition of `__transaction_state`.
 #[derive(Debug, Default)]

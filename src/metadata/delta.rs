@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::metadata::image::cow_map::Change;
-use crate::metadata::{
+use crate::image::cow_map::Change;
+use crate::{
     BrokerId, BrokerImage, ConfigResource, MetadataImage, PartitionImage, PartitionIndex, TopicId,
     TopicImage,
 };

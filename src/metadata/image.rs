@@ -19,8 +19,8 @@ mod users;
 
 use std::collections::BTreeMap;
 
-use crate::metadata::record::{FEATURE, Record, SECURITY_SINCE};
-use crate::metadata::{BrokerEpoch, BrokerId, ImageVersion, TopicId};
+use crate::record::{FEATURE, Record, SECURITY_SINCE};
+use crate::{BrokerEpoch, BrokerId, ImageVersion, TopicId};
 
 pub use acls::AclsImage;
 pub use apply::{ApplyOutcome, RecordError, Rejection};
@@ -169,7 +169,7 @@ impl MetadataImage {
 
     /// The facts that make this image out of an empty one, apart from its counters. Equal images
     /// give equal lists.
-    pub(crate) fn to_records(&self) -> Vec<Record> {
+    pub fn to_records(&self) -> Vec<Record> {
         let features = self.features.iter();
         let features = features.map(|(name, level)| Record::FeatureLevel {
             name: name.clone(),
@@ -184,7 +184,7 @@ impl MetadataImage {
     }
 
     /// The facts that make all users, ACLs and quotas, or those that remove them.
-    pub(crate) fn security_records(&self, is_present: bool) -> impl Iterator<Item = Record> {
+    pub fn security_records(&self, is_present: bool) -> impl Iterator<Item = Record> {
         let credentials = self.users.iter();
         let credentials = credentials.map(move |(user, hash, credential)| Record::Credential {
             user: user.to_owned(),

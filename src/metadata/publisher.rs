@@ -11,7 +11,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
-use crate::metadata::{ImageVersion, MetadataDelta, MetadataImage};
+use crate::{ImageVersion, MetadataDelta, MetadataImage};
 
 /// Where images are published. Clones are the same place.
 #[derive(Clone, Debug)]
@@ -109,7 +109,7 @@ impl Subscription {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::record::{Entry, FEATURE, Record};
+    use crate::record::{Entry, FEATURE, Record};
 
     fn next(image: &MetadataImage, record: Record) -> Arc<MetadataImage> {
         let entry = Entry {

@@ -12,9 +12,9 @@ pub(super) mod v1;
 use rkyv::rancor;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::metadata::acl::Acl;
-use crate::metadata::credential::{Credential, ScramHash};
-use crate::metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
+use crate::acl::Acl;
+use crate::credential::{Credential, ScramHash};
+use crate::quota::{QuotaEntity, QuotaKey, QuotaValue};
 
 /// For "ottla metadata".
 const MAGIC: [u8; 4] = *b"OTME";
@@ -428,4 +428,4 @@ pub(crate) fn unframe(magic: [u8; 4], bytes: &[u8]) -> Result<(u16, &[u8]), Deco
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -8,9 +8,9 @@
 use rkyv::rancor;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::metadata::image::Rejection;
-use crate::metadata::record::{DecodeError, EncodeError, Record, check_level, frame, unframe, v1};
-use crate::metadata::{BrokerEpoch, ImageVersion, MetadataImage};
+use crate::image::Rejection;
+use crate::record::{DecodeError, EncodeError, Record, check_level, frame, unframe, v1};
+use crate::{BrokerEpoch, ImageVersion, MetadataImage};
 
 /// For "ottla image".
 const MAGIC: [u8; 4] = *b"OTIM";

@@ -51,13 +51,13 @@ macro_rules! metrics {
 metrics! {
     "Node" {
         Info: gauge [node version] ottla_node_info
-            = "Always 1.";
+            = "Always 1. The labels give the node's id and version.";
         Ready: gauge [] ottla_ready
-            = "1 while /readyz answers 200.";
+            = "1 while /readyz returns 200.";
         BrokerState: gauge [] kafka_server_kafkaserver_brokerstate
-            = "1 starting, 2 recovering logs, 3 running, 7 stopping.";
+            = "The broker's state: 1 starting, 2 recovering logs, 3 running, 7 stopping.";
         StartTime: gauge [] process_start_time_seconds
-            = "When the process started, since 1970.";
+            = "Start time of the process, in seconds since 1970.";
         Cpu: counter [] process_cpu_seconds_total
             = "User and system CPU time.";
         Memory: gauge [] process_resident_memory_bytes
@@ -65,33 +65,33 @@ metrics! {
         OpenFds: gauge [] process_open_fds
             = "Open file descriptors.";
         MaxFds: gauge [] process_max_fds
-            = "The limit of file descriptors.";
+            = "Maximum number of open file descriptors.";
         CoreBusy: counter [core] ottla_core_busy_seconds_total
-            = "Time that a data core has worked; a rate of 1 is its limit.";
+            = "Time that a data core was busy. A rate of 1 means that the core is saturated.";
         CoresIdle: gauge [] kafka_network_socketserver_networkprocessoravgidlepercent
             kafka_network_socketserver_networkprocessoravgidle_percent
             kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent
-            = "Recent idle share of the data cores, 0 to 1.";
+            = "Recent fraction of time that the data cores were idle, from 0 to 1.";
     }
     "Requests and connections" {
         Requests: counter [api] ottla_requests_total
             = "Finished requests. Fetch is divided into FetchConsumer and FetchFollower.";
         RequestErrors: counter [api error] ottla_request_errors_total kafka_network_requestmetrics_errors_total
-            = "Error codes in responses, which may have one for each partition.";
+            = "Error codes returned in responses. A response can contain one for each partition.";
         RequestTime: histogram [api] ottla_request_duration_seconds
-            = "From the read of a request to the last byte of its response.";
+            = "Request latency, from reading the request to sending the last byte of the response.";
         RequestParts: counter [api part] ottla_request_part_seconds_total
-            = "Time of requests by part: queue, local, remote, send.";
+            = "Time spent on requests, by phase: queue, local, remote, send.";
         SlowRequests: counter [api] ottla_slow_requests_total
             = "Requests that took request.slow.ms or longer.";
         RequestBytes: counter [api] ottla_request_bytes_total
-            = "Bytes of requests.";
+            = "Bytes received in requests.";
         ResponseBytes: counter [api] ottla_response_bytes_total
-            = "Bytes of responses.";
+            = "Bytes sent in responses.";
         KafkaRequests: counter [api] kafka_network_requestmetrics_requests_total
             = "Finished requests. Fetch is the sum of FetchConsumer and FetchFollower.";
         TotalMs: gauge [api quantile] kafka_network_requestmetrics_totaltimems
-            = "Whole time of recent requests, in milliseconds.";
+            = "Total time of recent requests, in milliseconds.";
         QueueMs: gauge [api quantile] kafka_network_requestmetrics_requestqueuetimems
             = "Queue time of recent requests, in milliseconds.";
         LocalMs: gauge [api quantile] kafka_network_requestmetrics_localtimems
@@ -101,7 +101,7 @@ metrics! {
         SendMs: gauge [api quantile] kafka_network_requestmetrics_responsesendtimems
             = "Send time of recent requests, in milliseconds.";
         WaitingFetches: gauge [] ottla_waiting_fetches
-            = "Fetches that wait for records.";
+            = "Fetch requests that are waiting for records.";
         FetchSessions: gauge [] ottla_fetch_sessions kafka_server_fetchsessioncache_numincrementalfetchsessions
             = "Cached incremental fetch sessions.";
         Connections: gauge [listener] ottla_connections kafka_server_socket_server_metrics_connection_count
@@ -109,11 +109,11 @@ metrics! {
         Accepted: counter [listener] ottla_connections_accepted_total kafka_server_socket_server_metrics_connection_creation_total
             = "Accepted connections.";
         Refused: counter [listener] ottla_connections_refused_total
-            = "Connections closed at once for a limit on their number or rate.";
+            = "Connections rejected because of a limit on the number or rate of connections.";
         Unauthenticated: counter [listener] ottla_authentications_failed_total kafka_server_socket_server_metrics_failed_authentication_total
-            = "Connections closed because their TLS handshake or login failed or took too long.";
+            = "Connections closed because the TLS handshake or authentication failed or timed out.";
         Throttled: counter [] ottla_quota_throttle_seconds_total
-            = "Time that clients over a quota were told to wait.";
+            = "Throttle time imposed on clients that exceeded a quota.";
         AcceptRate: gauge [listener] kafka_server_socket_server_metrics_connection_creation_rate
             = "Connections recently accepted per second.";
         CloseRate: gauge [listener] kafka_server_socket_server_metrics_connection_close_rate
@@ -121,21 +121,21 @@ metrics! {
     }
     "Traffic" {
         RecordsIn: counter [] ottla_records_in_total kafka_server_brokertopicmetrics_messagesin_total
-            = "Records appended as leader.";
+            = "Records appended to partitions that this node leads.";
         BytesIn: counter [] ottla_in_bytes_total kafka_server_brokertopicmetrics_bytesin_total
-            = "Bytes appended as leader.";
+            = "Bytes appended to partitions that this node leads.";
         BytesOut: counter [] ottla_out_bytes_total kafka_server_brokertopicmetrics_bytesout_total
             = "Bytes of records sent to consumers.";
         Produces: counter [] ottla_produces_total kafka_server_brokertopicmetrics_totalproducerequests_total
-            = "Produce requests, counted once for each partition led here.";
+            = "Produce requests, counted once for each partition in the request that this node leads.";
         FailedProduces: counter [] ottla_failed_produces_total kafka_server_brokertopicmetrics_failedproducerequests_total
-            = "Writes to a partition that failed or timed out, other than for a leader change.";
+            = "Writes to a partition that failed or timed out, excluding failures caused by a leader change.";
         Fetches: counter [] ottla_fetches_total kafka_server_brokertopicmetrics_totalfetchrequests_total
-            = "Fetch requests, counted once for each partition served here.";
+            = "Fetch requests, counted once for each partition in the request that this node serves.";
         FailedFetches: counter [] ottla_failed_fetches_total kafka_server_brokertopicmetrics_failedfetchrequests_total
-            = "Reads of a partition that failed, other than for a leader change or an offset out of range.";
+            = "Reads from a partition that failed, excluding failures caused by a leader change or an out-of-range offset.";
         ReplicationIn: counter [] ottla_replication_in_bytes_total kafka_server_brokertopicmetrics_replicationbytesin_total
-            = "Bytes appended as follower.";
+            = "Bytes that this node replicated from leaders.";
         ReplicationOut: counter [] ottla_replication_out_bytes_total kafka_server_brokertopicmetrics_replicationbytesout_total
             = "Bytes of records sent to followers.";
     }
@@ -145,67 +145,67 @@ metrics! {
         OfflineReplicas: gauge [] ottla_offline_replicas kafka_server_replicamanager_offlinereplicacount
             = "Replicas on this node whose log or directory has failed.";
         Leaders: gauge [] ottla_leaders kafka_server_replicamanager_leadercount
-            = "Partitions led here.";
+            = "Partitions that this node leads.";
         UnderReplicated: gauge [] ottla_under_replicated_partitions kafka_server_replicamanager_underreplicatedpartitions
-            = "Partitions led here with fewer replicas in sync than their replication factor.";
+            = "Partitions led by this node that have fewer in-sync replicas than their replication factor.";
         AtMinIsr: gauge [] ottla_at_min_isr_partitions kafka_server_replicamanager_atminisrpartitioncount
-            = "Partitions led here with exactly min.insync.replicas in sync.";
+            = "Partitions led by this node that have exactly min.insync.replicas in-sync replicas.";
         UnderMinIsr: gauge [] ottla_under_min_isr_partitions kafka_server_replicamanager_underminisrpartitioncount
-            = "Partitions led here with fewer than min.insync.replicas in sync: they refuse acks=all.";
+            = "Partitions led by this node that have fewer than min.insync.replicas in-sync replicas. They reject writes with acks=all.";
         Reassigning: gauge [] ottla_reassigning_partitions kafka_server_replicamanager_reassigningpartitions
-            = "Partitions led here that are being reassigned.";
+            = "Partitions led by this node that are being reassigned.";
         FollowerLag: gauge [follower] ottla_follower_lag_records
-            = "Records that a follower lacks, summed over the partitions led here.";
+            = "A follower's lag in records, summed over the partitions that this node leads.";
         MaxLag: gauge [clientId] kafka_server_replicafetchermanager_maxlag
-            = "The most records that a follower lacks of one partition. The leader reports it; in Kafka the follower does.";
+            = "The largest lag of any follower in any one partition, in records. The leader reports it, whereas in Kafka the follower does.";
         IsrShrinks: counter [] ottla_isr_shrinks_total kafka_server_replicamanager_isrshrinks_total
-            = "Replicas that left an ISR. The controller counts them; in Kafka the leader does.";
+            = "Replicas removed from an ISR. The controller counts them, whereas in Kafka the leader does.";
         IsrExpansions: counter [] ottla_isr_expansions_total kafka_server_replicamanager_isrexpands_total
-            = "Replicas that joined an ISR. The controller counts them; in Kafka the leader does.";
+            = "Replicas added to an ISR. The controller counts them, whereas in Kafka the leader does.";
         Elections: counter [kind] ottla_elections_total
-            = "Leader changes decided here as controller: clean, from_elr, unclean, leaderless.";
+            = "Partition leader changes that this node made as controller, by kind: clean, from_elr, unclean, leaderless.";
         UncleanElections: counter [] kafka_controller_controllerstats_uncleanleaderelections_total
-            = "Leaders elected that may lack acknowledged records.";
+            = "Unclean leader elections, in which the new leader may be missing acknowledged records.";
         Fences: counter [reason] ottla_fences_total
-            = "Brokers fenced here as controller: session, probe, asked, stop, restart.";
+            = "Brokers that this node fenced as controller, by reason: session, probe, asked, stop, restart.";
         Truncations: counter [reason] ottla_truncations_total
-            = "Logs cut to match their leader: diverged, out_of_range, restarted.";
+            = "Log truncations to match the leader, by reason: diverged, out_of_range, restarted.";
         TruncatedRecords: counter [] ottla_truncated_records_total
-            = "Offsets that truncations removed.";
+            = "Offsets removed by log truncations.";
     }
     "Controller and quorum" {
         Controller: gauge [] ottla_controller_active kafka_controller_kafkacontroller_activecontrollercount
-            = "1 on the node that leads the quorum.";
+            = "1 on the active controller, which is the leader of the metadata quorum.";
         ActiveBrokers: gauge [] ottla_cluster_active_brokers kafka_controller_kafkacontroller_activebrokercount
-            = "Brokers that are not fenced; 0 except on the controller.";
+            = "Brokers that are not fenced. Nodes other than the controller report 0.";
         FencedBrokers: gauge [] ottla_cluster_fenced_brokers kafka_controller_kafkacontroller_fencedbrokercount
-            = "Brokers that are registered and fenced; 0 except on the controller.";
+            = "Registered brokers that are fenced. Nodes other than the controller report 0.";
         Topics: gauge [] ottla_cluster_topics kafka_controller_kafkacontroller_globaltopiccount
-            = "Topics; 0 except on the controller.";
+            = "Topics in the cluster. Nodes other than the controller report 0.";
         Partitions: gauge [] ottla_cluster_partitions kafka_controller_kafkacontroller_globalpartitioncount
-            = "Partitions; 0 except on the controller.";
+            = "Partitions in the cluster. Nodes other than the controller report 0.";
         OfflinePartitions: gauge [] ottla_cluster_offline_partitions kafka_controller_kafkacontroller_offlinepartitionscount
-            = "Partitions without a leader; 0 except on the controller.";
+            = "Partitions without a leader. Nodes other than the controller report 0.";
         Imbalanced: gauge [] ottla_cluster_imbalanced_partitions kafka_controller_kafkacontroller_preferredreplicaimbalancecount
-            = "Partitions not led by their first replica; 0 except on the controller.";
+            = "Partitions whose leader is not the preferred (first) replica. Nodes other than the controller report 0.";
         Brokers: gauge [] kafka_brokers
-            = "Brokers that are not fenced; only on the controller.";
+            = "Brokers that are not fenced. Only the controller reports this.";
         BrokerInfo: gauge [id address] kafka_broker_info
-            = "1 for each broker that is not fenced; only on the controller.";
+            = "1 for each broker that is not fenced. Only the controller reports this.";
         FeatureLevel: gauge [] ottla_feature_level
-            = "The level of ottla.version that the cluster runs at.";
+            = "The cluster's current feature level (ottla.version).";
         QuorumLeader: gauge [] ottla_quorum_leader kafka_server_raft_metrics_current_leader kafka_server_raftmetrics_current_leader
-            = "The id of the quorum's leader; -1 if none is known.";
+            = "The id of the quorum's leader, or -1 if this node knows of none.";
         QuorumTerm: gauge [] ottla_quorum_term kafka_server_raft_metrics_current_epoch kafka_server_raftmetrics_current_epoch
-            = "The latest term; it rises with each election.";
+            = "The quorum's latest term, which increases with each election.";
         QuorumVoters: gauge [] ottla_quorum_voters kafka_server_raft_metrics_number_of_voters kafka_server_raftmetrics_number_of_voters
             = "Voters of the quorum.";
         QuorumEnd: gauge [] ottla_quorum_end_offset kafka_server_raft_metrics_log_end_offset kafka_server_raftmetrics_log_end_offset
-            = "The end of this node's metadata log.";
+            = "The end offset of this node's metadata log.";
         QuorumCommitted: gauge [] ottla_quorum_high_watermark kafka_server_raft_metrics_high_watermark kafka_server_raftmetrics_high_watermark
-            = "The end of what this node knows to be committed in the metadata log.";
+            = "The high watermark of the metadata log, as known to this node.";
         QuorumLag: gauge [member] ottla_quorum_lag_entries
-            = "Entries of the metadata log that a member has not acknowledged; only on the controller.";
+            = "Metadata log entries that a quorum member has not yet acknowledged. Only the controller reports this.";
     }
     "Disks and the cleaner" {
         DirSize: gauge [dir] ottla_log_dir_size_bytes
@@ -213,23 +213,23 @@ metrics! {
         DirFree: gauge [dir] ottla_log_dir_free_bytes
             = "Space available on a data directory's file system.";
         DirFull: gauge [dir] ottla_log_dir_full
-            = "1 while appends are refused for lack of space.";
+            = "1 while a data directory rejects writes because it is out of space.";
         DirOffline: gauge [dir] ottla_log_dir_offline kafka_log_logmanager_logdirectoryoffline
             = "1 once a data directory has failed.";
         OfflineDirs: gauge [] kafka_log_logmanager_offlinelogdirectorycount
             = "Data directories that have failed.";
         DirStall: gauge [dir] ottla_log_dir_stall_seconds
-            = "Age of the oldest file system call under way, as compared with log.dir.stall.ms.";
+            = "Age of the oldest file system call still in progress. The node compares this age with log.dir.stall.ms.";
         DirRecovering: gauge [dir] ottla_log_dir_recovering_logs
-            = "Logs that wait for their scan after an unclean stop.";
+            = "Logs that are waiting for recovery after an unclean shutdown.";
         DiskRead: counter [] ottla_disk_read_bytes_total kafka_server_kafkaserver_linux_disk_read_bytes
-            = "Bytes that the process read from disks, not from the page cache.";
+            = "Bytes that the process read from disk, excluding reads served by the page cache.";
         DiskWritten: counter [] ottla_disk_written_bytes_total kafka_server_kafkaserver_linux_disk_write_bytes
             = "Bytes that the process caused to be written to disks.";
         CleanerRounds: counter [] ottla_cleaner_rounds_total
             = "Finished compactions.";
         CleanerFailed: counter [] ottla_cleaner_failed_rounds_total
-            = "Compactions that were given up.";
+            = "Compactions that were abandoned because the log was truncated or closed, the disk was full, or the log cannot be compacted.";
         CleanerRead: counter [] ottla_cleaner_read_bytes_total
             = "Bytes that compaction read.";
         CleanerWritten: counter [] ottla_cleaner_written_bytes_total
@@ -239,97 +239,97 @@ metrics! {
         CleanerTime: gauge [] ottla_cleaner_last_round_seconds kafka_log_logcleaner_max_clean_time_secs
             = "Duration of the last compaction.";
         CleanerDirty: gauge [] ottla_cleaner_max_dirty_percent kafka_log_logcleanermanager_max_dirty_percent
-            = "The largest uncompacted share of a log, 0 to 100.";
+            = "The highest percentage of uncompacted data in any log, from 0 to 100.";
         Uncleanable: gauge [] ottla_cleaner_uncleanable_partitions kafka_log_logcleanermanager_uncleanable_partitions_count
-            = "Logs that can't be compacted; the node's log has the reason.";
+            = "Logs that cannot be compacted. The node logs the reason.";
     }
     "Groups" {
         Groups: gauge [state] ottla_groups
-            = "Groups coordinated here.";
+            = "Groups that this node coordinates, by state.";
         AllGroups: gauge [] kafka_coordinator_group_groupmetadatamanager_numgroups
-            = "Groups coordinated here, of both protocols.";
+            = "Groups that this node coordinates, with either the classic or the consumer protocol.";
         EmptyGroups: gauge [] kafka_coordinator_group_groupmetadatamanager_numgroupsempty
             = "Groups without members.";
         PreparingGroups: gauge [] kafka_coordinator_group_groupmetadatamanager_numgroupspreparingrebalance
-            = "Groups that wait for members to join.";
+            = "Rebalancing groups that are waiting for members to join.";
         CompletingGroups: gauge [] kafka_coordinator_group_groupmetadatamanager_numgroupscompletingrebalance
-            = "Groups that wait for their assignment.";
+            = "Rebalancing groups that are waiting for their partition assignment.";
         StableGroups: gauge [] kafka_coordinator_group_groupmetadatamanager_numgroupsstable
-            = "Groups whose members have their assignment.";
+            = "Stable groups, whose members have received their partition assignment.";
         GroupMembers: gauge [group] ottla_group_members kafka_consumergroup_members
             = "Members of a group.";
         GroupEpoch: gauge [group] ottla_group_epoch
-            = "The generation or group epoch; it rises with each rebalance.";
+            = "The group's generation or epoch, which increases with each rebalance.";
         GroupLag: gauge [group] ottla_group_lag_records
-            = "Records behind the committed offsets, summed over partitions.";
+            = "The group's lag in records, summed over its partitions.";
         GroupLagTime: gauge [group] ottla_group_lag_seconds
-            = "Age of the oldest record behind a committed offset; 0 if there is none.";
+            = "Age of the oldest record that the group has not yet committed, or 0 if it has no lag.";
         GroupUnknown: gauge [group] ottla_group_lag_unknown_partitions
-            = "Partitions left out of the group's lag because their leader did not answer, or can't tell the age.";
+            = "Partitions omitted from the group's lag because their leader did not respond or could not determine the record's age.";
     }
     "Metrics that clients push" {
         PushingClients: gauge [] ottla_telemetry_clients
-            = "Client instances whose metrics this node shows, under names that begin with ottla_pushed_.";
+            = "Client instances whose pushed metrics this node exports. The names of those metrics begin with ottla_pushed_.";
         DroppedPoints: counter [] ottla_telemetry_dropped_points_total
-            = "Pushed data points that were beyond a limit of number or size.";
+            = "Pushed data points that were dropped because they exceeded a limit on number or size.";
     }
     "Topics, on /metrics/partitions" {
         TopicRecordsIn: counter [topic] ottla_topic_records_in_total kafka_server_brokertopicmetrics_messagesin_total
-            = "Records appended as leader.";
+            = "Records appended to partitions that this node leads.";
         TopicBytesIn: counter [topic] ottla_topic_in_bytes_total kafka_server_brokertopicmetrics_bytesin_total
-            = "Bytes appended as leader.";
+            = "Bytes appended to partitions that this node leads.";
         TopicBytesOut: counter [topic] ottla_topic_out_bytes_total kafka_server_brokertopicmetrics_bytesout_total
             = "Bytes of records sent to consumers.";
         TopicProduces: counter [topic] ottla_topic_produces_total kafka_server_brokertopicmetrics_totalproducerequests_total
-            = "Produce requests, counted once for each partition led here.";
+            = "Produce requests, counted once for each partition in the request that this node leads.";
         TopicFailedProduces: counter [topic] ottla_topic_failed_produces_total kafka_server_brokertopicmetrics_failedproducerequests_total
-            = "Writes to a partition that failed or timed out, other than for a leader change.";
+            = "Writes to a partition that failed or timed out, excluding failures caused by a leader change.";
         TopicFetches: counter [topic] ottla_topic_fetches_total kafka_server_brokertopicmetrics_totalfetchrequests_total
-            = "Fetch requests, counted once for each partition served here.";
+            = "Fetch requests, counted once for each partition in the request that this node serves.";
         TopicFailedFetches: counter [topic] ottla_topic_failed_fetches_total kafka_server_brokertopicmetrics_failedfetchrequests_total
-            = "Reads of a partition that failed, other than for a leader change or an offset out of range.";
+            = "Reads from a partition that failed, excluding failures caused by a leader change or an out-of-range offset.";
         TopicPartitions: gauge [topic] ottla_topic_partitions kafka_topic_partitions
-            = "Partitions of a topic; only on the controller.";
+            = "Partitions of a topic. Only the controller reports this.";
     }
     "Partitions, on /metrics/partitions" {
         LogSize: gauge [topic partition] ottla_log_size_bytes kafka_log_log_size
-            = "Bytes of this node's replica.";
+            = "Size of this node's replica, in bytes.";
         LogStart: gauge [topic partition] ottla_log_start_offset kafka_log_log_logstartoffset
-            = "The first offset of this node's replica.";
+            = "The log start offset of this node's replica.";
         LogEnd: gauge [topic partition] ottla_log_end_offset kafka_log_log_logendoffset
-            = "The next offset of this node's replica.";
+            = "The log end offset of this node's replica, which is the offset of the next record.";
         HighWatermark: gauge [topic partition] ottla_partition_high_watermark kafka_topic_partition_current_offset
-            = "The end of what consumers can read; on the leader.";
+            = "The high watermark, up to which consumers can read. Only the leader reports this.";
         Oldest: gauge [topic partition] kafka_topic_partition_oldest_offset
-            = "The first offset; on the leader.";
+            = "The log start offset. Only the leader reports this.";
         Leader: gauge [topic partition] kafka_topic_partition_leader
-            = "The leader's id; on the leader.";
+            = "The id of the partition's leader. Only the leader reports this.";
         IsPreferred: gauge [topic partition] kafka_topic_partition_leader_is_preferred
-            = "1 if the first replica leads.";
+            = "1 if the leader is the preferred (first) replica.";
         ReplicaCount: gauge [topic partition] ottla_partition_replicas kafka_topic_partition_replicas kafka_cluster_partition_replicascount
             = "Assigned replicas.";
         IsrCount: gauge [topic partition] ottla_partition_in_sync_replicas kafka_topic_partition_in_sync_replica kafka_cluster_partition_insyncreplicascount
             = "Replicas in the ISR.";
         IsUnderReplicated: gauge [topic partition] kafka_topic_partition_under_replicated_partition kafka_cluster_partition_underreplicated
-            = "1 with fewer replicas in sync than the replication factor.";
+            = "1 if the partition has fewer in-sync replicas than its replication factor.";
         IsAtMinIsr: gauge [topic partition] kafka_cluster_partition_atminisr
-            = "1 with exactly min.insync.replicas in sync.";
+            = "1 if the partition has exactly min.insync.replicas in-sync replicas.";
         IsUnderMinIsr: gauge [topic partition] kafka_cluster_partition_underminisr
-            = "1 with fewer than min.insync.replicas in sync.";
+            = "1 if the partition has fewer than min.insync.replicas in-sync replicas.";
         ReplicaLag: gauge [topic partition follower] ottla_partition_follower_lag_records
-            = "Records that a follower lacks; on the leader.";
+            = "A follower's lag in records. Only the leader reports this.";
     }
     "Groups, on /metrics/partitions" {
         Committed: gauge [group topic partition] ottla_group_partition_offset kafka_consumergroup_current_offset
             = "The committed offset.";
         Lag: gauge [group topic partition] ottla_group_partition_lag_records kafka_consumergroup_lag
-            = "The high watermark minus the committed offset, 0 at least.";
+            = "The high watermark minus the committed offset, or 0 if the difference is negative.";
         LagTime: gauge [group topic partition] ottla_group_partition_lag_seconds
-            = "Age of the record at the committed offset; 0 if there is none yet.";
+            = "Age of the record at the committed offset, or 0 if that record does not exist yet.";
         CommittedSum: gauge [group topic] kafka_consumergroup_current_offset_sum
-            = "The sum of the committed offsets.";
+            = "The group's committed offsets, summed over the topic's partitions.";
         LagSum: gauge [group topic] kafka_consumergroup_lag_sum
-            = "The sum of the partitions' lag in records.";
+            = "The group's lag in records, summed over the topic's partitions.";
     }
 }
 

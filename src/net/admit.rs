@@ -10,6 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut as _, BytesMut};
+use ottla_security::tls::handshake::Handshake;
+use ottla_security::users::Refusal;
+use ottla_security::{Policy, principal, tls};
+use ottla_wire::frame;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -20,11 +24,7 @@ use super::session::Session;
 use super::strangers::{Place, Strangers};
 use super::stream::Stream;
 use super::tls::TlsStream;
-use crate::broker::reply::{CloseReason, Reply, Service};
-use crate::security::tls::handshake::Handshake;
-use crate::security::users::Refusal;
-use crate::security::{Policy, principal, tls};
-use crate::wire::frame;
+use crate::reply::{CloseReason, Reply, Service};
 
 /// For the handshake and the login together.
 const WITHIN: Duration = Duration::from_secs(30);

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use ottla_telemetry::clock;
 
-use crate::broker::quota::Bucket;
-use crate::clock;
+use crate::Bucket;
 
 /// For how long an unused rate of connections is saved up, and how long a connection waits at most.
 const WINDOW: Duration = Duration::from_secs(1);

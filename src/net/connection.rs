@@ -22,6 +22,7 @@ use std::task::{Context, Poll, Wake, Waker, ready};
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
+use ottla_wire::frame::{self, FrameError};
 use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, Sleep};
 
@@ -32,8 +33,7 @@ use super::pace::Pace;
 use super::session::Session;
 use super::stopwatch::Stopwatch;
 use super::stream::Stream;
-use crate::broker::reply::{CloseReason, Holding, Pending, Reply, Response, Service};
-use crate::wire::frame::{self, FrameError};
+use crate::reply::{CloseReason, Holding, Pending, Reply, Response, Service};
 
 /// Bytes that the size of a frame takes.
 const SIZE_BYTES: usize = 4;

@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ottla_security::Policy;
+use ottla_telemetry::counters::Counter;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::sync::futures::OwnedNotified;
 use tokio::sync::{Notify, mpsc};
@@ -19,9 +21,7 @@ use super::buffer::{Budget, Pool};
 use super::by_ip::OfIp;
 use super::connection::{Connection, ConnectionLimits, End, Shared};
 use super::listener::Guard;
-use crate::broker::reply::{CloseReason, Service};
-use crate::security::Policy;
-use crate::telemetry::counters::Counter;
+use crate::reply::{CloseReason, Service};
 
 /// Sockets that were accepted and not yet taken over by their core.
 const DEALT_COUNT_MAX: usize = 128;

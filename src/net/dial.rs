@@ -12,9 +12,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
 use tokio::net::{TcpStream, lookup_host};
-
-use crate::clock;
 
 /// How often a host is said not to be reached.
 const SAY_EVERY: Duration = Duration::from_secs(10);

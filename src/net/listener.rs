@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ottla_security::Policy;
+use ottla_telemetry::counters::Counter;
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::sync::Notify;
@@ -18,8 +20,6 @@ use super::buffer::{Budget, SMALL};
 use super::by_ip::{ByIp, ConnectionQuota, Rates};
 use super::connection::ConnectionLimits;
 use super::core::{CoreConfig, CoreHandle, CoreStart};
-use crate::security::Policy;
-use crate::telemetry::counters::Counter;
 
 /// How long to wait when the process can't accept (no descriptors left).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -429,10 +429,10 @@ mod tests {
     use std::sync::mpsc::sync_channel;
 
     use bytes::BytesMut;
+    use ottla_telemetry::clock;
 
     use super::*;
-    use crate::broker::reply::{Reply, Service};
-    use crate::clock;
+    use crate::reply::{Reply, Service};
 
     /// Never answers, and counts what it was asked.
     #[derive(Clone, Default)]

@@ -11,10 +11,9 @@ use std::pin::Pin;
 use std::task::Context;
 use std::time::Duration;
 
+use ottla_security::tls::records::RECORD_MAX;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
-
-use crate::security::tls::records::RECORD_MAX;
 
 /// What is read at once should still be in the processor's cache.
 const MARK_MAX: usize = 256 << 10;

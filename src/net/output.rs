@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 
 use bytes::{Buf, Bytes};
+use ottla_wire::writer::Piece;
 
 use super::stream::Stream;
 use super::{sendfile, tls};
-use crate::broker::reply::{FileSlice, Holding, Response};
-use crate::wire::writer::Piece;
+use crate::reply::{FileSlice, Holding, Response};
 
 /// Buffers of one `writev`.
 const SLICES_MAX: usize = 32;

@@ -14,6 +14,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use ottla_security::ClientSecurity;
+use ottla_wire::writer::{EncodeError, Piece, Segments};
 use socket2::SockRef;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -23,8 +25,6 @@ use tokio::time::{Instant, timeout};
 use super::buffer::SMALL;
 use super::dial;
 use super::stream::Stream;
-use crate::security::ClientSecurity;
-use crate::wire::writer::{EncodeError, Piece, Segments};
 
 /// Bytes that a correlation id takes: no answer is shorter.
 const CORRELATION_BYTES: usize = 4;

@@ -1,16 +1,18 @@
 //! The connections over which this broker asks others: one for each address and API, opened when it is needed.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_security::ClientSecurity;
+use ottla_wire::api::ApiKey;
+use ottla_wire::writer::{EncodeError, Segments};
 use tokio::runtime::Handle;
 
 use super::peer::{PeerConnection, PeerError, PeerLimits};
-use crate::broker::peers::{Called, Encode, Peers};
-use crate::security::ClientSecurity;
-use crate::wire::api::ApiKey;
 
 /// Longer than a broker waits for a record or a marker to be committed.
 const ANSWER_WITHIN: Duration = Duration::from_secs(7);
@@ -21,6 +23,17 @@ const LIMITS: PeerLimits = PeerLimits {
     connect: Duration::from_secs(1),
     unacknowledged: Some(ANSWER_WITHIN),
 };
+
+/// Makes a request's frame for a correlation id.
+pub type Encode = Box<dyn FnOnce(i32) -> Result<Segments, EncodeError> + Send>;
+/// The frame of the answer, or why there is none. The other broker may have acted all the same.
+pub type Called = Pin<Box<dyn Future<Output = Result<Bytes, String>> + Send>>;
+
+/// The connections to other brokers.
+pub trait Peers: fmt::Debug + Send + Sync {
+    /// Sends a request. Each API has a connection of its own, so that answers to one never wait behind those to another.
+    fn call(&self, address: (String, u16), api: ApiKey, encode: Encode) -> Called;
+}
 
 type Address = (String, u16);
 type Slot = tokio::sync::Mutex<Option<Arc<PeerConnection>>>;

@@ -14,7 +14,7 @@ use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-use crate::broker::reply::FileSlice;
+use crate::reply::FileSlice;
 
 /// From here on `sendfile` is the cheaper way.
 const SENDFILE_MIN: u32 = 64 << 10;

@@ -11,21 +11,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use ottla_config::sasl::Mechanism;
+use ottla_security::users::{Exchange, Identity, Refusal, Step, told};
+use ottla_security::{Policy, shortened};
+use ottla_telemetry::clock;
+use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::frame::{self, encode_response};
+use ottla_wire::header::RequestHeader;
+use ottla_wire::messages::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use ottla_wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+use ottla_wire::reader::Reader;
+use ottla_wire::writer::Writer;
 use tokio::time::Instant;
 
-use crate::broker::reply::{CloseReason, Reply, Response};
-use crate::clock;
-use crate::config::sasl::Mechanism;
-use crate::security::users::{Exchange, Identity, Refusal, Step, told};
-use crate::security::{Policy, shortened};
-use crate::wire::api::ApiKey;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::frame::{self, encode_response};
-use crate::wire::header::RequestHeader;
-use crate::wire::messages::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
-use crate::wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
-use crate::wire::reader::Reader;
-use crate::wire::writer::Writer;
+use crate::reply::{CloseReason, Reply, Response};
 
 /// How soon a client may log in again: each login costs a hash.
 const DISTANCE: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::broker::reply::Served;
+use crate::reply::Served;
 
 #[derive(Debug)]
 pub(super) struct Stopwatch {

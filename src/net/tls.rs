@@ -11,6 +11,8 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, BytesMut};
+use ottla_security::tls::handshake::Handshake;
+use ottla_security::tls::records::Records;
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -18,8 +20,6 @@ use tokio::net::TcpStream;
 use super::buffer::SMALL;
 use super::low_water::LowWater;
 use super::sendfile;
-use crate::security::tls::handshake::Handshake;
-use crate::security::tls::records::Records;
 
 /// Room for one read during the handshake: the peer is still a stranger.
 const HANDSHAKE_READ_BYTES: usize = 4 << 10;

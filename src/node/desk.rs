@@ -135,7 +135,7 @@ mod tests {
     use crate::broker::admin::Admin;
     use crate::broker::controller_channel::ControllerChannel;
     use crate::config::{NodeConfig, Sources};
-    use crate::controller::driver::fake;
+    use crate::controller::testing;
     use crate::controller::{QuorumView, Settings};
     use crate::metadata::Publisher;
     use crate::quorum::Carriers;
@@ -176,7 +176,7 @@ mod tests {
     fn caller() -> Box<dyn BrokerConnection> {
         let config = NodeConfig::load(&Sources::default()).unwrap();
         let metadata = Publisher::default();
-        let (controller, _, _) = fake::spawn(metadata.clone(), Settings::new(&config));
+        let (controller, _, _) = testing::spawn(metadata.clone(), Settings::new(&config));
         let names = (CLUSTER, "cluster".into());
         let quorum = Arc::new(Alone);
         let service = ControllerService::new(

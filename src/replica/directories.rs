@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::time::Duration;
 
+use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
+use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_storage::journal::{LogKey, LogState};
 use ottla_storage::log::{LogConfig, PartitionLog};
 use ottla_storage::log_dir::{Done, LogDir, LogStatus, RemoveError};
@@ -20,8 +22,6 @@ use ottla_storage::{DirectoryId, LeaderEpoch, LogView, OpenError};
 
 use super::placement::InDoubt;
 use super::{OpenFailure, OpenedLog, Replica, ReplicaKey};
-use crate::metadata::ids::DIRECTORY_UNASSIGNED;
-use crate::metadata::{PartitionIndex, TopicId};
 
 /// The log directories of a node.
 #[derive(Debug)]

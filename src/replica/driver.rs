@@ -7,9 +7,12 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
+use ottla_metadata::{BrokerId, ImageVersion, PartitionEpoch};
 use ottla_storage::log::PartitionLog;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::{Clock, LogEvent, Offset};
+use ottla_telemetry::counters::Counters;
+use ottla_telemetry::traffic::ReplicaTraffic;
 use tokio::sync::oneshot;
 
 use super::combining;
@@ -26,9 +29,6 @@ use super::request::{AskedBy, Batch, DeleteRecords, Done, Produce, Request, Requ
 use super::settings::PartitionConfig;
 use super::view::Published;
 use super::{OpenFailure, OpenedLog, Producers, Replica};
-use crate::metadata::{BrokerId, ImageVersion, PartitionEpoch};
-use crate::telemetry::counters::Counters;
-use crate::telemetry::traffic::ReplicaTraffic;
 
 mod append;
 mod follow;

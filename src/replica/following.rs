@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 pub use super::core::effect::LeaderState;
 use super::{Replica, ReplicaKey};
-use crate::metadata::BrokerId;
+use ottla_metadata::BrokerId;
 
 /// What the metadata wants fetched.
 #[derive(Clone, Debug)]

@@ -5,11 +5,11 @@
 //! - Whoever carries proposals sends the same one again until it is answered: the epochs in it are those of the moment
 //!   it was made, so what was carried out once is not carried out twice.
 
+use ottla_metadata::{BrokerEpoch, BrokerId, PartitionEpoch};
 use ottla_storage::LeaderEpoch;
 use tokio::sync::mpsc;
 
 use super::ReplicaKey;
-use crate::metadata::{BrokerEpoch, BrokerId, PartitionEpoch};
 
 /// An in-sync set that a leader asks the controller for.
 #[derive(Clone, Debug, PartialEq, Eq)]

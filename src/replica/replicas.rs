@@ -8,10 +8,14 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use ottla_config::{StorageConfig, TopicConfig};
+use ottla_metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
+use ottla_metadata::{BrokerId, ImageVersion, PartitionImage, PartitionIndex, TopicId};
 use ottla_storage::journal::LogKey;
 use ottla_storage::log::LogConfig;
 use ottla_storage::log_dir::{LogDir, LogStatus};
 use ottla_storage::{Clock, DirectoryEvent, DirectoryId, LogEvent, LogEvents};
+use ottla_telemetry::counters::Counters;
 use tokio::sync::Notify;
 
 use super::core::effect::{Following, Leadership};
@@ -26,10 +30,6 @@ use super::settings::PartitionConfig;
 use super::view::View;
 use super::worker::WorkQueue;
 use super::{Replica, ReplicaKey};
-use crate::config::{StorageConfig, TopicConfig};
-use crate::metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
-use crate::metadata::{BrokerId, ImageVersion, PartitionImage, PartitionIndex, TopicId};
-use crate::telemetry::counters::Counters;
 
 /// Hashed alike in every process, so that a history can be repeated. The keys are the cluster's own: nobody chooses them.
 type Map = HashMap<ReplicaKey, Arc<Replica>, BuildHasherDefault<DefaultHasher>>;

@@ -30,7 +30,7 @@ pub struct AskedBy {
 }
 
 impl AskedBy {
-    pub(crate) fn tell(self, outcome: Result<Done, RequestError>) {
+    pub fn tell(self, outcome: Result<Done, RequestError>) {
         self.asker.decided(self.part, outcome);
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::{StorageConfig, TopicConfig, ValidateRecords};
 use ottla_storage::batch::{Compression, CompressionLevels, TimestampType};
 use ottla_storage::log::{
     CompactionConfig, FlushConfig, LogConfig, ProducerConfig, RetentionConfig, SegmentConfig,
@@ -10,7 +11,6 @@ use ottla_storage::log::{
 use ottla_storage::validate::{Policy, RecordChecks, TimestampPolicy};
 
 use super::core::effect::Settings;
-use crate::config::{self, StorageConfig, TopicConfig, ValidateRecords};
 
 /// A batch that decompresses to more than this is not cleaned: the cleaner holds it in memory. So no compacted topic takes
 /// one.
@@ -62,18 +62,18 @@ fn policy(topic: &TopicConfig) -> Policy {
     };
     let mut levels = CompressionLevels::default();
     let compression = match topic.compression {
-        config::Compression::Producer => None,
-        config::Compression::Uncompressed => Some(Compression::None),
-        config::Compression::Gzip(level) => {
+        ottla_config::Compression::Producer => None,
+        ottla_config::Compression::Uncompressed => Some(Compression::None),
+        ottla_config::Compression::Gzip(level) => {
             levels.gzip = level.map_or(levels.gzip, i32::from);
             Some(Compression::Gzip)
         }
-        config::Compression::Snappy => Some(Compression::Snappy),
-        config::Compression::Lz4(level) => {
+        ottla_config::Compression::Snappy => Some(Compression::Snappy),
+        ottla_config::Compression::Lz4(level) => {
             levels.lz4 = i32::from(level);
             Some(Compression::Lz4)
         }
-        config::Compression::Zstd(level) => {
+        ottla_config::Compression::Zstd(level) => {
             levels.zstd = level;
             Some(Compression::Zstd)
         }
@@ -90,8 +90,8 @@ fn policy(topic: &TopicConfig) -> Policy {
         is_compacted: topic.cleanup.compact,
         timestamps: TimestampPolicy {
             kind: match topic.timestamp_type {
-                config::TimestampType::CreateTime => TimestampType::CreateTime,
-                config::TimestampType::LogAppendTime => TimestampType::LogAppendTime,
+                ottla_config::TimestampType::CreateTime => TimestampType::CreateTime,
+                ottla_config::TimestampType::LogAppendTime => TimestampType::LogAppendTime,
             },
             before_ms_max: millis_max(topic.timestamp_before_max),
             after_ms_max: millis_max(topic.timestamp_after_max),
@@ -185,8 +185,9 @@ fn part_of(max: Duration, jitter: u64) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use ottla_config::{Layers, NodeConfig, Sources};
+
     use super::*;
-    use crate::config::{Layers, NodeConfig, Sources};
 
     fn config(flags: &[(&str, &str)]) -> (TopicConfig, StorageConfig) {
         let flags = flags.iter().map(|(k, v)| ((*k).into(), (*v).into()));

@@ -2,12 +2,12 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use ottla_metadata::{BrokerId, MetadataImage};
 use ottla_storage::{LeaderEpoch, Offset};
 
 use super::request::{FollowerFetch, Refusal};
 use super::view::{Led, View};
 use super::{Replica, Replicas};
-use crate::metadata::{BrokerId, MetadataImage};
 
 /// The last fetch of each follower.
 #[derive(Debug, Default)]

@@ -8,10 +8,13 @@ use std::task::Waker;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use ottla_jepsen::disk::SimDisk;
+use ottla_config::{Layers, NodeConfig, Sources, TopicConfig};
+use ottla_metadata::{PartitionEpoch, PartitionImage, RecoveryState};
+use ottla_sim_disk::SimDisk;
 use ottla_storage::batch::{BatchBuilder, BatchView, NewRecord};
 use ottla_storage::log_dir::{LogDir, LogDirOptions, Tuning};
 use ottla_storage::{LeaderEpoch, ReadLimits};
+use ottla_telemetry::clock;
 
 use super::replicas::Outbound;
 use super::request::{
@@ -20,9 +23,6 @@ use super::request::{
 };
 use super::view::{Change, Led};
 use super::*;
-use crate::clock;
-use crate::config::{Layers, NodeConfig, Sources, TopicConfig};
-use crate::metadata::{PartitionEpoch, PartitionImage, RecoveryState};
 
 mod directories;
 mod directory_moves;

@@ -14,7 +14,7 @@ use ottla_storage::{LeaderEpoch, LogView, Offset};
 
 use super::core::effect::Refusal;
 pub use super::core::partition::EpochState;
-use crate::metadata::BrokerId;
+use ottla_metadata::BrokerId;
 
 /// One moment of a partition.
 #[derive(Clone, Debug)]

@@ -9,17 +9,17 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use ottla_config::SecurityConfig;
+use ottla_config::security::AuthorizerConfig;
+use ottla_metadata::acl::Operation;
+use ottla_metadata::record::SECURITY_SINCE;
+use ottla_metadata::{MetadataImage, Publisher};
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
 use serde::{Deserialize, Serialize};
 
 use super::authorizer::{Authorizer, Caller, Resource, Verdict};
 use super::{principal, shortened};
-use crate::clock;
-use crate::config::SecurityConfig;
-use crate::config::security::AuthorizerConfig;
-use crate::metadata::acl::Operation;
-use crate::metadata::record::SECURITY_SINCE;
-use crate::metadata::{MetadataImage, Publisher};
 
 /// The resource type under which `DescribeConfigs` tells [`Access::status`]. Kafka has no such number.
 pub const STATUS_RESOURCE: i8 = 111;

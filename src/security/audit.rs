@@ -8,12 +8,12 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use ottla_config::security::AuditTarget;
+use ottla_telemetry::clock;
 use serde::Serialize;
 
 use super::SetupError;
 use super::worker::Worker;
-use crate::clock;
-use crate::config::security::AuditTarget;
 
 /// One thing that somebody did, or tried to do.
 #[derive(Clone, Debug, Serialize)]

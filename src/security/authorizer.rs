@@ -5,17 +5,17 @@
 //! 3. An ACL that allows Read, Write, Delete or Alter also allows Describe, and `AlterConfigs` allows `DescribeConfigs`. Denying implies nothing.
 //! 4. A resource that no ACL covers, whoever it is for, is open only with `allow.everyone.if.no.acl.found`.
 
-use core::net::IpAddr;
 use std::fmt;
 
+use core::net::IpAddr;
 use ipnet::IpNet;
-
-use super::principal::{self, EVERYBODY};
-use crate::config::security::AuthorizerConfig;
-use crate::metadata::acl::{
+use ottla_config::security::AuthorizerConfig;
+use ottla_metadata::acl::{
     Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD,
 };
-use crate::metadata::image::AclsImage;
+use ottla_metadata::image::AclsImage;
+
+use super::principal::{self, EVERYBODY};
 
 /// What a request is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use ottla_config::Secret;
+use ottla_config::sasl::{Mechanism, PasswordLogin};
+
 use super::messages::{Bearer, Plain};
 use super::node_secret::{self, NodeSecret};
 use super::nonce;
 use super::scram::{self, ExpectedSignature, SaltedPassword, ScramError};
 use super::tls::ClientTls;
-use crate::config::Secret;
-use crate::config::sasl::{Mechanism, PasswordLogin};
 
 /// The default is a plain connection without a login.
 #[derive(Clone, Debug, Default)]

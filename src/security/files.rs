@@ -3,8 +3,9 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use ottla_config::Secret;
+
 use super::SetupError;
-use crate::config::Secret;
 
 /// No key store or password is longer; a wrong path may name a file that is.
 const BYTES_MAX: u64 = 16 << 20;

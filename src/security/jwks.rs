@@ -14,6 +14,10 @@ use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::header::{ACCEPT, HOST};
 use hyper::{Request, Uri};
 use hyper_util::rt::TokioIo;
+use ottla_config::sasl::TokenConfig;
+use ottla_config::security::Lookup;
+use ottla_config::tls::TlsConfig;
+use ottla_telemetry::clock;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
@@ -23,10 +27,6 @@ use tokio_rustls::TlsConnector;
 use super::tls::ClientTls;
 use super::token::{Claims, KeySet, TokenError};
 use super::{SetupError, files};
-use crate::clock;
-use crate::config::sasl::TokenConfig;
-use crate::config::security::Lookup;
-use crate::config::tls::TlsConfig;
 
 /// The least time between two fetches.
 const DISTANCE: Duration = Duration::from_secs(1);

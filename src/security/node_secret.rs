@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use ottla_metadata::credential::{Credential, ScramHash};
+
 use super::scram::{ITERATIONS, SaltedPassword};
 use super::{SetupError, files};
-use crate::metadata::credential::{Credential, ScramHash};
 
 /// The name in the exchange.
 pub(super) const USER: &str = "node";

@@ -7,10 +7,9 @@ use std::ops::RangeInclusive;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use ottla_metadata::credential::{Credential, ScramHash};
 use ring::{digest, hmac, pbkdf2};
 use subtle::ConstantTimeEq as _;
-
-use crate::metadata::credential::{Credential, ScramHash};
 
 /// The rounds of PBKDF2 that Kafka accepts.
 pub const ITERATIONS: RangeInclusive<u32> = 4_096..=16_384;

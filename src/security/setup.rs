@@ -2,6 +2,12 @@
 
 use std::sync::Arc;
 
+use ottla_config::sasl::Mechanism;
+use ottla_config::security::{HTTP_LISTENER, ListenerSecurity};
+use ottla_config::tls::{Store, TlsConfig};
+use ottla_config::{NodeConfig, SecurityConfig};
+use ottla_metadata::Publisher;
+
 use super::access::Access;
 use super::audit::AuditLog;
 use super::client::{ClientSecurity, Login};
@@ -13,11 +19,6 @@ use super::tls::{ClientTls, ServerTls, Tls};
 use super::users::{Identity, Refusal, Users};
 use super::worker::Worker;
 use super::{SetupError, files};
-use crate::config::sasl::Mechanism;
-use crate::config::security::{HTTP_LISTENER, ListenerSecurity};
-use crate::config::tls::{Store, TlsConfig};
-use crate::config::{NodeConfig, SecurityConfig};
-use crate::metadata::Publisher;
 
 /// The security of one node.
 #[derive(Debug)]

@@ -12,6 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use ottla_config::tls::{ClientAuth, Store, TlsConfig};
+use ottla_telemetry::clock;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
@@ -21,8 +23,6 @@ use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 use super::keystore::{Contents, Purpose};
 use super::trust::{self, ClientTrust, ServerTrust};
 use super::{SetupError, files};
-use crate::clock;
-use crate::config::tls::{ClientAuth, Store, TlsConfig};
 
 /// How often the files are compared with what was loaded.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -7,13 +7,13 @@ use base64::Engine as _;
 use base64::alphabet::URL_SAFE;
 use base64::engine::general_purpose::NO_PAD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose};
+use ottla_config::sasl::TokenConfig;
 use ottla_storage::time::WallMillis;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::shortened;
-use crate::config::sasl::TokenConfig;
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &URL_SAFE,

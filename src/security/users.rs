@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::sasl::{Mechanism, SaslConfig};
+use ottla_metadata::Publisher;
+use ottla_metadata::credential::ScramHash;
 use ottla_storage::time::WallMillis;
 use subtle::ConstantTimeEq as _;
 
@@ -12,9 +15,6 @@ use super::node_secret::{self, NodeSecret};
 use super::scram::{self, ClientFirst};
 use super::worker::Worker;
 use super::{nonce, principal, shortened};
-use crate::config::sasl::{Mechanism, SaslConfig};
-use crate::metadata::Publisher;
-use crate::metadata::credential::ScramHash;
 
 /// What OAUTHBEARER tells a client whose token is refused.
 const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
@@ -94,7 +94,7 @@ pub enum Step {
 }
 
 /// A user's stored password for each SCRAM mechanism. It is another one after every change.
-pub type Passwords = [Option<Arc<crate::metadata::credential::Credential>>; 2];
+pub type Passwords = [Option<Arc<ottla_metadata::credential::Credential>>; 2];
 
 /// Everybody who can log in at one listener.
 #[derive(Debug, Default)]

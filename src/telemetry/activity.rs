@@ -13,15 +13,15 @@ pub const ACTIVITY_RESOURCE: i8 = 112;
 pub enum Section {
     /// Size and traffic of each topic
     Topics,
-    /// The same for each partition
+    /// Size and traffic of each partition
     Partitions,
     /// Traffic by user, client id and address
     Clients,
-    /// How far each consumer group is behind, and since when
+    /// Lag of each consumer group, in records and in time
     Groups,
-    /// The same for each partition that a group reads
+    /// Lag of each consumer group in each partition
     Lag,
-    /// What clients push about themselves (KIP-714)
+    /// Metrics that clients push to the brokers (KIP-714)
     ClientMetrics,
 }
 

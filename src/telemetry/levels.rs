@@ -157,7 +157,7 @@ pub fn set(changes: &[(&'static str, Option<Level>)]) {
         };
     }
     if let Some(reload) = &levels.reload
-        && let Ok(filter) = EnvFilter::builder().parse(levels.filter())
+        && let Ok(filter) = crate::targets::filter(&levels.filter())
     {
         reload(filter);
     }

@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 
-use crate::wire::{
+use crate::{
     messages::data::{
         consumer_group_current_member_assignment::{
             self, ConsumerGroupCurrentMemberAssignmentKey,

@@ -6,9 +6,9 @@
 
 use std::borrow::Cow;
 
-use crate::wire::Uuid;
-use crate::wire::reader::{DecodeError, Reader};
-use crate::wire::writer::{EncodeError, Segments, Writer};
+use crate::Uuid;
+use crate::reader::{DecodeError, Reader};
+use crate::writer::{EncodeError, Segments, Writer};
 
 const VERSION: i8 = 1;
 

@@ -5,7 +5,7 @@
 
 use bytes::{Buf, BytesMut};
 
-use crate::wire::{
+use crate::{
     api::ApiKey,
     header::{RequestHeader, encode_response_header},
     writer::{EncodeError, Segments, Writer},

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use crate::wire::{
+use crate::{
     api::ApiKey,
     reader::{DecodeError, Reader},
     writer::Writer,

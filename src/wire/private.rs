@@ -3,9 +3,9 @@
 //! - Their keys are far from Kafka's, and `ApiVersions` does not name them: they are served on the quorum listener only.
 //! - What stands behind the header has a version and a checksum of its own, so the header's version stays 0.
 
-use crate::wire::header::HeaderError;
-use crate::wire::reader::Reader;
-use crate::wire::writer::{EncodeError, Segments, Writer};
+use crate::header::HeaderError;
+use crate::reader::Reader;
+use crate::writer::{EncodeError, Segments, Writer};
 
 const VERSION: i16 = 0;
 /// Bytes of the correlation id in front of an answer.

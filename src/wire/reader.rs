@@ -10,7 +10,7 @@
 
 use std::borrow::Cow;
 
-use crate::wire::{Uuid, error_code::ErrorCode, records::Records};
+use crate::{Uuid, error_code::ErrorCode, records::Records};
 
 /// Strings may be this long in every version of the protocol, compact ones too.
 const STRING_BYTES_MAX: usize = 0x7fff;

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use crate::wire::{
+use crate::{
     api::Versions,
     reader::{DecodeError, Reader},
     writer::{EncodeError, Writer},
@@ -108,7 +108,7 @@ pub fn written(write: impl FnOnce(&mut Writer)) -> Result<Bytes, EncodeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription as Subscription;
+    use crate::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription as Subscription;
 
     fn subscription() -> Subscription<'static> {
         Subscription {

@@ -6,7 +6,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::wire::{
+use crate::{
     Uuid,
     error_code::ErrorCode,
     records::{ExternalRange, Records},
@@ -423,7 +423,7 @@ fn encode_varint(mut value: u32) -> ([u8; 5], usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::{
+    use crate::{
         api::ApiKey,
         frame::encode_response,
         messages::fetch::{FetchResponse, FetchableTopicResponse, PartitionData},

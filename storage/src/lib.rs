@@ -1,4 +1,6 @@
 //! The log of one partition. It knows nothing of topics, brokers or the quorum.
+//!
+//! The public items of this crate exist for ottla's own parts and tests.
 
 #![warn(missing_docs)]
 

@@ -25,8 +25,8 @@ VARIABLE = "WITHOUT_RULE"
 # Names the rule whose probes count.
 PROBED = "PROBED_RULE"
 
-# Each crate that has rules, and how it names the switches.
-SWITCHES = {"src": "ottla_storage::planted", "raft/src": "crate::planted", "storage/src": "crate::planted"}
+# The crates that get a module with the switches. All others use that of ottla-storage.
+WITH_SWITCHES = ("raft/src", "storage/src")
 SWITCH = """//! Which rules this process lacks.
 
 const RULES: &[&str] = &[{rules}];
@@ -143,7 +143,7 @@ def makes_a_difference(kept: str, breaks: str) -> str:
 
 
 def switch_of(file: str) -> str:
-    return next(switch for crate, switch in SWITCHES.items() if file.startswith(f"{crate}/"))
+    return "crate::planted" if file.startswith(WITH_SWITCHES) else "ottla_storage::planted"
 
 
 def probed(source: str, rule: str, probe: Probe) -> str:
@@ -171,7 +171,8 @@ def contents() -> dict[str, bytes]:
     listed = subprocess.run(
         ["git", "ls-files", "--cached", "--others", "--exclude-standard", "-z"], cwd=ROOT, stdout=subprocess.PIPE, check=True
     )
-    names = [name for name in listed.stdout.decode().split("\0") if name and not name.startswith("tests/")]
+    # Of the directory tests, cargo needs only tests/tidy, which is a member of the workspace.
+    names = [name for name in listed.stdout.decode().split("\0") if name and not re.match(r"tests/(?!tidy/)", name)]
     files = {name: (ROOT / name).read_bytes() for name in names if (ROOT / name).is_file()}
     by_file: dict[str, list[tuple[str, Edit]]] = {}
     for rule in rules():
@@ -183,12 +184,12 @@ def contents() -> dict[str, bytes]:
         for probe in rule.probes:
             files[probe.file] = probed(files[probe.file].decode(), rule.name, probe).encode()
     listed_rules = ", ".join(f'"{rule.name}"' for rule in rules())
-    for crate in ("storage", "raft"):
-        files[f"{crate}/src/planted.rs"] = SWITCH.format(rules=listed_rules, variable=VARIABLE, probed=PROBED, missed=MISSED).encode()
-        files[f"{crate}/src/lib.rs"] += b"\n#[allow(missing_docs)]\npub mod planted;\n"
-    for crate in ("src", "raft/src", "storage/src"):
+    for crate in WITH_SWITCHES:
+        files[f"{crate}/planted.rs"] = SWITCH.format(rules=listed_rules, variable=VARIABLE, probed=PROBED, missed=MISSED).encode()
+        files[f"{crate}/lib.rs"] += b"\n#[allow(missing_docs)]\npub mod planted;\n"
+    for root in [name for name in files if re.fullmatch(r"(src|src/\w+|raft/src|storage/src)/lib\.rs", name)]:
         # A switch has more brackets than a person would write.
-        files[f"{crate}/lib.rs"] = b"#![allow(warnings)]\n" + files[f"{crate}/lib.rs"]
+        files[root] = b"#![allow(warnings)]\n" + files[root]
     manifest = files["Cargo.toml"].decode()
     files["Cargo.toml"] = re.sub(r'(?m)^(version = "[^"]+)"', r'\1+planted"', manifest, count=1).encode()
     return files

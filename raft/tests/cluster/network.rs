@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use ottla_jepsen::rng::Rng;
 use ottla_raft::{CallClass, CallFuture, NodeId, Peer, Raft, Transport, TransportError};
+use ottla_sim_disk::rng::Rng;
 
 use crate::history::History;
 

@@ -7,9 +7,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_jepsen::disk::SimDisk;
-use ottla_jepsen::rng::Rng;
 use ottla_raft::{ClusterId, DirectoryId, IoMode, LogIndex, Member, NodeId, Raft, RaftConfig};
+use ottla_sim_disk::SimDisk;
+use ottla_sim_disk::rng::Rng;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla_jepsen::disk::SimDisk;
 use ottla_raft::fs::Fs;
 use ottla_raft::{
     CallClass, CallFuture, ClusterId, DirectoryId, IoMode, LogIndex, Member, NodeId, Peer, Raft,
     RaftConfig, StartError, StateMachine, Transport, TransportError,
 };
+use ottla_sim_disk::SimDisk;
 
 pub(crate) const NODE: NodeId = NodeId(1);
 pub(crate) const CLUSTER: ClusterId = ClusterId([7; 16]);

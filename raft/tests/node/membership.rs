@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::common::{Journal, config, runtime};
-use ottla_jepsen::disk::SimDisk;
 use ottla_raft::{
     CallClass, CallFuture, ClusterId, DirectoryId, Member, MembershipError, NodeId, Peer,
     ProposeError, Raft, Transport, TransportError,
 };
+use ottla_sim_disk::SimDisk;
 use tokio::time::{sleep, timeout};
 
 /// Connects nodes by id, whatever directory they have: the calls must tell.

@@ -4,10 +4,10 @@
 use std::path::Path;
 
 use crate::common::{FIRST_SEGMENT, Journal, begin, config, lead, open, runtime, segment};
-use ottla_jepsen::disk::SimDisk;
-use ottla_jepsen::rng::Rng;
 use ottla_raft::inspect::{self, Item, Payload};
 use ottla_raft::{Raft, StartError};
+use ottla_sim_disk::SimDisk;
+use ottla_sim_disk::rng::Rng;
 
 /// A disk with a log of some commands, and the log's only segment.
 struct Written {

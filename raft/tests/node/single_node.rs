@@ -7,9 +7,9 @@ use std::time::Duration;
 use crate::common::{
     CLUSTER, DIRECTORY, NODE, begin, config, lead, members, open, runtime, try_start,
 };
-use ottla_jepsen::disk::SimDisk;
 use ottla_raft::fs::StdFs;
 use ottla_raft::{InitializeError, IoMode, ProposeError, RaftConfig, StartError};
+use ottla_sim_disk::SimDisk;
 use tokio::time::Instant;
 
 /// On real files with the log's own thread, as in production.

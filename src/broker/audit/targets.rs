@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use crate::broker::handler::acl_fields;
-use crate::broker::handler::config_resource::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
-use crate::config::{broker_keys, group_keys, subscription, topic_keys};
-use crate::controller::command::LOGGERS;
-use crate::metadata::credential::ScramHash;
-use crate::security::shortened;
-use crate::wire::api::ApiKey;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages as m;
-use crate::wire::reader::{DecodeError, Reader};
+use ottla_config::{broker_keys, group_keys, subscription, topic_keys};
+use ottla_controller::command::LOGGERS;
+use ottla_metadata::credential::ScramHash;
+use ottla_security::shortened;
+use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages as m;
+use ottla_wire::reader::{DecodeError, Reader};
+
+use crate::handler::acl_fields;
+use crate::handler::config_resource::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
 
 /// One thing that a request was about, and what became of it.
 pub(super) struct Target {

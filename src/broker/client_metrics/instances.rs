@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_metadata::ImageVersion;
 use ottla_storage::batch::Compression;
 use ottla_storage::time::{MonoMillis, WallMillis};
 
 use super::series::{Point, Series};
 use super::terms::{Client, Key, Subscriptions, Terms};
-use crate::metadata::ImageVersion;
 
 /// As in Kafka.
 pub(super) const COUNT_MAX: usize = 16_384;

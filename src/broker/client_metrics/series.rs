@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::telemetry::clients::PushedMetric;
+use ottla_telemetry::clients::PushedMetric;
 
 /// A Java consumer has about seven for each of its partitions.
 pub(super) const COUNT_MAX: usize = 4_000;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::config::subscription::{INTERVAL_MS_DEFAULT, Selector, Subscription};
-use crate::metadata::ImageVersion;
+use ottla_config::subscription::{INTERVAL_MS_DEFAULT, Selector, Subscription};
+use ottla_metadata::ImageVersion;
 
 /// Among prefixes: every metric.
 const ALL: &str = "*";

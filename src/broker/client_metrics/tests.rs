@@ -1,5 +1,6 @@
 //! The rules of asking and pushing on a clock that the test moves, and what becomes of payloads.
 
+use ottla_metadata::ImageVersion;
 use ottla_storage::batch::{Compression, CompressionLevels};
 use ottla_storage::time::{MonoMillis, WallMillis};
 use proptest::prelude::*;
@@ -7,7 +8,6 @@ use prost::Message as _;
 
 use super::series::{Point, Series, SeriesId};
 use super::*;
-use crate::metadata::ImageVersion;
 
 const PAYLOAD_SIZE_MAX: usize = 1 << 20;
 

@@ -1,10 +1,11 @@
 //! A node's access control as a resource of `DescribeConfigs` that only ottla has: its rules, and who was or would be denied.
 
-use crate::broker::context::Context;
-use crate::config::ConfigSource;
-use crate::config::describe::ConfigEntry;
-use crate::config::key::Kind;
-use crate::security::access::{DENIAL_ENTRY, STATUS_ENTRY};
+use ottla_config::ConfigSource;
+use ottla_config::describe::ConfigEntry;
+use ottla_config::key::Kind;
+use ottla_security::access::{DENIAL_ENTRY, STATUS_ENTRY};
+
+use crate::context::Context;
 
 pub(super) fn entries(cx: &Context) -> Vec<ConfigEntry> {
     let (status, denials) = cx.broker.security.access.status();

@@ -3,14 +3,14 @@
 use std::borrow::Cow;
 
 use ipnet::IpNet;
-
-use super::security::Failure;
-use crate::metadata::acl::{
+use ottla_metadata::acl::{
     ANY, Acl, AclFilter, CLUSTER_NAME, MATCH, Operation, PatternFilter, PatternType, Permission,
     ResourceType,
 };
-use crate::wire::messages::create_acls::AclCreation;
-use crate::wire::messages::delete_acls::DeleteAclsFilter;
+use ottla_wire::messages::create_acls::AclCreation;
+use ottla_wire::messages::delete_acls::DeleteAclsFilter;
+
+use super::security::Failure;
 
 pub(crate) fn acl(creation: &AclCreation<'_>) -> Result<Acl, Failure> {
     let invalid = |field: &str, code: i8| Failure::invalid(format!("Invalid {field} {code}"));

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Weak;
 
+use ottla_config::describe::ConfigEntry;
+use ottla_telemetry::activity::{GroupRow, LagRow, LogRow, Section};
+use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use super::access_status::entry;
-use crate::broker::activity::GroupSample;
-use crate::broker::authorize::{Operation, Resource, authorize, permits};
-use crate::broker::context::Context;
-use crate::config::describe::ConfigEntry;
-use crate::telemetry::activity::{GroupRow, LagRow, LogRow, Section};
-use crate::wire::error_code::ErrorCode;
+use crate::activity::GroupSample;
+use crate::authorize::{Operation, Resource, authorize, permits};
+use crate::context::Context;
 
 /// The longest string of the protocol. A group's name can be as long, so it stands in the entry's name alone.
 const ROW_BYTES_MAX: usize = i16::MAX as usize;

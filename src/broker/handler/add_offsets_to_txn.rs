@@ -1,17 +1,17 @@
 //! `AddOffsetsToTxn`: the partition of `__consumer_offsets` that holds a group becomes part of a transaction.
 
+use ottla_coordinator::core::TopicPartition;
+use ottla_coordinator::transaction::request::{self, Partitions};
+use ottla_coordinator::transaction::state::Producer;
+use ottla_metadata::GROUP_TOPIC;
 use ottla_storage::producer_state::TxnVersion;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 use super::{coordinator_topic, group, transaction};
-use crate::broker::authorize::Operation;
-use crate::broker::context::Context;
-use crate::broker::transactions;
-use crate::coordinator::core::TopicPartition;
-use crate::coordinator::transaction::request::{self, Partitions};
-use crate::coordinator::transaction::state::Producer;
-use crate::metadata::GROUP_TOPIC;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use crate::authorize::Operation;
+use crate::context::Context;
+use crate::transactions;
 
 pub(crate) async fn handle(
     cx: &Context,

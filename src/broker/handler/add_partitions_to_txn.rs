@@ -6,22 +6,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_coordinator::core::TopicPartition;
+use ottla_coordinator::transaction::request::{self, Answer, Partitions};
+use ottla_coordinator::transaction::state::Producer;
+use ottla_metadata::is_internal;
 use ottla_storage::producer_state::TxnVersion;
-
-use super::transaction;
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::Context;
-use crate::broker::partitions::{Named, find_partition, find_topic};
-use crate::broker::transactions;
-use crate::coordinator::core::TopicPartition;
-use crate::coordinator::transaction::request::{self, Answer, Partitions};
-use crate::coordinator::transaction::state::Producer;
-use crate::metadata::is_internal;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::add_partitions_to_txn::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
     AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult, AddPartitionsToTxnTransaction,
 };
+
+use super::transaction;
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
+use crate::partitions::{Named, find_partition, find_topic};
+use crate::transactions;
 
 /// From here on the request comes from a broker.
 pub(crate) const OF_BROKERS_SINCE: i16 = 4;

@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::security::{Failure, ask, check_cluster, fields};
-use crate::broker::authorize::Operation;
-use crate::broker::context::Context;
-use crate::controller::command::AlterQuotas;
-use crate::metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
-use crate::wire::messages::alter_client_quotas::{
+use ottla_controller::command::AlterQuotas;
+use ottla_metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
+use ottla_wire::messages::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, EntityData, EntryData, OpData,
     RequestedEntityData, RequestedEntryData,
 };
+
+use super::security::{Failure, ask, check_cluster, fields};
+use crate::authorize::Operation;
+use crate::context::Context;
 
 type Change = (QuotaEntity, QuotaKey, Option<QuotaValue>);
 

@@ -1,14 +1,15 @@
 //! `AlterConfigs`: the given configs are all there are; superseded by the incremental API.
 
-use crate::broker::authorize::Operation;
-use crate::broker::context::Context;
-use crate::broker::handler::config_resource::{check_access, named};
-use crate::broker::handler::incremental_alter_configs::{CodeAndText, alter};
-use crate::controller::command::{AlterConfigs, AlterResource, ConfigChange};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::alter_configs::{
+use ottla_controller::command::{AlterConfigs, AlterResource, ConfigChange};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
+
+use crate::authorize::Operation;
+use crate::context::Context;
+use crate::handler::config_resource::{check_access, named};
+use crate::handler::incremental_alter_configs::{CodeAndText, alter};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

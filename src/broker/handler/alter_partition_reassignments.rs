@@ -1,13 +1,15 @@
 //! `AlterPartitionReassignments`: partitions that move to other brokers, or back.
 
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::Context;
-use crate::controller::command::{AlterReassignments, ReassignError, Reassignment};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::alter_partition_reassignments::{
+use ottla_controller::command::{AlterReassignments, ReassignError, Reassignment};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
     ReassignablePartitionResponse, ReassignableTopic, ReassignableTopicResponse,
 };
+
+use crate::ToErrorCode;
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -59,7 +61,7 @@ fn response<'r>(
     let error = result.err();
     ReassignablePartitionResponse {
         partition_index,
-        error_code: error.as_ref().map_or(ErrorCode::None, ErrorCode::from),
+        error_code: error.as_ref().map_or(ErrorCode::None, ToErrorCode::code),
         error_message: error.map(|error| error.to_string().into()),
     }
 }

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::path::{self, Path};
 
+use ottla_metadata::PartitionIndex;
+use ottla_replica::ReplicaKey;
+use ottla_replica::directory_moves::MoveRefusal;
 use ottla_storage::DirectoryId;
-
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::Context;
-use crate::metadata::PartitionIndex;
-use crate::replica::ReplicaKey;
-use crate::replica::directory_moves::MoveRefusal;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::alter_replica_log_dirs::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::alter_replica_log_dirs::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsRequest,
     AlterReplicaLogDirsResponse,
 };
+
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(

@@ -3,18 +3,19 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use super::security::{Failure, ask, check_cluster, fields};
-use crate::broker::authorize::Operation;
-use crate::broker::context::Context;
-use crate::controller::command::{AlterCredentials, CredentialChange};
-use crate::metadata::credential::ScramHash;
-use crate::security::principal::FIRST_START;
-use crate::security::scram::{ITERATIONS, SaltedPassword};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::alter_user_scram_credentials::{
+use ottla_controller::command::{AlterCredentials, CredentialChange};
+use ottla_metadata::credential::ScramHash;
+use ottla_security::principal::FIRST_START;
+use ottla_security::scram::{ITERATIONS, SaltedPassword};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
     AlterUserScramCredentialsResult, ScramCredentialUpsertion,
 };
+
+use super::security::{Failure, ask, check_cluster, fields};
+use crate::authorize::Operation;
+use crate::context::Context;
 
 type Checked<'r> = (Cow<'r, str>, Result<CredentialChange, Failure>);
 

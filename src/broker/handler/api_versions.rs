@@ -1,15 +1,16 @@
 //! `ApiVersions`: what this broker serves, from the one table that also dispatches.
 
-use crate::broker::context::Context;
-use crate::broker::reply::Reply;
-use crate::broker::transactions;
-use crate::metadata::record::{FEATURE, FEATURE_MAX, FEATURE_MIN};
-use crate::security::shortened;
-use crate::wire::api::ApiKey;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::api_versions::{
+use ottla_metadata::record::{FEATURE, FEATURE_MAX, FEATURE_MIN};
+use ottla_security::shortened;
+use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
+
+use crate::context::Context;
+use crate::reply::Reply;
+use crate::transactions;
 
 /// The first version that names the client's software.
 const SOFTWARE_NAME_SINCE: i16 = 3;

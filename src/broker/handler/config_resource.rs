@@ -1,9 +1,10 @@
 //! What the config APIs share: the numbers of resource types, and who may.
 
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::Context;
-use crate::controller::command::{LOGGERS, NamedResource};
-use crate::wire::error_code::ErrorCode;
+use ottla_controller::command::{LOGGERS, NamedResource};
+use ottla_wire::error_code::ErrorCode;
+
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
 
 /// A topic's number.
 pub(crate) const TOPIC: i8 = 2;

@@ -3,20 +3,20 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use super::group;
-use crate::broker::authorize::{
-    GROUP_OPERATIONS, Operation, Resource, allowed_operations, authorize,
-};
-use crate::broker::context::Context;
-use crate::coordinator::group::request::{
+use ottla_coordinator::group::request::{
     ConsumerDescribed, ConsumerDescribedMember, DescribeConsumer, Partitions,
 };
-use crate::metadata::MetadataImage;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::consumer_group_describe::{
+use ottla_metadata::MetadataImage;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup,
     Member, TopicPartitions,
 };
+
+use super::group;
+use crate::ToErrorCode as _;
+use crate::authorize::{GROUP_OPERATIONS, Operation, Resource, allowed_operations, authorize};
+use crate::context::Context;
 
 /// Kafka's numbers of the kinds of members.
 const CLASSIC_MEMBER: i8 = 0;
@@ -72,7 +72,7 @@ async fn describe<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
                 Some(message),
             )
         }
-        Err(error) => refused(id, (&error).into(), Some(error.to_string())),
+        Err(error) => refused(id, error.code(), Some(error.to_string())),
     }
 }
 

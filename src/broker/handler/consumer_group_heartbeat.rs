@@ -2,19 +2,20 @@
 
 use std::time::Duration;
 
-use uuid::Uuid;
-
-use super::group;
-use crate::broker::authorize::{Operation, Resource, authorize, sight};
-use crate::broker::context::Context;
-use crate::coordinator::group::names::{GroupId, InstanceId, MemberId};
-use crate::coordinator::group::request::{ConsumerHeard, ConsumerHeartbeat, Partitions};
-use crate::metadata::{PartitionIndex, TopicId};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::consumer_group_heartbeat::{
+use ottla_coordinator::group::names::{GroupId, InstanceId, MemberId};
+use ottla_coordinator::group::request::{ConsumerHeard, ConsumerHeartbeat, Partitions};
+use ottla_metadata::{PartitionIndex, TopicId};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
     RequestedTopicPartitions, TopicPartitions,
 };
+use uuid::Uuid;
+
+use super::group;
+use crate::ToErrorCode as _;
+use crate::authorize::{Operation, Resource, authorize, sight};
+use crate::context::Context;
 
 /// From here on a client makes up its own id.
 const OWN_ID_SINCE: i16 = 1;
@@ -60,7 +61,7 @@ pub(crate) async fn handle<'r>(
     };
     match group::ask(cx, &request.group_id, heartbeat).await {
         Ok(heard) => accepted(&heard),
-        Err(error) => refused((&error).into(), Some(error.to_string())),
+        Err(error) => refused(error.code(), Some(error.to_string())),
     }
 }
 

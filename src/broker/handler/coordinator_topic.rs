@@ -1,10 +1,11 @@
 //! Makes the topics of the coordinators, when the first client looks for one.
 
+use ottla_config::group::CoordinatorTopicConfig;
+use ottla_metadata::{GROUP_TOPIC, TRANSACTION_TOPIC};
+use ottla_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+
 use super::create_topics::{create_needed, with_defaults};
-use crate::broker::context::Context;
-use crate::config::group::CoordinatorTopicConfig;
-use crate::metadata::{GROUP_TOPIC, TRANSACTION_TOPIC};
-use crate::wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+use crate::context::Context;
 
 /// Makes `__consumer_offsets`, if there is none.
 pub(super) async fn make_for_groups(cx: &Context) {

@@ -1,13 +1,12 @@
 //! `CreateAcls`: each ACL is checked for itself, and the valid ones are added together.
 
+use ottla_metadata::acl::Acl;
+use ottla_wire::messages::create_acls::{AclCreationResult, CreateAclsRequest, CreateAclsResponse};
+
 use super::acl_fields;
 use super::security::{Failure, ask, check_acl_access, fields};
-use crate::broker::authorize::Operation;
-use crate::broker::context::Context;
-use crate::metadata::acl::Acl;
-use crate::wire::messages::create_acls::{
-    AclCreationResult, CreateAclsRequest, CreateAclsResponse,
-};
+use crate::authorize::Operation;
+use crate::context::Context;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

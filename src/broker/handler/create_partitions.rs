@@ -1,14 +1,16 @@
 //! `CreatePartitions`: more partitions for topics that exist.
 
-use super::repeated;
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::Context;
-use crate::controller::command::{CreatePartitions, CreatePartitionsError, MorePartitions};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::create_partitions::{
+use ottla_controller::command::{CreatePartitions, CreatePartitionsError, MorePartitions};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic,
     CreatePartitionsTopicResult,
 };
+
+use super::repeated;
+use crate::ToErrorCode as _;
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
 
 /// From this version on a client over its quota of mutations is refused instead of slowed down.
 const QUOTA_ERROR_SINCE: i16 = 3;
@@ -50,7 +52,7 @@ pub(crate) async fn handle<'r>(
             .into_iter()
             .map(|result| match result {
                 Ok(()) => (ErrorCode::None, None),
-                Err(error) => ((&error).into(), Some(error.to_string())),
+                Err(error) => (error.code(), Some(error.to_string())),
             })
             .collect(),
         Err(error) => vec![(error.code, Some(error.message)); allowed.len()],
@@ -61,7 +63,7 @@ pub(crate) async fn handle<'r>(
         .filter(|(_, (code, _))| !code.is_error() && !request.validate_only);
     mutations.settle(grown.map(|(topic, _)| more(topic)).sum());
     let duplicate = CreatePartitionsError::Duplicate;
-    let duplicate = ((&duplicate).into(), Some(duplicate.to_string()));
+    let duplicate = (duplicate.code(), Some(duplicate.to_string()));
     let twice = twice.into_iter().map(|topic| (topic, duplicate.clone()));
     let results = allowed.into_iter().zip(codes).chain(twice);
     let results = results.map(

@@ -3,24 +3,26 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::repeated;
-use crate::broker::authorize::{Operation, Resource, authorize, permits};
-use crate::broker::context::{ConnectionContext, Context};
-use crate::broker::dispatch::Dispatcher;
-use crate::config::describe;
-use crate::controller::command::{
+use ottla_config::describe;
+use ottla_controller::command::{
     Assignment, CreateTopicError, CreateTopics, CreatedTopic, NewTopic,
 };
-use crate::metadata::is_internal;
-use crate::security::principal;
-use crate::wire::api::ApiKey;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::header::decode_response_header;
-use crate::wire::messages::create_topics::{
+use ottla_metadata::is_internal;
+use ottla_security::principal;
+use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::header::decode_response_header;
+use ottla_wire::messages::create_topics::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest,
     CreateTopicsResponse,
 };
-use crate::wire::reader::{DecodeError, Reader};
+use ottla_wire::reader::{DecodeError, Reader};
+
+use super::repeated;
+use crate::ToErrorCode as _;
+use crate::authorize::{Operation, Resource, authorize, permits};
+use crate::context::{ConnectionContext, Context};
+use crate::dispatch::Dispatcher;
 
 /// Longer than a controller's change takes; who asks for a topic by needing it names no time.
 const CREATE_TIMEOUT_MS: i32 = 5_000;
@@ -199,7 +201,7 @@ fn answer<'r>(
         Err(error) => {
             return CreatableTopicResult {
                 name,
-                error_code: (&error).into(),
+                error_code: error.code(),
                 error_message: Some(error.to_string().into()),
                 ..CreatableTopicResult::default()
             };

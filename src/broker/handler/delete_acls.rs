@@ -1,14 +1,15 @@
 //! `DeleteAcls`: removes what the filters match, and says what that was.
 
-use super::acl_fields;
-use super::security::{Failure, ask, check_acl_access, fields};
-use crate::broker::authorize::Operation;
-use crate::broker::context::Context;
-use crate::metadata::acl::{Acl, AclFilter};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::delete_acls::{
+use ottla_metadata::acl::{Acl, AclFilter};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::delete_acls::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest, DeleteAclsResponse,
 };
+
+use super::acl_fields;
+use super::security::{Failure, ask, check_acl_access, fields};
+use crate::authorize::Operation;
+use crate::context::Context;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

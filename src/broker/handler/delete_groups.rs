@@ -2,14 +2,16 @@
 
 use std::borrow::Cow;
 
-use super::group;
-use crate::broker::authorize::Operation;
-use crate::broker::context::Context;
-use crate::coordinator::group::request::DeleteGroup;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::delete_groups::{
+use ottla_coordinator::group::request::DeleteGroup;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::delete_groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,
 };
+
+use super::group;
+use crate::ToErrorCode as _;
+use crate::authorize::Operation;
+use crate::context::Context;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -28,7 +30,7 @@ pub(crate) async fn handle<'r>(
             Err(code) => (code, None),
             Ok(pending) => match pending.answer().await {
                 Ok(()) => (ErrorCode::None, None),
-                Err(error) => (ErrorCode::from(&error), Some(error.to_string())),
+                Err(error) => (error.code(), Some(error.to_string())),
             },
         };
         results.push(DeletableGroupResult {

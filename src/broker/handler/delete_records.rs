@@ -4,22 +4,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::is_internal;
+use ottla_replica::Replica;
+use ottla_replica::request::{DeleteRecords, Request, Submission};
 use ottla_storage::Offset;
-
-use crate::broker::apply::topic_config;
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::Context;
-use crate::broker::partitions::{self, Named};
-use crate::broker::wait::{Wait, outcome_or_timeout};
-use crate::clock;
-use crate::metadata::is_internal;
-use crate::replica::Replica;
-use crate::replica::request::{DeleteRecords, Request, Submission};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::delete_records::{
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest,
     DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
+
+use crate::ToErrorCode as _;
+use crate::apply::topic_config;
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
+use crate::partitions::{self, Named};
+use crate::wait::{Wait, outcome_or_timeout};
 
 /// The offset that means "all that can be read".
 const HIGH_WATERMARK: i64 = -1;
@@ -59,7 +60,7 @@ pub(crate) async fn handle<'r>(
             (Err(code), _) => Err(*code),
             (Ok(_), outcome) => outcome_or_timeout(outcome)
                 .map(|done| done.log_start.get())
-                .map_err(|error| ErrorCode::from(&error)),
+                .map_err(|error| error.code()),
         });
     let mut result = |partition_index| match results.next() {
         Some(Ok(low_watermark)) => DeleteRecordsPartitionResult {

@@ -2,17 +2,18 @@
 
 use std::borrow::Cow;
 
-use super::repeated;
-use crate::broker::admin_error::DeleteTopicErrorCode as _;
-use crate::broker::authorize::{Operation, Resource, authorize, permits};
-use crate::broker::context::Context;
-use crate::controller::command::{DeleteTopics, TopicRef};
-use crate::metadata::{MetadataImage, TopicId};
-use crate::wire::Uuid;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::delete_topics::{
+use ottla_controller::command::{DeleteTopics, TopicRef};
+use ottla_metadata::{MetadataImage, TopicId};
+use ottla_wire::Uuid;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::delete_topics::{
     DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
 };
+
+use super::repeated;
+use crate::admin_error::DeleteTopicErrorCode as _;
+use crate::authorize::{Operation, Resource, authorize, permits};
+use crate::context::Context;
 
 /// The first version that can name topics by id.
 const IDS_SINCE: i16 = 6;

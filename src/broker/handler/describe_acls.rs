@@ -1,14 +1,15 @@
 //! `DescribeAcls`: the ACLs that a filter matches, by resource pattern.
 
-use super::acl_fields;
-use super::security::{Failure, check_acl_access, fields};
-use crate::broker::authorize::Operation;
-use crate::broker::context::Context;
-use crate::metadata::acl::Acl;
-use crate::wire::messages::delete_acls::DeleteAclsFilter;
-use crate::wire::messages::describe_acls::{
+use ottla_metadata::acl::Acl;
+use ottla_wire::messages::delete_acls::DeleteAclsFilter;
+use ottla_wire::messages::describe_acls::{
     AclDescription, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
 };
+
+use super::acl_fields;
+use super::security::{Failure, check_acl_access, fields};
+use crate::authorize::Operation;
+use crate::context::Context;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use super::security::{Failure, check_cluster, fields};
-use crate::broker::authorize::Operation;
-use crate::broker::context::Context;
-use crate::metadata::quota::{CLIENT_ID, EntityName, IP, QuotaEntity, USER};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_client_quotas::{
+use ottla_metadata::quota::{CLIENT_ID, EntityName, IP, QuotaEntity, USER};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_client_quotas::{
     ComponentData, DescribeClientQuotasRequest, DescribeClientQuotasResponse, EntityData,
     EntryData, ValueData,
 };
+
+use super::security::{Failure, check_cluster, fields};
+use crate::authorize::Operation;
+use crate::context::Context;
 
 /// The values of `match_type`.
 const EXACT: i8 = 0;

@@ -1,12 +1,13 @@
 //! `DescribeCluster`: who is in it.
 
-use crate::broker::authorize::cluster_operations;
-use crate::broker::context::Context;
-use crate::broker::partitions::is_shown;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_cluster::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
 };
+
+use crate::authorize::cluster_operations;
+use crate::context::Context;
+use crate::partitions::is_shown;
 
 /// Asks for brokers.
 const ENDPOINTS_OF_BROKERS: i8 = 1;

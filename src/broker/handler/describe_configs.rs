@@ -2,22 +2,23 @@
 
 use std::borrow::Cow;
 
-use crate::broker::authorize::Operation;
-use crate::broker::context::Context;
-use crate::broker::handler::config_resource::{check_access, named};
-use crate::broker::handler::{access_status, activity, loggers};
-use crate::config::describe::{self, ConfigEntry};
-use crate::config::{Layers, StaticConfig};
-use crate::controller::command::{AlterConfigsError, NamedResource};
-use crate::controller::decide::check_name;
-use crate::metadata::{BrokerId, ConfigResource};
-use crate::security::access::STATUS_RESOURCE;
-use crate::telemetry::activity::ACTIVITY_RESOURCE;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_configs::{
+use ottla_config::describe::{self, ConfigEntry};
+use ottla_config::{Layers, StaticConfig};
+use ottla_controller::command::{AlterConfigsError, NamedResource};
+use ottla_controller::decide::check_name;
+use ottla_metadata::{BrokerId, ConfigResource};
+use ottla_security::access::STATUS_RESOURCE;
+use ottla_telemetry::activity::ACTIVITY_RESOURCE;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
     DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
 };
+
+use crate::authorize::Operation;
+use crate::context::Context;
+use crate::handler::config_resource::{check_access, named};
+use crate::handler::{access_status, activity, loggers};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

@@ -3,15 +3,17 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use super::group;
-use crate::broker::authorize::{GROUP_OPERATIONS, Operation, Resource, allowed_operations};
-use crate::broker::context::Context;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::request::{Describe, Described, DescribedMember};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_groups::{
+use ottla_coordinator::group::error::GroupError;
+use ottla_coordinator::group::request::{Describe, Described, DescribedMember};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,
 };
+
+use super::group;
+use crate::ToErrorCode as _;
+use crate::authorize::{GROUP_OPERATIONS, Operation, Resource, allowed_operations};
+use crate::context::Context;
 
 /// From here on a group that is not there is an error; before, it is dead.
 const NOT_FOUND_SINCE: i16 = 6;
@@ -53,7 +55,7 @@ async fn describe<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
             ..DescribedGroup::default()
         },
         Err(error) => DescribedGroup {
-            error_code: ErrorCode::from(&error),
+            error_code: error.code(),
             error_message: Some(error.to_string().into()),
             group_state: if error == GroupError::GroupIdNotFound {
                 "Dead".into()

@@ -4,19 +4,19 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_replica::request::Refusal;
+use ottla_replica::view::View;
+use ottla_replica::{Replica, Replicas};
 use ottla_storage::log_dir::{LogDir, LogStatus};
 use ottla_storage::{DirectoryId, Offset};
-
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::Context;
-use crate::replica::request::Refusal;
-use crate::replica::view::View;
-use crate::replica::{Replica, Replicas};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_log_dirs::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
     DescribeLogDirsResult, DescribeLogDirsTopic,
 };
+
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -102,7 +102,7 @@ fn log_end(replica: &Replica) -> Option<Offset> {
 }
 
 fn topic_partitions<'a>(
-    topic: &'a crate::wire::messages::describe_log_dirs::DescribableLogDirTopic<'_>,
+    topic: &'a ottla_wire::messages::describe_log_dirs::DescribableLogDirTopic<'_>,
 ) -> impl Iterator<Item = (&'a str, i32)> {
     topic
         .partitions

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
+use ottla_controller::decide::check_name;
+use ottla_metadata::TopicImage;
+use ottla_replica::Producers;
 use ottla_storage::producer_state::ProducerEntry;
 use ottla_storage::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
-
-use crate::broker::authorize::{Operation, find_allowed_topic};
-use crate::broker::context::Context;
-use crate::broker::partitions::{Named, find_follower, find_leader_now, open_view};
-use crate::controller::decide::check_name;
-use crate::metadata::TopicImage;
-use crate::replica::Producers;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_producers::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState,
     TopicResponse,
 };
+
+use crate::authorize::{Operation, find_allowed_topic};
+use crate::context::Context;
+use crate::partitions::{Named, find_follower, find_leader_now, open_view};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

@@ -1,16 +1,16 @@
 //! `DescribeQuorum`: the metadata quorum in the words of Kafka's own, offsets being log indexes.
 
 use ottla_raft::{Member, Metrics, NodeId, Replica};
-
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::Context;
-use crate::clock;
-use crate::wire::Uuid;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_quorum::{
+use ottla_telemetry::clock;
+use ottla_wire::Uuid;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, Listener, Node, PartitionData, ReplicaState,
     RequestedTopicData, TopicData,
 };
+
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
 
 const TOPIC: &str = "__cluster_metadata";
 /// How the quorum's listener is called in Kafka's examples.

@@ -3,21 +3,22 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use crate::broker::authorize::{
-    Operation, Resource, TOPIC_OPERATIONS, allowed_operations, authorize, permits,
-};
-use crate::broker::context::Context;
-use crate::broker::handler::topic_view::{is_alive, offline_replicas, raw};
-use crate::controller::decide::check_name;
-use crate::metadata::{
+use ottla_controller::decide::check_name;
+use ottla_metadata::{
     BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage, is_internal,
 };
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_topic_partitions::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
     RequestedCursor, TopicRequest,
 };
+
+use crate::authorize::{
+    Operation, Resource, TOPIC_OPERATIONS, allowed_operations, authorize, permits,
+};
+use crate::context::Context;
+use crate::handler::topic_view::{is_alive, offline_replicas, raw};
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(

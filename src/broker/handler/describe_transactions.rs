@@ -1,16 +1,18 @@
 //! `DescribeTransactions`: what the coordinator knows of transactional ids.
 
-use super::transaction;
-use crate::broker::authorize::{Operation, Resource, permits};
-use crate::broker::context::Context;
-use crate::broker::transactions;
-use crate::coordinator::core::by_topic;
-use crate::coordinator::transaction::request::{self, Answer};
-use crate::coordinator::transaction::state::Transaction;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_transactions::{
+use ottla_coordinator::core::by_topic;
+use ottla_coordinator::transaction::request::{self, Answer};
+use ottla_coordinator::transaction::state::Transaction;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
+
+use super::transaction;
+use crate::ToErrorCode as _;
+use crate::authorize::{Operation, Resource, permits};
+use crate::context::Context;
+use crate::transactions;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -35,7 +37,8 @@ pub(crate) async fn handle<'r>(
 
 async fn describe(cx: &Context, id: &str) -> Result<Box<Transaction>, ErrorCode> {
     transaction::check(cx, Operation::Describe, id)?;
-    match transactions::ask(&cx.broker, id, request::Operation::Describe).await? {
+    let answer = transactions::ask(&cx.broker, id, request::Operation::Describe).await;
+    match answer.map_err(|error| error.code())? {
         Answer::Described(found) => Ok(found),
         other => unreachable!("an answer to another question: {other:?}"),
     }

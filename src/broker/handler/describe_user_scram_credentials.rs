@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use super::security::{Failure, check_cluster, fields};
-use crate::broker::authorize::Operation;
-use crate::broker::context::Context;
-use crate::metadata::credential::ScramHash;
-use crate::metadata::image::UsersImage;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_user_scram_credentials::{
+use ottla_metadata::credential::ScramHash;
+use ottla_metadata::image::UsersImage;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_user_scram_credentials::{
     CredentialInfo, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
     DescribeUserScramCredentialsResult,
 };
+
+use super::security::{Failure, check_cluster, fields};
+use crate::authorize::Operation;
+use crate::context::Context;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(

@@ -1,12 +1,14 @@
 //! `ElectLeaders`: the preferred replicas, or any for partitions without a leader.
 
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::Context;
-use crate::controller::command::{ElectLeaders, ElectionKind, TopicElections};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::elect_leaders::{
+use ottla_controller::command::{ElectLeaders, ElectionKind, TopicElections};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
 };
+
+use crate::ToErrorCode;
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -52,7 +54,7 @@ fn result<'r>(elections: TopicElections) -> ReplicaElectionResult<'r> {
         let error = result.err();
         PartitionResult {
             partition_id: index,
-            error_code: error.as_ref().map_or(ErrorCode::None, ErrorCode::from),
+            error_code: error.as_ref().map_or(ErrorCode::None, ToErrorCode::code),
             error_message: error.map(|error| error.to_string().into()),
         }
     });

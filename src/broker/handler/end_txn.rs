@@ -1,14 +1,14 @@
 //! `EndTxn`: commit or abort. It is answered when the outcome is committed; the markers follow.
 
+use ottla_coordinator::transaction::request::{self, Answer, End};
+use ottla_coordinator::transaction::state::Producer;
 use ottla_storage::producer_state::TxnVersion;
+use ottla_wire::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 
 use super::transaction;
-use crate::broker::authorize::Operation;
-use crate::broker::context::Context;
-use crate::broker::transactions;
-use crate::coordinator::transaction::request::{self, Answer, End};
-use crate::coordinator::transaction::state::Producer;
-use crate::wire::messages::end_txn::{EndTxnRequest, EndTxnResponse};
+use crate::authorize::Operation;
+use crate::context::Context;
+use crate::transactions;
 
 /// From here on the producer is told its next epoch.
 const VERSION_2_SINCE: i16 = 5;

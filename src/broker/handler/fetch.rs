@@ -26,32 +26,30 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
-use ottla_storage::FileRange;
-
-use crate::broker::authorize::{
-    Operation, Resource, authorize, find_allowed_topic, has_authorizer,
-};
-use crate::broker::context::{Body, Context};
-use crate::broker::fetch_session::{
-    self, Admission, PartitionAnswer, PartitionAsk, PartitionKey, Session, SessionAsk, TopicKey,
-};
-use crate::broker::partitions::{self, Missing, Named};
-use crate::broker::reply::{FileSlice, Reply};
-use crate::clock;
-use crate::metadata::record::REASSIGNMENTS_SINCE;
-use crate::metadata::{
+use ottla_metadata::record::REASSIGNMENTS_SINCE;
+use ottla_metadata::{
     BrokerEpoch, BrokerId, ImageVersion, MetadataImage, PartitionIndex, TopicId, TopicImage,
 };
-use crate::replica::Replica;
-use crate::throttle::{Side, Throttle};
-use crate::wire::Uuid;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::fetch::{
+use ottla_replica::Replica;
+use ottla_replica::throttle::{Side, Throttle};
+use ottla_storage::FileRange;
+use ottla_telemetry::clock;
+use ottla_wire::Uuid;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::fetch::{
     AbortedTransaction, FetchRequest, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch,
     NodeEndpoint, PartitionData,
 };
-use crate::wire::reader::DecodeError;
-use crate::wire::records::{ExternalRange, Records};
+use ottla_wire::reader::DecodeError;
+use ottla_wire::records::{ExternalRange, Records};
+
+use crate::authorize::{Operation, Resource, authorize, find_allowed_topic, has_authorizer};
+use crate::context::{Body, Context};
+use crate::fetch_session::{
+    self, Admission, PartitionAnswer, PartitionAsk, PartitionKey, Session, SessionAsk, TopicKey,
+};
+use crate::partitions::{self, Missing, Named};
+use crate::reply::{FileSlice, Reply};
 use read::{PartitionRead, Reading};
 
 /// From here on consumers can read from a replica that does not lead.

@@ -6,16 +6,17 @@
 
 use std::borrow::Cow;
 
-use super::{coordinator_topic, group, transaction};
-use crate::broker::authorize::{Operation, Resource, permits};
-use crate::broker::context::Context;
-use crate::broker::partitions::endpoint;
-use crate::broker::transactions;
-use crate::metadata::MetadataImage;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::find_coordinator::{
+use ottla_metadata::MetadataImage;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
 };
+
+use super::{coordinator_topic, group, transaction};
+use crate::authorize::{Operation, Resource, permits};
+use crate::context::Context;
+use crate::partitions::endpoint;
+use crate::transactions;
 
 /// From this version on a request asks for several keys.
 const KEYS_SINCE: i16 = 4;

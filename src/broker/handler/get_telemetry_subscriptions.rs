@@ -1,12 +1,12 @@
 //! `GetTelemetrySubscriptions`: which metrics a client is to push and how often, and its instance id if it has none.
 
-use uuid::Uuid;
-
-use crate::broker::context::Context;
-use crate::broker::handler::telemetry::client;
-use crate::wire::messages::get_telemetry_subscriptions::{
+use ottla_wire::messages::get_telemetry_subscriptions::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
 };
+use uuid::Uuid;
+
+use crate::context::Context;
+use crate::handler::telemetry::client;
 
 /// zstd, lz4, gzip and snappy. A client takes the first that it has.
 const COMPRESSION_TYPES: [i8; 4] = [4, 3, 1, 2];

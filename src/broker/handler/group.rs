@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::Context;
-use crate::coordinator::Pending;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::{GroupId, InstanceId};
-use crate::coordinator::group::request::{Client, Identity, Question};
-use crate::metadata::PartitionIndex;
-use crate::wire::error_code::ErrorCode;
+use ottla_coordinator::Pending;
+use ottla_coordinator::group::error::GroupError;
+use ottla_coordinator::group::names::{GroupId, InstanceId};
+use ottla_coordinator::group::request::{Client, Identity, Question};
+use ottla_metadata::PartitionIndex;
+use ottla_wire::error_code::ErrorCode;
+
+use crate::ToErrorCode;
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
 
 /// Asks the coordinator of a group. The caller has seen to it that the client may.
 pub(super) async fn ask<Q: Question>(
@@ -76,7 +78,7 @@ pub(super) fn client(cx: &Context) -> Client {
 pub(super) fn code(result: &Result<(), GroupError>) -> ErrorCode {
     result
         .as_ref()
-        .map_or_else(ErrorCode::from, |()| ErrorCode::None)
+        .map_or_else(ToErrorCode::code, |()| ErrorCode::None)
 }
 
 /// A text of the request that is kept.

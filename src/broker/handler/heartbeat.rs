@@ -1,11 +1,13 @@
 //! `Heartbeat`: a member of a classic group is still there.
 
+use ottla_coordinator::group::error::GroupError;
+use ottla_coordinator::group::request::Heartbeat;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
+
 use super::group;
-use crate::broker::context::Context;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::request::Heartbeat;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
+use crate::ToErrorCode as _;
+use crate::context::Context;
 
 pub(crate) async fn handle(cx: &Context, request: HeartbeatRequest<'_>) -> HeartbeatResponse {
     HeartbeatResponse {
@@ -26,6 +28,6 @@ async fn heartbeat(cx: &Context, request: &HeartbeatRequest<'_>) -> Result<(), E
     match group::ask(cx, &request.group_id, heartbeat).await {
         // As in Kafka: the member's session begins anew with the loaded group, and most clients would give theirs up.
         Ok(()) | Err(GroupError::LoadInProgress) => Ok(()),
-        Err(error) => Err((&error).into()),
+        Err(error) => Err(error.code()),
     }
 }

@@ -2,18 +2,20 @@
 
 use std::borrow::Cow;
 
-use crate::broker::authorize::Operation;
-use crate::broker::context::{Body, Context, REQUEST_TIMEOUT_MS};
-use crate::broker::handler::config_resource::{check_access, named};
-use crate::broker::handler::loggers;
-use crate::controller::command::{
+use ottla_controller::command::{
     AlterConfigs, AlterResource, ConfigChange, ConfigOp, LOGGERS, NamedResource,
 };
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::incremental_alter_configs::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, AlterableConfig,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
+
+use crate::ToErrorCode as _;
+use crate::authorize::Operation;
+use crate::context::{Body, Context, REQUEST_TIMEOUT_MS};
+use crate::handler::config_resource::{check_access, named};
+use crate::handler::loggers;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -70,7 +72,7 @@ pub(super) async fn alter(cx: &Context, changes: AlterConfigs) -> Vec<CodeAndTex
             cx.broker.caught_up().await;
             let results = outcome.into_iter().map(|result| match result {
                 Ok(()) => (ErrorCode::None, None),
-                Err(error) => (ErrorCode::from(&error), Some(error.to_string().into())),
+                Err(error) => (error.code(), Some(error.to_string().into())),
             });
             results.collect()
         }

@@ -1,13 +1,14 @@
 //! `InitProducerId`: an id for an idempotent producer out of this broker's block, or the next epoch of a transactional id.
 
+use ottla_coordinator::transaction::request::{self, Answer, Init};
+use ottla_coordinator::transaction::state::Producer;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+
 use super::transaction;
-use crate::broker::authorize::{Operation, Resource, authorize, may_write_any_topic};
-use crate::broker::context::Context;
-use crate::broker::transactions;
-use crate::coordinator::transaction::request::{self, Answer, Init};
-use crate::coordinator::transaction::state::Producer;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+use crate::authorize::{Operation, Resource, authorize, may_write_any_topic};
+use crate::context::Context;
+use crate::transactions;
 
 pub(crate) async fn handle(
     cx: &Context,

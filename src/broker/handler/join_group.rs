@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_coordinator::group::error::GroupError;
+use ottla_coordinator::group::names::{InstanceId, MemberId};
+use ottla_coordinator::group::request::{Join, Joined, Protocol};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::join_group::{
+    JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse, JoinGroupResponseMember,
+};
 use uuid::Uuid;
 
 use super::group;
-use crate::broker::context::Context;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::{InstanceId, MemberId};
-use crate::coordinator::group::request::{Join, Joined, Protocol};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::join_group::{
-    JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse, JoinGroupResponseMember,
-};
+use crate::ToErrorCode as _;
+use crate::context::Context;
 
 /// What a member's id shows of its client's or instance's name; Kafka's clients allow 249 for that of an instance.
 const NAME_BYTES_MAX: usize = 255;
@@ -60,8 +61,8 @@ pub(crate) async fn handle<'r>(
     };
     match group::ask(cx, &request.group_id, join).await {
         Ok(joined) => accepted(joined),
-        Err(error @ GroupError::MemberIdRequired) => refused(cx, new_member, (&error).into()),
-        Err(error) => refused(cx, request.member_id.into_owned(), (&error).into()),
+        Err(error @ GroupError::MemberIdRequired) => refused(cx, new_member, error.code()),
+        Err(error) => refused(cx, request.member_id.into_owned(), error.code()),
     }
 }
 

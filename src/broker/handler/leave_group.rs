@@ -1,13 +1,15 @@
 //! `LeaveGroup`: members leave a classic group; before version 3 one that says so itself.
 
-use super::group;
-use crate::broker::context::Context;
-use crate::coordinator::group::names::{InstanceId, MemberId};
-use crate::coordinator::group::request::{Leave, Leaving};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::leave_group::{
+use ottla_coordinator::group::names::{InstanceId, MemberId};
+use ottla_coordinator::group::request::{Leave, Leaving};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::leave_group::{
     LeaveGroupRequest, LeaveGroupResponse, MemberIdentity, MemberResponse,
 };
+
+use super::group;
+use crate::ToErrorCode as _;
+use crate::context::Context;
 
 /// From here on the request names several members.
 const MEMBERS_SINCE: i16 = 3;
@@ -57,7 +59,7 @@ async fn leave(
         members: leaving.collect(),
     };
     let left = group::ask(cx, group, leave).await;
-    let left = left.map_err(|error| ErrorCode::from(&error))?;
+    let left = left.map_err(|error| error.code())?;
     Ok(left.iter().map(group::code).collect())
 }
 

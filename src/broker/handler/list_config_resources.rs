@@ -1,15 +1,16 @@
 //! `ListConfigResources`: what has configs, by type. Its version 0 lists subscriptions to clients' metrics only.
 
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::Context;
-use crate::broker::handler::config_resource::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
-use crate::broker::partitions::is_shown;
-use crate::controller::command::LOGGERS;
-use crate::metadata::{ConfigResource as Of, MetadataImage};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::list_config_resources::{
+use ottla_controller::command::LOGGERS;
+use ottla_metadata::{ConfigResource as Of, MetadataImage};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::list_config_resources::{
     ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
+
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
+use crate::handler::config_resource::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
+use crate::partitions::is_shown;
 
 /// Every type that can be asked for.
 const TYPES: [i8; 5] = [TOPIC, BROKER, LOGGERS, CLIENT_METRICS, GROUP];

@@ -1,11 +1,12 @@
 //! `ListGroups`: the groups that this broker coordinates.
 
-use crate::broker::authorize::{Operation, Resource, permits};
-use crate::broker::context::Context;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::request::{ListFilter, Listed};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
+use ottla_coordinator::group::error::GroupError;
+use ottla_coordinator::group::request::{ListFilter, Listed};
+use ottla_wire::messages::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
+
+use crate::ToErrorCode as _;
+use crate::authorize::{Operation, Resource, permits};
+use crate::context::Context;
 
 pub(crate) async fn handle(
     cx: &Context,
@@ -37,7 +38,7 @@ pub(crate) async fn handle(
             // A part of the list would pass for all of it.
             Err(error) => {
                 return ListGroupsResponse {
-                    error_code: ErrorCode::from(&error),
+                    error_code: error.code(),
                     ..ListGroupsResponse::default()
                 };
             }

@@ -5,19 +5,20 @@
 
 use std::collections::BTreeSet;
 
+use ottla_replica::view::Led;
 use ottla_storage::time::WallMillis;
 use ottla_storage::{Offset, ReadError, TimestampHit};
-
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::Context;
-use crate::broker::partitions::{self, Named};
-use crate::broker::workers::CORE_WORK;
-use crate::replica::view::Led;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::list_offsets::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,
 };
+
+use crate::ToErrorCode as _;
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
+use crate::partitions::{self, Named};
+use crate::workers::CORE_WORK;
 
 const CONSUMER: i32 = -1;
 const READ_COMMITTED: i8 = 1;
@@ -198,7 +199,7 @@ async fn look_up(
             error = &error as &dyn std::error::Error,
             "could not look up a timestamp"
         );
-        ErrorCode::from(&error)
+        error.code()
     })
 }
 

@@ -1,14 +1,15 @@
 //! `ListPartitionReassignments`: which partitions move to other brokers.
 
-use super::topic_view::raw;
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::Context;
-use crate::metadata::{PartitionImage, PartitionIndex, TopicImage};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::list_partition_reassignments::{
+use ottla_metadata::{PartitionImage, PartitionIndex, TopicImage};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
+
+use super::topic_view::raw;
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(

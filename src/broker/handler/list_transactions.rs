@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
-use crate::broker::authorize::{Operation, Resource, permits};
-use crate::broker::context::Context;
-use crate::coordinator::core::Unserved;
-use crate::coordinator::transaction::request::{Answer, ListFilter, Listed, Request, TxnError};
-use crate::coordinator::transaction::state::State;
-use crate::pattern::Pattern;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::list_transactions::{
+use ottla_config::pattern::Pattern;
+use ottla_coordinator::core::Unserved;
+use ottla_coordinator::transaction::request::{Answer, ListFilter, Listed, Request, TxnError};
+use ottla_coordinator::transaction::state::State;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
 };
+
+use crate::ToErrorCode as _;
+use crate::authorize::{Operation, Resource, permits};
+use crate::context::Context;
 
 /// States that Kafka knows by name and no listed id is ever in.
 const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
@@ -83,7 +85,7 @@ async fn list(
             Ok(other) => unreachable!("an answer to another question: {other:?}"),
             // The metadata are ahead of the coordinator, or behind it: a list without that partition could miss ids.
             Err(Unserved::NotCoordinator) => return Err(ErrorCode::CoordinatorLoadInProgress),
-            Err(why) => return Err(TxnError::from(why).into()),
+            Err(why) => return Err(TxnError::from(why).code()),
         }
     }
     Ok(all)

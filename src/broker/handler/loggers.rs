@@ -2,13 +2,14 @@
 
 use std::borrow::Cow;
 
-use crate::broker::context::Context;
-use crate::config::ConfigSource;
-use crate::config::describe::ConfigEntry;
-use crate::config::key::Kind;
-use crate::controller::command::ConfigOp;
-use crate::telemetry::levels::{self, Level, ROOT};
-use crate::wire::error_code::ErrorCode;
+use ottla_config::ConfigSource;
+use ottla_config::describe::ConfigEntry;
+use ottla_config::key::Kind;
+use ottla_controller::command::ConfigOp;
+use ottla_telemetry::levels::{self, Level, ROOT};
+use ottla_wire::error_code::ErrorCode;
+
+use crate::context::Context;
 
 type Refusal = (ErrorCode, Option<Cow<'static, str>>);
 

@@ -10,29 +10,29 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use tokio::sync::OnceCell;
-
-use crate::broker::authorize::{
-    Operation, Resource, TOPIC_OPERATIONS, allowed_operations, cluster_operations,
-    find_allowed_topic, has_authorizer, permits,
-};
-use crate::broker::context::{Body, Context};
-use crate::broker::handler::create_topics::{create_needed, may_create, with_defaults};
-use crate::broker::handler::topic_view::{is_alive, offline_replicas, raw};
-use crate::broker::partitions::{Named, is_shown};
-use crate::broker::reply::{CloseReason, Reply};
-use crate::clock;
-use crate::controller::decide::check_name;
-use crate::metadata::{
+use ottla_controller::decide::check_name;
+use ottla_metadata::{
     BrokerId, BrokerImage, ImageVersion, MetadataImage, PartitionImage, PartitionIndex, TopicId,
     TopicImage, is_internal,
 };
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::metadata::{
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker,
     MetadataResponsePartition, MetadataResponseTopic,
 };
-use crate::wire::writer::{EncodeError, Writer};
+use ottla_wire::writer::{EncodeError, Writer};
+use tokio::sync::OnceCell;
+
+use crate::authorize::{
+    Operation, Resource, TOPIC_OPERATIONS, allowed_operations, cluster_operations,
+    find_allowed_topic, has_authorizer, permits,
+};
+use crate::context::{Body, Context};
+use crate::handler::create_topics::{create_needed, may_create, with_defaults};
+use crate::handler::topic_view::{is_alive, offline_replicas, raw};
+use crate::partitions::{Named, is_shown};
+use crate::reply::{CloseReason, Reply};
 
 /// Version 0 knows no null list and no empty answer: it means all topics by an empty list.
 const EMPTY_MEANS_NONE_SINCE: i16 = 1;

@@ -5,19 +5,20 @@
 
 use std::time::Duration;
 
-use uuid::Uuid;
-
-use super::group;
-use crate::broker::authorize::{Operation, find_allowed_topic};
-use crate::broker::context::Context;
-use crate::broker::partitions::{self, Named};
-use crate::coordinator::group::request::{CommitOffsets, NewOffset, TopicPartition};
-use crate::metadata::{MetadataImage, TopicImage};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::offset_commit::{
+use ottla_coordinator::group::request::{CommitOffsets, NewOffset, TopicPartition};
+use ottla_metadata::{MetadataImage, TopicImage};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
     OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
+use uuid::Uuid;
+
+use super::group;
+use crate::ToErrorCode as _;
+use crate::authorize::{Operation, find_allowed_topic};
+use crate::context::Context;
+use crate::partitions::{self, Named};
 
 /// From here on an unknown group has an error of its own.
 const UNKNOWN_GROUP_SINCE: i16 = 9;
@@ -146,6 +147,6 @@ async fn commit(
     };
     match group::ask(cx, &request.group_id, commit).await {
         Ok(results) => results.iter().map(group::code).collect(),
-        Err(error) => vec![(&error).into(); count],
+        Err(error) => vec![error.code(); count],
     }
 }

@@ -1,15 +1,17 @@
 //! `OffsetDelete`: forgets how far a group had come in topics that no member reads.
 
-use super::group;
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::Context;
-use crate::broker::partitions::{self, Named};
-use crate::coordinator::group::request::{DeleteOffsets, TopicPartition};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::offset_delete::{
+use ottla_coordinator::group::request::{DeleteOffsets, TopicPartition};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteResponsePartition,
     OffsetDeleteResponseTopic,
 };
+
+use super::group;
+use crate::ToErrorCode as _;
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
+use crate::partitions::{self, Named};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -63,7 +65,7 @@ async fn delete<'r>(
         of,
     };
     let deleted = group::ask(cx, &request.group_id, delete).await;
-    let deleted = deleted.map_err(|error| ErrorCode::from(&error))?;
+    let deleted = deleted.map_err(|error| error.code())?;
     let mut codes = deleted.iter().map(group::code);
     let all = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for partition in all.filter(|partition| partition.error_code == ErrorCode::None) {

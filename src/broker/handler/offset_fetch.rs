@@ -6,21 +6,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use uuid::Uuid;
-
-use super::group;
-use crate::broker::authorize::{Operation, Resource, authorize, permits};
-use crate::broker::context::Context;
-use crate::clock;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::request::{FetchOffsets, FetchedOffset, TopicPartition};
-use crate::metadata::TopicId;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::offset_fetch::{
+use ottla_coordinator::group::error::GroupError;
+use ottla_coordinator::group::request::{FetchOffsets, FetchedOffset, TopicPartition};
+use ottla_metadata::TopicId;
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
+use uuid::Uuid;
+
+use super::group;
+use crate::ToErrorCode as _;
+use crate::authorize::{Operation, Resource, authorize, permits};
+use crate::context::Context;
 
 /// From here on a group has an error of its own; before, each of its partitions.
 const GROUP_ERROR_SINCE: i16 = 2;
@@ -133,7 +134,7 @@ async fn fetch<'r>(
                 ..OffsetFetchResponseGroup::default()
             }
         }
-        Err(error) => refused(asked.group_id, (&error).into()),
+        Err(error) => refused(asked.group_id, error.code()),
     }
 }
 

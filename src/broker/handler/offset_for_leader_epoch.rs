@@ -2,15 +2,15 @@
 //! finds the point up to which it agrees.
 
 use ottla_storage::LeaderEpoch;
-
-use crate::broker::authorize::{Operation, Resource, authorize, permits};
-use crate::broker::context::Context;
-use crate::broker::partitions::{self, Named};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::offset_for_leader_epoch::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
     OffsetForLeaderPartition, OffsetForLeaderTopicResult,
 };
+
+use crate::authorize::{Operation, Resource, authorize, permits};
+use crate::context::Context;
+use crate::partitions::{self, Named};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

@@ -6,7 +6,7 @@
 //! - Each partition is decided for itself; the answer leaves when all are, or at the deadline. A batch that is still in
 //!   front of a log that is not open is dropped then, so that a client that tries again does not have it twice.
 //! - A broker that was stopped for a while appends nothing before it knows that it still leads: see
-//!   [`pauses`](crate::broker::pauses).
+//!   [`pauses`](crate::pauses).
 //! - A request for a log whose disk is behind waits before it is appended, and its connection with it.
 //! - `acks=0` gets no answer, and a failure of any partition closes the connection: nothing else
 //!   would make the client look for the leader again.
@@ -22,32 +22,33 @@ use std::task::Waker;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use ottla_metadata::{MetadataImage, is_internal};
+use ottla_replica::Replica;
+use ottla_replica::request::{
+    Acks, Batch, Done, Produce, Refusal, Request, RequestError, Submission, Writer,
+};
+use ottla_replica::view::View;
 use ottla_storage::Sequence;
 use ottla_storage::log::PrepareError;
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::validate::{Arrival, RejectedRecord, ValidateError};
-
-use crate::broker::authorize::{Operation, Resource, authorize, find_allowed_topic};
-use crate::broker::context::{Body, Context};
-use crate::broker::partitions::{self, Missing, Named};
-use crate::broker::reply::{CloseReason, Reply};
-use crate::broker::transactions::Claim;
-use crate::broker::wait::{Outcome, Wait, outcome_or_timeout};
-use crate::clock;
-use crate::metadata::{MetadataImage, is_internal};
-use crate::replica::Replica;
-use crate::replica::request::{
-    Acks, Batch, Done, Produce, Refusal, Request, RequestError, Submission, Writer,
-};
-use crate::replica::view::View;
-use crate::wire::Uuid;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::produce::{
+use ottla_telemetry::clock;
+use ottla_wire::Uuid;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
     ProduceRequest, ProduceResponse, TopicProduceResponse,
 };
-use crate::wire::reader::DecodeError;
-use crate::wire::records::{Records, range_within};
+use ottla_wire::reader::DecodeError;
+use ottla_wire::records::{Records, range_within};
+
+use crate::ToErrorCode as _;
+use crate::authorize::{Operation, Resource, authorize, find_allowed_topic};
+use crate::context::{Body, Context};
+use crate::partitions::{self, Missing, Named};
+use crate::reply::{CloseReason, Reply};
+use crate::transactions::Claim;
+use crate::wait::{Outcome, Wait, outcome_or_timeout};
 use checks::{Checks, ToCheck};
 
 /// A log that is being opened or made is waited for at least so long, however short the client's time is: that is about
@@ -484,7 +485,7 @@ fn failed(index: i32, error: &RequestError) -> PartitionProduceResponse<'static>
         )) => records.iter().map(record_error).collect(),
         _ => Vec::new(),
     };
-    let error_code = ErrorCode::from(error);
+    let error_code = error.code();
     if error_code == ErrorCode::UnknownServerError {
         tracing::error!(
             error = error as &dyn std::error::Error,
@@ -516,7 +517,7 @@ fn current_leader(
     let topic = plan
         .topics
         .get(part.topic)
-        .map(|topic| crate::metadata::TopicId::new(topic.id));
+        .map(|topic| ottla_metadata::TopicId::new(topic.id));
     let hint = topic.and_then(|topic| partitions::leader_hint(image, topic, part.partition));
     let Some((leader, leader_epoch)) = hint else {
         return LeaderIdAndEpoch::default();

@@ -1,12 +1,12 @@
 //! `PushTelemetry`: a client's metrics.
 
 use ottla_storage::batch::Compression;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::push_telemetry::{PushTelemetryRequest, PushTelemetryResponse};
 
-use crate::broker::client_metrics::Push;
-use crate::broker::context::Context;
-use crate::broker::handler::telemetry::client;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::push_telemetry::{PushTelemetryRequest, PushTelemetryResponse};
+use crate::client_metrics::Push;
+use crate::context::Context;
+use crate::handler::telemetry::client;
 
 /// Kafka reserves the ids 0 and 1.
 const RESERVED_ID_MAX: u128 = 1;

@@ -1,8 +1,9 @@
 //! `SaslAuthenticate` where no login is under way. `net` answers those that belong to one.
 
-use crate::broker::context::Context;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+
+use crate::context::Context;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(

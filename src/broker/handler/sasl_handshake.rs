@@ -1,8 +1,9 @@
 //! `SaslHandshake` where no login is due: on a listener without SASL, or after the login. `net` answers those that begin one.
 
-use crate::broker::context::Context;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+
+use crate::context::Context;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(

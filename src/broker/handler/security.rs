@@ -2,13 +2,14 @@
 
 use std::borrow::Cow;
 
-use crate::broker::admin::NoAnswer;
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::{Context, REQUEST_TIMEOUT_MS};
-use crate::controller::ControllerError;
-use crate::controller::command::SecurityError;
-use crate::security::access::is_enforced;
-use crate::wire::error_code::ErrorCode;
+use ottla_controller::ControllerError;
+use ottla_controller::command::SecurityError;
+use ottla_security::access::is_enforced;
+use ottla_wire::error_code::ErrorCode;
+
+use crate::admin::NoAnswer;
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::{Context, REQUEST_TIMEOUT_MS};
 
 /// An error as these responses have it.
 #[derive(Clone, Debug, PartialEq, Eq)]

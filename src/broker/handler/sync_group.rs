@@ -1,14 +1,15 @@
 //! `SyncGroup`: the leader of a generation brings everybody's assignment, and the others wait for theirs.
 
 use bytes::Bytes;
+use ottla_coordinator::group::error::GroupError;
+use ottla_coordinator::group::names::MemberId;
+use ottla_coordinator::group::request::{Sync, Synced};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 use super::group;
-use crate::broker::context::Context;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::MemberId;
-use crate::coordinator::group::request::{Sync, Synced};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
+use crate::ToErrorCode as _;
+use crate::context::Context;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -48,6 +49,6 @@ async fn sync(cx: &Context, request: &SyncGroupRequest<'_>) -> Result<Synced, Er
     synced.map_err(|error| match error {
         // Java's consumers end at that code here; told this they join again.
         GroupError::LoadInProgress => ErrorCode::RebalanceInProgress,
-        error => (&error).into(),
+        error => error.code(),
     })
 }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_security::shortened;
+use ottla_wire::error_code::ErrorCode;
 use uuid::Uuid;
 
-use crate::broker::client_metrics::{Client, Refusal};
-use crate::broker::context::Context;
-use crate::security::shortened;
-use crate::wire::error_code::ErrorCode;
+use crate::client_metrics::{Client, Refusal};
+use crate::context::Context;
 
 /// What Kafka takes for the software of a client that has not named it.
 const UNKNOWN: &str = "unknown";

@@ -15,29 +15,27 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_jepsen::disk::SimDisk;
+use ottla_config::{NodeConfig, Sources};
+use ottla_controller::command::{BrokerState, ChangeBroker};
+use ottla_controller::testing;
+use ottla_controller::{QuorumView, Settings};
+use ottla_metadata::{BrokerId, Publisher};
 use ottla_raft::{LogIndex, Member, Metrics, NodeId, Peer, Term};
+use ottla_replica::replicas::Outbound;
+use ottla_replica::{ReplicaMap, Replicas, worker};
+use ottla_security::Security;
+use ottla_security::principal::ANONYMOUS;
+use ottla_sim_disk::SimDisk;
+use ottla_wire::error_code::ErrorCode;
 use tokio::task::LocalSet;
 
 use super::*;
-use crate::broker::admin::Admin;
-use crate::broker::context::ConnectionContext;
-use crate::broker::controller_channel::{
-    Carried, Carry, CarryClass, CarryError, ControllerChannel,
-};
-use crate::broker::controller_service::ControllerService;
-use crate::broker::core::Core;
-use crate::broker::{Broker, apply};
-use crate::config::{NodeConfig, Sources};
-use crate::controller::command::{BrokerState, ChangeBroker};
-use crate::controller::driver::fake;
-use crate::controller::{QuorumView, Settings};
-use crate::metadata::{BrokerId, Publisher};
-use crate::replica::replicas::Outbound;
-use crate::replica::{ReplicaMap, Replicas, worker};
-use crate::security::Security;
-use crate::security::principal::ANONYMOUS;
-use crate::wire::error_code::ErrorCode;
+use crate::admin::Admin;
+use crate::context::ConnectionContext;
+use crate::controller_channel::{Carried, Carry, CarryClass, CarryError, ControllerChannel};
+use crate::controller_service::ControllerService;
+use crate::core::Core;
+use crate::{Broker, apply};
 
 const CLUSTER_ID: &str = "a-cluster-of-one";
 
@@ -85,7 +83,7 @@ pub(super) struct World {
     disk: SimDisk,
     pub(super) broker: Arc<Broker>,
     core: Rc<Core>,
-    fake: Rc<fake::Fake>,
+    fake: Rc<testing::Fake>,
 }
 
 pub(super) fn with_world<F: Future<Output = ()>>(
@@ -107,16 +105,16 @@ pub(super) fn with_world<F: Future<Output = ()>>(
         .unwrap();
     LocalSet::new().block_on(&runtime, async {
         let publisher = Publisher::default();
-        let (controller, fake, _driver) = fake::spawn(publisher.clone(), Settings::new(&config));
+        let (controller, fake, _driver) = testing::spawn(publisher.clone(), Settings::new(&config));
         let map = Arc::new(ReplicaMap::default());
         let disk = SimDisk::new();
         let numbers = 0..config.storage.dirs.len();
         let dirs: Vec<_> = numbers
             .map(|number| data::directory(&disk, number, map.clone()))
             .collect();
-        let mut registration = crate::controller::decide::tests::registration(1);
+        let mut registration = testing::registration(1);
         registration.directories = dirs.iter().map(|dir| dir.id()).collect();
-        fake::join(&controller, registration).await;
+        testing::join(&controller, registration).await;
         let quorum = Arc::new(FixedQuorum);
         let service = ControllerService::new(
             id(1),
@@ -133,9 +131,9 @@ pub(super) fn with_world<F: Future<Output = ()>>(
         }
         let settings = (config.storage.clone(), config.replica.lag_max);
         let outbound = Outbound {
-            clock: Arc::new(crate::clock::SystemClock),
-            isr_proposals: crate::replica::isr_change::queue().0,
-            fetch_orders: crate::replica::following::queue().0,
+            clock: Arc::new(ottla_telemetry::clock::SystemClock),
+            isr_proposals: ottla_replica::isr_change::queue().0,
+            fetch_orders: ottla_replica::following::queue().0,
             work: worker::start().unwrap(),
             counters: Arc::default(),
         };
@@ -150,7 +148,7 @@ pub(super) fn with_world<F: Future<Output = ()>>(
         ));
         broker.coordinators.start().unwrap();
         broker.transactions.start().unwrap();
-        tokio::task::spawn_local(crate::broker::transactions::send_markers(broker.clone()));
+        tokio::task::spawn_local(crate::transactions::send_markers(broker.clone()));
         tokio::task::spawn_local(apply::run(broker.clone(), publisher.subscribe()));
         test(World {
             disk,
@@ -190,7 +188,7 @@ impl World {
     }
 
     pub(super) async fn create(&self, name: &str, partitions: i32) {
-        let mut command = crate::controller::command::CreateTopics::with_defaults(name);
+        let mut command = ottla_controller::command::CreateTopics::with_defaults(name);
         command.topics[0].partitions = partitions;
         let created = self.broker.admin.controller.create_topics(command).await;
         created.unwrap()[0].as_ref().unwrap();
@@ -217,11 +215,11 @@ impl World {
 /// An answer must encode in the version it was asked in.
 macro_rules! answered {
     ($world:expr, $api:ident, $version:expr, $handle:path, $request:expr) => {{
-        let cx = $world.context(crate::wire::api::ApiKey::$api, $version);
+        let cx = $world.context(ottla_wire::api::ApiKey::$api, $version);
         let response = $handle(&cx, $request).await;
         let reply = cx.respond(|writer| response.encode(writer, $version));
         assert!(
-            matches!(reply, crate::broker::reply::Reply::Ready(_)),
+            matches!(reply, crate::reply::Reply::Ready(_)),
             "version {}",
             $version
         );
@@ -232,8 +230,8 @@ use answered;
 
 #[test]
 fn api_versions_sends_a_client_of_another_node_away() {
-    use crate::metadata::record::FEATURE_MAX;
-    use crate::wire::messages::api_versions::ApiVersionsRequest;
+    use ottla_metadata::record::FEATURE_MAX;
+    use ottla_wire::messages::api_versions::ApiVersionsRequest;
     with_world(&[], |world| async move {
         let request = |cluster_id: Option<&'static str>, node_id| ApiVersionsRequest {
             client_software_name: "test".into(),
@@ -261,7 +259,7 @@ fn api_versions_sends_a_client_of_another_node_away() {
 
 #[test]
 fn producer_ids_are_unique_across_blocks() {
-    use crate::wire::messages::init_producer_id::InitProducerIdRequest;
+    use ottla_wire::messages::init_producer_id::InitProducerIdRequest;
     with_world(&[], |world| async move {
         let mut seen = std::collections::BTreeSet::new();
         for n in 0..2_500 {
@@ -309,7 +307,7 @@ fn producer_ids_are_unique_across_blocks() {
 /// are advertised all the same; the others are as low as Kafka's.
 #[test]
 fn old_clients_find_the_versions_that_they_look_for() {
-    use crate::wire::messages::api_versions::ApiVersionsRequest;
+    use ottla_wire::messages::api_versions::ApiVersionsRequest;
     with_world(&[], |world| async move {
         let request = ApiVersionsRequest::default();
         let response = answered!(world, ApiVersions, 0, api_versions::handle, request);

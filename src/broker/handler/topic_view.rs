@@ -1,7 +1,8 @@
 //! A topic as clients see it: which of its replicas are offline.
 
-use crate::broker::partitions::is_shown;
-use crate::metadata::{BrokerId, MetadataImage, PartitionImage};
+use ottla_metadata::{BrokerId, MetadataImage, PartitionImage};
+
+use crate::partitions::is_shown;
 
 /// Ids as the wire has them.
 pub(crate) fn raw(ids: &[BrokerId]) -> Vec<i32> {

@@ -1,10 +1,12 @@
 //! What the handlers of transactions share.
 
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::Context;
-use crate::coordinator::transaction::request::TxnError;
-use crate::wire::api::ApiKey;
-use crate::wire::error_code::ErrorCode;
+use ottla_coordinator::transaction::request::TxnError;
+use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
+
+use crate::ToErrorCode as _;
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
 
 /// Whether the client may do that to the transactional id.
 pub(super) fn check(cx: &Context, operation: Operation, id: &str) -> Result<(), ErrorCode> {
@@ -24,6 +26,6 @@ pub(super) fn code(cx: &Context, error: TxnError) -> ErrorCode {
     };
     match error {
         TxnError::Fenced if cx.version < fenced_since => ErrorCode::InvalidProducerEpoch,
-        error => error.into(),
+        error => error.code(),
     }
 }

@@ -3,23 +3,24 @@
 //! The group's partition of `__consumer_offsets` is verified like any other that a transaction writes to. A producer that names
 //! its consumer's member and generation is fenced when the group has gone on without it (KIP-447).
 
+use ottla_coordinator::core::TopicPartition;
+use ottla_coordinator::group::request::{CommitOffsets, InTransaction, NewOffset};
+use ottla_metadata::GROUP_TOPIC;
+use ottla_replica::view::View;
 use ottla_storage::producer_state::{TxnContext, TxnVersion};
 use ottla_storage::{ProducerEpoch, ProducerId};
-
-use super::{group, offset_commit, transaction};
-use crate::broker::authorize::{Operation, find_allowed_topic};
-use crate::broker::context::Context;
-use crate::broker::partitions::{Named, find_leader_now};
-use crate::broker::transactions::{Claim, Unverified, begin_verification, confirm};
-use crate::coordinator::core::TopicPartition;
-use crate::coordinator::group::request::{CommitOffsets, InTransaction, NewOffset};
-use crate::metadata::GROUP_TOPIC;
-use crate::replica::view::View;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::txn_offset_commit::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
     TxnOffsetCommitResponseTopic,
 };
+
+use super::{group, offset_commit, transaction};
+use crate::ToErrorCode as _;
+use crate::authorize::{Operation, find_allowed_topic};
+use crate::context::Context;
+use crate::partitions::{Named, find_leader_now};
+use crate::transactions::{Claim, Unverified, begin_verification, confirm};
 
 /// From here on producers survive `COORDINATOR_LOAD_IN_PROGRESS` (KAFKA-7296).
 const LOADING_SINCE: i16 = 2;
@@ -130,7 +131,7 @@ async fn commit(
         }),
     };
     let results = group::ask(cx, &request.group_id, commit).await;
-    let results = results.map_err(|error| ErrorCode::from(&error))?;
+    let results = results.map_err(|error| error.code())?;
     Ok(results.iter().map(group::code).collect())
 }
 

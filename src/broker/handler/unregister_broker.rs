@@ -1,11 +1,13 @@
 //! `UnregisterBroker`: the cluster forgets a broker that is gone for good.
 
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::{Context, REQUEST_TIMEOUT_MS};
-use crate::controller::command::{BrokerState, ChangeBroker};
-use crate::metadata::BrokerId;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use ottla_controller::command::{BrokerState, ChangeBroker};
+use ottla_metadata::BrokerId;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+
+use crate::ToErrorCode as _;
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::{Context, REQUEST_TIMEOUT_MS};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -37,7 +39,7 @@ pub(crate) async fn handle<'r>(
                 ..UnregisterBrokerResponse::default()
             }
         }
-        Ok(Err(error)) => refused(ErrorCode::from(&error), Some(error.to_string())),
+        Ok(Err(error)) => refused(error.code(), Some(error.to_string())),
         Err(error) => refused(error.code, Some(error.message)),
     }
 }

@@ -1,13 +1,14 @@
 //! `UpdateFeatures`: the level that the cluster works at.
 
-use crate::broker::authorize::{Operation, Resource, authorize};
-use crate::broker::context::{Body, Context};
-use crate::controller::command::{FeatureChange, FeatureError, FeatureUpdate, UpdateFeatures};
-use crate::controller::decide::update_features;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::update_features::{
+use ottla_controller::command::{FeatureChange, FeatureError, FeatureUpdate, UpdateFeatures};
+use ottla_controller::decide::update_features;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::update_features::{
     FeatureUpdateKey, UpdatableFeatureResult, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
+
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::{Body, Context};
 
 /// The version from which on an answer has no result of each feature.
 const ONE_RESULT_SINCE: i16 = 2;

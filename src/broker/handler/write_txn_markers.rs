@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_coordinator::core::{TopicPartition, by_topic};
 use ottla_storage::batch::EndTxnMarker;
 use ottla_storage::producer_state::{MarkerAppend, TxnVersion};
 use ottla_storage::{ProducerEpoch, ProducerId};
-
-use crate::broker::authorize::{Operation, Resource, authorize, permits};
-use crate::broker::context::Context;
-use crate::broker::transactions::write_markers;
-use crate::coordinator::core::{TopicPartition, by_topic};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::write_txn_markers::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
     WritableTxnMarkerTopicResult, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
+
+use crate::authorize::{Operation, Resource, authorize, permits};
+use crate::context::Context;
+use crate::transactions::write_markers;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

@@ -5,29 +5,29 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_controller::command::RegisterBroker;
+use ottla_metadata::BrokerEpoch;
+use ottla_metadata::image::Assignments;
+use ottla_metadata::record::FEATURE;
 use ottla_storage::DirectoryId;
 use ottla_storage::log_dir::LogDir;
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::ControllerRequest;
+use ottla_wire::messages::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use ottla_wire::messages::broker_registration::{
+    BrokerRegistrationRequest, BrokerRegistrationResponse, Feature, Listener,
+};
+use ottla_wire::reader::Reader;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::{Effect, Event, Life, Standing, State};
-use crate::broker::Broker;
-use crate::broker::controller_channel::{ControllerChannel, Unanswered};
-use crate::broker::partitions;
-use crate::broker::vouch::Watchman;
-use crate::clock;
-use crate::controller::command::RegisterBroker;
-use crate::metadata::BrokerEpoch;
-use crate::metadata::image::Assignments;
-use crate::metadata::record::FEATURE;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::ControllerRequest;
-use crate::wire::messages::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
-use crate::wire::messages::broker_registration::{
-    BrokerRegistrationRequest, BrokerRegistrationResponse, Feature, Listener,
-};
-use crate::wire::reader::Reader;
+use crate::Broker;
+use crate::controller_channel::{ControllerChannel, Unanswered};
+use crate::partitions;
+use crate::vouch::Watchman;
 
 /// How long a call looks for the controller and waits for it.
 const CALL_WITHIN: Duration = Duration::from_secs(5);

@@ -8,20 +8,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use ottla_coordinator::core::TopicPartition;
+use ottla_coordinator::group::error::GroupError;
+use ottla_coordinator::{Pending, batch};
+use ottla_metadata::{GROUP_TOPIC, PartitionIndex};
+use ottla_replica::Replica;
+use ottla_replica::request::{Acks, AskedBy, Batch, Produce, Request, Submission, Writer};
 use ottla_storage::producer_state::MarkerAppend;
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
 
-use crate::broker::Broker;
-use crate::broker::partitions::{Named, find_leader_now};
-use crate::broker::wait::{Wait, outcome_or_timeout};
-use crate::clock;
-use crate::coordinator::core::TopicPartition;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::{Pending, batch};
-use crate::metadata::{GROUP_TOPIC, PartitionIndex};
-use crate::replica::Replica;
-use crate::replica::request::{Acks, AskedBy, Batch, Produce, Request, Submission, Writer};
-use crate::wire::error_code::ErrorCode;
+use crate::Broker;
+use crate::ToErrorCode as _;
+use crate::partitions::{Named, find_leader_now};
+use crate::wait::{Wait, outcome_or_timeout};
 
 /// How long a marker may take to be committed. Whoever sent it sends it again.
 const COMMIT_WITHIN: Duration = Duration::from_secs(5);
@@ -73,12 +74,11 @@ pub(crate) async fn write_markers(
                 if is_late {
                     replica.tick();
                 }
-                outcome_or_timeout(outcome)
-                    .map_or_else(|error| (&error).into(), |_| ErrorCode::None)
+                outcome_or_timeout(outcome).map_or_else(|error| error.code(), |_| ErrorCode::None)
             }
             Begun::WithGroups(pending) => match pending.answer().await {
                 Ok(()) => ErrorCode::None,
-                Err(GroupError::Producer(error)) => (&error).into(),
+                Err(GroupError::Producer(error)) => error.code(),
                 // Who sends markers knows no coordinators' codes, and tries again after this one.
                 Err(_) => ErrorCode::NotLeaderOrFollower,
             },

@@ -8,22 +8,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_coordinator::core::{TopicPartition, by_topic};
+use ottla_coordinator::{Job, TransactionMachine};
+use ottla_metadata::{BrokerId, MetadataImage};
 use ottla_storage::batch::EndTxnMarker;
 use ottla_storage::producer_state::{MarkerAppend, TxnVersion};
 use ottla_storage::{ProducerEpoch, ProducerId};
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
 use tokio::task::JoinSet;
 
 use super::write_markers;
-use crate::broker::Broker;
-use crate::broker::partitions::{Named, find_partition, find_topic};
-use crate::clock;
-use crate::coordinator::core::{TopicPartition, by_topic};
-use crate::coordinator::{Job, TransactionMachine};
-use crate::metadata::{BrokerId, MetadataImage};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::write_txn_markers::{
-    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
-};
+use crate::Broker;
+use crate::partitions::{Named, find_partition, find_topic};
 
 /// The first and the longest pause before markers are sent again.
 const PAUSE_MIN: Duration = Duration::from_millis(5);

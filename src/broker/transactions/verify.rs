@@ -6,23 +6,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_coordinator::core::{TopicPartition, by_topic};
+use ottla_coordinator::transaction::request::{Answer, Operation, Partitions};
+use ottla_coordinator::transaction::state::Producer;
+use ottla_metadata::{BrokerId, MetadataImage};
+use ottla_replica::Replica;
 use ottla_storage::producer_state::{TxnContext, TxnVersion};
 use ottla_storage::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-
-use super::{are_enabled, ask};
-use crate::broker::Broker;
-use crate::broker::context::Context;
-use crate::broker::partitions::open_view;
-use crate::coordinator::core::{TopicPartition, by_topic};
-use crate::coordinator::transaction::request::{Answer, Operation, Partitions};
-use crate::coordinator::transaction::state::Producer;
-use crate::metadata::{BrokerId, MetadataImage};
-use crate::replica::Replica;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::add_partitions_to_txn::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
     AddPartitionsToTxnTransaction,
 };
+
+use super::{are_enabled, ask};
+use crate::Broker;
+use crate::ToErrorCode as _;
+use crate::context::Context;
+use crate::partitions::open_view;
 
 /// How often a coordinator is asked that still writes markers. It holds each question for a tenth of a second, while franz-go
 /// sleeps for five seconds after a refusal.
@@ -144,7 +145,7 @@ async fn ask_coordinator(
                     .collect();
             }
             Ok(_) => ErrorCode::None,
-            Err(error) => error.into(),
+            Err(error) => error.code(),
         },
         Some(coordinator) => {
             let is_right =

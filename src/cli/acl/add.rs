@@ -1,19 +1,19 @@
 //! `ottla acl add`. An ACL that exists is fine.
 
 use anyhow::{Context as _, Result};
+use ottla_client::told;
+use ottla_wire::messages::create_acls::{AclCreation, CreateAclsRequest};
 
 use super::Acls;
 use super::selection::Selection;
-use crate::cli::Reporting;
-use crate::cli::client::told;
-use crate::cli::output::print;
-use crate::wire::messages::create_acls::{AclCreation, CreateAclsRequest};
+use crate::Reporting;
+use crate::output::print;
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     #[command(flatten)]
     selection: Selection,
-    /// Show the ACLs, and add none
+    /// Show the ACLs that would be added, without adding them
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

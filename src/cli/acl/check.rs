@@ -4,35 +4,36 @@ use std::io::{self, Write};
 use std::net::{IpAddr, Ipv4Addr};
 
 use anyhow::Result;
+use ottla_config::security::AuthorizerConfig;
+use ottla_metadata::acl::{Operation, ResourceType, WILDCARD};
+use ottla_metadata::image::AclsImage;
+use ottla_security::access::AccessStatus;
+use ottla_security::authorizer::{Authorizer, Caller, Resource, Verdict};
+use ottla_security::principal::EVERYBODY;
 use serde::Serialize;
 
 use super::{Row, all, words};
-use crate::cli::output::{Report, print, printable};
-use crate::cli::{Reporting, access, say};
-use crate::config::security::AuthorizerConfig;
-use crate::metadata::acl::{Operation, ResourceType, WILDCARD};
-use crate::metadata::image::AclsImage;
-use crate::security::access::AccessStatus;
-use crate::security::authorizer::{Authorizer, Caller, Resource, Verdict};
-use crate::security::principal::EVERYBODY;
+use crate::output::{Report, print, printable};
+use crate::{Reporting, access, say};
 
 /// The answer is no; its line has been printed.
 #[derive(Debug, thiserror::Error)]
 #[error("denied")]
-pub(in crate::cli) struct Denied;
+pub(crate) struct Denied;
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// Who asks: NAME or User:NAME
+pub(crate) struct Options {
+    /// The user to check: NAME or User:NAME
     #[arg(value_name = "USER", value_parser = words::principal)]
     principal: String,
-    /// read, write, create, delete, alter, describe, describe-configs, alter-configs, ...
+    /// The operation: read, write, create, delete, alter, describe, describe-configs,
+    /// alter-configs, ...
     #[arg(value_parser = operation)]
     operation: Operation,
-    /// topic:NAME, group:NAME, transactional-id:NAME or cluster
+    /// The resource: topic:NAME, group:NAME, transactional-id:NAME or cluster
     #[arg(value_parser = target)]
     resource: Target,
-    /// The client's address [default: one that no ACL names]
+    /// The client's address [default: an address that appears in no ACL]
     #[arg(long, value_name = "ADDRESS")]
     host: Option<IpAddr>,
     #[command(flatten)]

@@ -1,13 +1,13 @@
 //! `ottla acl list`.
 
 use anyhow::Result;
+use ottla_client::Client;
+use ottla_metadata::acl::Acl;
 
 use super::selection::{Reach, Selection};
 use super::{Acls, all, words};
-use crate::cli::Reporting;
-use crate::cli::client::Client;
-use crate::cli::output::print;
-use crate::metadata::acl::Acl;
+use crate::Reporting;
+use crate::output::print;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Filter {
@@ -19,7 +19,7 @@ pub(super) struct Filter {
 }
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     #[command(flatten)]
     filter: Filter,
     #[command(flatten)]

@@ -1,27 +1,27 @@
 //! `ottla acl remove`. Exactly the ACLs that were shown go, not one that somebody adds meanwhile.
 
 use anyhow::{Context as _, Result, bail};
+use ottla_client::{Client, told};
+use ottla_metadata::acl::Acl;
+use ottla_wire::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
 
 use super::Acls;
 use super::list::Filter;
 use super::selection::Reach;
-use crate::cli::client::{Client, told};
-use crate::cli::output::{Report as _, print};
-use crate::cli::{Reporting, confirm};
-use crate::metadata::acl::Acl;
-use crate::wire::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
+use crate::output::{Report as _, print};
+use crate::{Reporting, confirm};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     #[command(flatten)]
     filter: Filter,
-    /// It is fine if no ACL matches
+    /// Do not fail if no ACL matches
     #[arg(long)]
     if_exists: bool,
-    /// Show the ACLs, and remove none
+    /// Show the ACLs that would be removed, without removing them
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]

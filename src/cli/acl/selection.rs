@@ -5,12 +5,12 @@ use std::net::IpAddr;
 
 use anyhow::{Result, bail};
 use ipnet::IpNet;
-
-use super::words;
-use crate::metadata::acl::{
+use ottla_metadata::acl::{
     Acl, AclFilter, CLUSTER_NAME, Operation, PatternFilter, PatternType, Permission, ResourceType,
     WILDCARD,
 };
+
+use super::words;
 
 /// What the ACLs of one command may take in memory: flags multiply. It is enough for 100 000 of them.
 const SIZE_MAX: usize = 16 << 20;
@@ -18,22 +18,24 @@ const SIZE_MAX: usize = 16 << 20;
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct Selection {
-    /// Who is allowed: NAME, User:NAME, or * for everybody (repeatable)
+    /// The user to allow: NAME, User:NAME, or * for all users (repeatable)
     #[arg(long, alias = "allow-principal", value_name = "USER", value_parser = words::principal)]
     allow: Vec<String>,
-    /// Who is denied, whatever allows them (repeatable)
+    /// The user to deny; a deny overrides any allow (repeatable)
     #[arg(long, alias = "deny-principal", value_name = "USER", value_parser = words::principal)]
     deny: Vec<String>,
-    /// From this client address or CIDR range only (repeatable)
+    /// The client address or CIDR range that the ACL applies to (repeatable)
     #[arg(long, value_name = "ADDRESS")]
     host: Vec<String>,
-    /// read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action, idempotent-write, all
+    /// The operations: read, write, create, delete, alter, describe, describe-configs,
+    /// alter-configs, cluster-action, idempotent-write, all
     #[arg(long, value_name = "OPERATION,...", value_delimiter = ',', value_parser = words::operation)]
     operation: Vec<Operation>,
-    /// What a producer needs: write, describe and create on --topic; write and describe on --transactional-id
+    /// Short for a producer's operations: write, describe and create on --topic; write and describe
+    /// on --transactional-id
     #[arg(long, requires = "topic", conflicts_with_all = ["operation", "deny", "cluster"])]
     producer: bool,
-    /// What a consumer needs: read and describe on --topic, read on --group
+    /// Short for a consumer's operations: read and describe on --topic; read on --group
     #[arg(long, requires_all = ["topic", "group"], conflicts_with_all = ["operation", "deny", "cluster"])]
     consumer: bool,
     /// A topic, or * for all (repeatable)
@@ -45,10 +47,10 @@ pub(super) struct Selection {
     /// A transactional id, or * for all (repeatable)
     #[arg(long, value_name = "NAME")]
     transactional_id: Vec<String>,
-    /// The cluster itself
+    /// The cluster resource
     #[arg(long)]
     cluster: bool,
-    /// The names are prefixes
+    /// Treat the resource names as prefixes
     #[arg(long)]
     prefixed: bool,
 }

@@ -1,10 +1,10 @@
 //! Principals, operations and resources as people write them.
 
 use anyhow::{Result, bail};
+use ottla_metadata::acl::{Operation, ResourceType};
+use ottla_security::principal;
 
-use crate::cli::output::joined;
-use crate::metadata::acl::{Operation, ResourceType};
-use crate::security::principal;
+use crate::output::joined;
 
 /// `alice` is `User:alice`. Another type, such as `Group:staff`, is kept.
 pub(super) fn principal(text: &str) -> Result<String, &'static str> {

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use ottla_storage::batch::NewRecord;
+use ottla_telemetry::clock;
 use tokio::task::JoinHandle;
 
 use super::meter::Meter;
 use super::pace::Pace;
 use super::payload::Payloads;
-use crate::cli::produce::{Sender, Source};
-use crate::clock;
+use crate::produce::{Sender, Source};
 
 /// Bytes that are generated before answers get a turn, and what a record counts for beside its value.
 const TURN_BYTES: usize = 256 << 10;

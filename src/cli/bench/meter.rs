@@ -11,10 +11,10 @@ use std::time::Duration;
 use anyhow::Result;
 use hdrhistogram::Histogram;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use ottla_telemetry::clock;
 use serde::Serialize;
 
-use crate::cli::output::{Report, Table, optional};
-use crate::clock;
+use crate::output::{Report, Table, optional};
 
 /// Longer latencies count as this one: an hour, in microseconds.
 const LATENCY_MAX: u64 = 3_600_000_000;

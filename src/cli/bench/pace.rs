@@ -1,4 +1,4 @@
-//! When each record of a benchmark is due. Times are those of [`crate::clock::uptime`].
+//! When each record of a benchmark is due. Times are those of [`ottla_telemetry::clock::uptime`].
 
 use std::num::NonZeroU64;
 use std::time::Duration;

@@ -13,9 +13,9 @@ const WORDS: [&str; 8] = [
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(super) enum Content {
-    /// Words and numbers, which compress as JSON does
+    /// Words and numbers, which compress about as well as JSON
     Text,
-    /// Bytes that do not compress
+    /// Random bytes, which do not compress
     Random,
 }
 

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
+use ottla_client::{Client, Cluster};
+use ottla_metadata::image::ASSIGNMENTS;
 
-use crate::cli::client::{Client, Cluster};
-use crate::cli::configs::{self, Change, Kind};
-use crate::metadata::image::ASSIGNMENTS;
+use crate::configs::{self, Change, Kind};
 
 /// The brokers that are not given everything, with what they are given.
-pub(in crate::cli) async fn of_all(
+pub(crate) async fn of_all(
     client: &mut Client,
     cluster: &Cluster,
 ) -> Result<BTreeMap<i32, String>> {
@@ -26,10 +26,7 @@ pub(in crate::cli) async fn of_all(
 }
 
 /// The brokers that are being decommissioned.
-pub(in crate::cli) async fn leaving(
-    client: &mut Client,
-    cluster: &Cluster,
-) -> Result<BTreeSet<i32>> {
+pub(crate) async fn leaving(client: &mut Client, cluster: &Cluster) -> Result<BTreeSet<i32>> {
     let all = of_all(client, cluster).await?.into_iter();
     Ok(all
         .filter(|(_, given)| given == "none")

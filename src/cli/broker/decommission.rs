@@ -6,31 +6,33 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_client::Client;
 use tokio::time::sleep;
 
 use super::assignments;
-use crate::cli::client::Client;
-use crate::cli::reassign::{plan_without, progress, throttle_topics, unthrottle};
-use crate::cli::{Connect, confirm, say, value};
+use crate::reassign::{plan_without, progress, throttle_topics, unthrottle};
+use crate::{Connect, confirm, say, value};
 
 /// Between two looks at how far it is.
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// The broker's id
     #[arg(value_name = "ID")]
     broker: i32,
-    /// Do not ask for a confirmation
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
-    /// What each broker may send and fetch for moves in a second, such as 50MiB; replicas in sync are not held back
+    /// Limit the reassignment traffic that each broker sends and fetches, in bytes per second, such
+    /// as 50MiB; in-sync replicas are not throttled
     #[arg(long, value_name = "SIZE", value_parser = value::rate)]
     throttle: Option<u64>,
-    /// Wait until the broker has left, and take the throttle away then; ended before, the moves go on
+    /// Wait until the broker has left, then remove the throttle; the reassignments continue if you
+    /// interrupt the command
     #[arg(long)]
     wait: bool,
-    /// Begin also if the other brokers seem to lack room
+    /// Start even if the other brokers appear to have too little disk space
     #[arg(long)]
     force: bool,
     #[command(flatten)]

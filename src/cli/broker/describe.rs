@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_client::{Client, Topics};
 use serde::Serialize;
 
 use super::assignments;
-use crate::cli::Reporting;
-use crate::cli::client::{Client, Topics};
-use crate::cli::log_dirs;
-use crate::cli::output::{Report, Table, optional, print};
-use crate::cli::value::cell_bytes;
+use crate::Reporting;
+use crate::log_dirs;
+use crate::output::{Report, Table, optional, print};
+use crate::value::cell_bytes;
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// The broker's id
     #[arg(value_name = "ID")]
     broker: i32,

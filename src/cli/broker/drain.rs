@@ -4,19 +4,19 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_client::{Metadata, Partition, Topics};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::assignments;
-use crate::cli::client::{Metadata, Partition, Topics};
-use crate::cli::output::{Report, Table, joined, print};
-use crate::cli::{Reporting, say};
+use crate::output::{Report, Table, joined, print};
+use crate::{Reporting, say};
 
 /// Between two looks at who leads.
 const PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// The brokers' ids
     #[arg(required = true, value_name = "ID")]
     brokers: Vec<i32>,
@@ -25,7 +25,7 @@ pub(in crate::cli) struct Options {
 }
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Back {
+pub(crate) struct Back {
     /// The brokers' ids
     #[arg(required = true, value_name = "ID")]
     brokers: Vec<i32>,

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_client::{Cluster, Metadata, Partition, Topics};
 use serde::Serialize;
 
 use super::assignments;
-use crate::cli::Reporting;
-use crate::cli::client::{Cluster, Metadata, Partition, Topics};
-use crate::cli::output::{Report, Table, optional, print};
+use crate::Reporting;
+use crate::output::{Report, Table, optional, print};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     #[command(flatten)]
     reporting: Reporting,
 }

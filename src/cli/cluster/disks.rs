@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ottla_client::Client;
+use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
-use crate::cli::client::Client;
-use crate::cli::log_dirs::{self, LogDir};
-use crate::wire::error_code::ErrorCode;
+use crate::log_dirs::{self, LogDir};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(super) struct BadDirectory {

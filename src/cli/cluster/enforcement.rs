@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_client::{Client, Topics};
+use ottla_metadata::acl::Operation;
+use ottla_security::access::{AccessStatus, Denial};
 use serde::Serialize;
 
-use crate::cli::client::{Client, Topics};
-use crate::cli::output::{Table, joined, printable};
-use crate::cli::{access, message};
-use crate::metadata::acl::Operation;
-use crate::security::access::{AccessStatus, Denial};
+use crate::output::{Table, joined, printable};
+use crate::{access, message};
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Enforcement {

@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_client::{Client, HostPort, Security, if_denied};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::view::View;
-use crate::cli::client::{Client, HostPort, Security, if_denied};
-use crate::cli::credentials::Credentials;
-use crate::cli::output::{OutputFormat, Report, print};
-use crate::cli::{message, say, value};
+use crate::credentials::Credentials;
+use crate::output::{OutputFormat, Report, print};
+use crate::{message, say, value};
 
 /// Between two looks of one that waits.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -27,20 +27,20 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// The cluster is not well; its line has been printed.
 #[derive(Debug, thiserror::Error)]
 #[error("the cluster is not healthy")]
-pub(in crate::cli) struct Unhealthy;
+pub(crate) struct Unhealthy;
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// Wait until the cluster is healthy, for at most the --timeout
+pub(crate) struct Options {
+    /// Wait until the cluster is healthy or --timeout expires
     #[arg(short, long)]
     wait: bool,
-    /// How many brokers must be live [default: all that are registered]
+    /// The number of brokers that must be live [default: all registered brokers]
     #[arg(long, value_name = "N")]
     brokers: Option<usize>,
-    /// Give up after this time
+    /// The maximum time to wait for the cluster
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = value::duration)]
     timeout: Duration,
-    /// Brokers to ask; one that answers is enough
+    /// The brokers to contact first; only one of them has to respond
     #[arg(
         short = 'b',
         long,

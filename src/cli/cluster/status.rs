@@ -4,19 +4,20 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_telemetry::clock;
 
 use super::view::View;
-use crate::cli::output::{CLEAR, OutputFormat, Report as _, Stdout, classify, print};
-use crate::cli::value::rfc3339;
-use crate::cli::{Reporting, message};
-use crate::clock;
+use crate::output::{CLEAR, OutputFormat, Report as _, Stdout, classify, print};
+use crate::value::rfc3339;
+use crate::{Reporting, message};
 
 /// Between two looks of a watcher.
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// Look every second until Ctrl-C: redraws a terminal, else prints a line (or JSON) per change
+pub(crate) struct Options {
+    /// Refresh every second until Ctrl-C; without a terminal, print one line (or JSON object) per
+    /// change
     #[arg(short, long)]
     watch: bool,
     #[command(flatten)]

@@ -7,15 +7,15 @@
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_client::Client;
+use ottla_metadata::record::{FEATURE, SECURITY_SINCE};
+use ottla_wire::messages::api_versions::ApiVersionsRequest;
+use ottla_wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use serde::Serialize;
 
 use super::enforcement::Enforcement;
-use crate::cli::Reporting;
-use crate::cli::client::Client;
-use crate::cli::output::{Report, print};
-use crate::metadata::record::{FEATURE, SECURITY_SINCE};
-use crate::wire::messages::api_versions::ApiVersionsRequest;
-use crate::wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
+use crate::Reporting;
+use crate::output::{Report, print};
 
 /// An upgrade, never a downgrade.
 const UPGRADE: i8 = 1;
@@ -24,8 +24,8 @@ const REPLICATION_DENIED: &str = "replication would be denied (ClusterAction): r
      their principal in super.users; --force upgrades all the same";
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// Say whether every node is ready, and change nothing
+pub(crate) struct Options {
+    /// Check whether every node is ready, without upgrading
     #[arg(long)]
     dry_run: bool,
     /// Upgrade even if the authorizer would then deny replication

@@ -7,14 +7,14 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_client::{Client, ClientError, Cluster, Metadata, Partition, Topics};
+use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use super::disks::{self, BadDirectory};
-use crate::cli::client::{Client, ClientError, Cluster, Metadata, Partition, Topics};
-use crate::cli::output::{Report, Table, joined, optional};
-use crate::cli::quorum::{self, Quorum};
-use crate::cli::topic::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
-use crate::wire::error_code::ErrorCode;
+use crate::output::{Report, Table, joined, optional};
+use crate::quorum::{self, Quorum};
+use crate::topic::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
 
 /// Partitions that are named in a line.
 const NAMED_COUNT_MAX: usize = 5;
@@ -334,8 +334,9 @@ impl Report for View {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::Member;
+
     use super::*;
-    use crate::cli::client::Member;
 
     fn broker(id: i32, is_fenced: bool) -> Member {
         Member {

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::place::{Asking, Places};
-use crate::cli::client::{
+use ottla_client::{
     Answer, Client, ClientError, CommitOutcomes, Coordinator, GroupPartition, Link, Speaker,
     commit_request, is_elsewhere, read_committed,
 };
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
+
+use super::place::{Asking, Places};
 
 /// How a call of a member ended.
 pub(super) enum Done {

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_client::At;
+
 use super::patience::Patience;
-use crate::cli::client::At;
 
 /// A partition, by name and number.
 pub(super) type Key = (Arc<str>, i32);

@@ -5,11 +5,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::{Answer, ClientError, Isolation, Link};
+use ottla_wire::Uuid;
+use ottla_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+
 use super::cursor::Key;
 use super::member::Part;
-use crate::cli::client::{Answer, ClientError, Isolation, Link};
-use crate::wire::Uuid;
-use crate::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 
 /// The broker answers after this time also when it has nothing.
 const WAIT: Duration = Duration::from_millis(500);

@@ -11,6 +11,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use ottla_client::{At, Client, ClientError, Isolation, ListedOffsets, Metadata, Topics};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use serde::Serialize;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -21,38 +24,36 @@ use super::format::Shown;
 use super::position::{Bounds, StartAt};
 use super::printer::bytes_of;
 use super::records::{for_each_record, next_position};
-use crate::cli::client::{At, Client, ClientError, Isolation, ListedOffsets, Metadata, Topics};
-use crate::cli::output::{OutputFormat, Report, Table, print};
-use crate::cli::value::{duration, rfc3339};
-use crate::cli::{Reporting, say};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use crate::output::{OutputFormat, Report, Table, print};
+use crate::value::{duration, rfc3339};
+use crate::{Reporting, say};
 
 const FETCH_BYTES: i32 = 1 << 20;
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// The topic to search
     #[arg(value_name = "TOPIC")]
     topic: String,
     #[command(flatten)]
     filter: filter::Flags,
-    /// Only these partitions
+    /// Search only these partitions
     #[arg(short, long, value_name = "N,...", value_delimiter = ',')]
     partition: Vec<i32>,
-    /// Search forwards from here: start, end, an offset, +N, -N or @TIME [default: backwards from the end]
+    /// Search forwards from this position: start, end, an offset, +N, -N or @TIME
+    /// [default: backwards from the end]
     #[arg(short, long, value_name = "WHERE", allow_hyphen_values = true)]
     offset: Option<StartAt>,
-    /// Go on where the same search has stopped
+    /// Continue from where an earlier run of the same search stopped
     #[arg(long, value_name = "PARTITION:OFFSET,...", value_delimiter = ',')]
     resume: Vec<Place>,
-    /// Stop after this many records
+    /// Stop after this many matching records
     #[arg(short = 'n', long, value_name = "N", default_value = "20", value_parser = clap::value_parser!(u16).range(1..=1000))]
     max_messages: u16,
     /// Stop after this time
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
     within: Duration,
-    /// Which records count
+    /// The isolation level; `read_committed` hides the records of open and aborted transactions
     #[arg(long, value_name = "LEVEL", default_value = "read_uncommitted")]
     isolation: Isolation,
     #[command(flatten)]
@@ -90,7 +91,7 @@ struct Found {
     leaderless: Vec<i32>,
 }
 
-pub(in crate::cli) async fn run(options: Options) -> Result<()> {
+pub(crate) async fn run(options: Options) -> Result<()> {
     let deadline = Instant::now() + options.within;
     let filter = Filter::new(&options.filter)?;
     let mut client = options.reporting.connect.client()?;

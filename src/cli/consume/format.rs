@@ -10,7 +10,7 @@ use std::str::{Chars, FromStr};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use crate::cli::value::{escape, rfc3339};
+use crate::value::{escape, rfc3339};
 
 /// The directives, for the help text and for errors.
 pub(crate) const DIRECTIVES: &str = "%t topic, %p partition, %o offset, %k key, %K key size, \
@@ -205,7 +205,7 @@ fn write_headers(out: &mut impl Write, headers: &[(&[u8], Option<&[u8]>)]) -> io
 pub(super) mod tests {
     use super::*;
 
-    pub(in crate::cli::consume) fn record() -> Shown<'static> {
+    pub(in crate::consume) fn record() -> Shown<'static> {
         Shown {
             topic: "orders",
             partition: 3,

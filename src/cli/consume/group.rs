@@ -3,15 +3,15 @@
 //! However reading ends, what was printed is committed and the group is left; a second signal gives that up.
 
 use anyhow::{Result, bail};
+use ottla_client::{At, Client, Metadata};
 
 use super::Options;
 use super::position::StartAt;
 use super::printer::Printer;
 use super::reader::{Progress, Reader, pause};
 use super::session::{Session, Terms};
-use crate::cli::client::{At, Client, Metadata};
-use crate::cli::stops::Stops;
-use crate::cli::{message, say};
+use crate::stops::Stops;
+use crate::{message, say};
 
 impl Options {
     /// Where the group starts in partitions that it has no offset in.

@@ -91,7 +91,7 @@ fn text_or_base64(bytes: Option<&[u8]>) -> (Option<&str>, Option<String>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::consume::format::tests::record;
+    use crate::consume::format::tests::record;
 
     #[test]
     fn json_keeps_bytes_that_are_not_text() {

@@ -69,8 +69,9 @@ impl Ledger {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::Uuid;
+
     use super::*;
-    use crate::wire::Uuid;
 
     const A: Part = (Uuid::from_u128(1), 0);
     const B: Part = (Uuid::from_u128(1), 1);

@@ -1,10 +1,10 @@
 //! What a reader asks besides records: who leads its partitions, and what their logs span.
 
 use anyhow::{Context, Result};
+use ottla_client::{At, Client, ClientError, Isolation, Metadata, Topics};
 
 use super::cursor::Span;
 use super::fetch::Wanted;
-use crate::cli::client::{At, Client, ClientError, Isolation, Metadata, Topics};
 
 /// Metadata, and the client that knows their brokers.
 pub(super) type Listed = Result<(Client, Metadata), ClientError>;

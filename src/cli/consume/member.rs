@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::wire::Uuid;
+use ottla_wire::Uuid;
 
 /// A partition by the id of its topic.
 pub(super) type Part = (Uuid, i32);

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use ottla_storage::time::MonoMillis;
-
-use crate::clock;
+use ottla_telemetry::clock;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Patience(Option<MonoMillis>);

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::cli::client::{
+use ottla_client::{
     At, Client, ClientError, GroupPartition, Isolation, Link, Speaker, fetch_request, read_fetched,
 };
-use crate::wire::error_code::ErrorCode;
+use ottla_wire::error_code::ErrorCode;
 
 /// Where a partition is read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@
 
 use std::str::FromStr;
 
-use crate::cli::value::moment_ms;
+use crate::value::moment_ms;
 
 /// `--offset`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

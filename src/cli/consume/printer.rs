@@ -3,14 +3,14 @@
 use std::io::Write;
 
 use anyhow::Result;
+use ottla_wire::messages::fetch::PartitionData;
+use ottla_wire::records::Records;
 
 use super::fetch::Wanted;
 use super::format::{RecordFormat, Shown};
 use super::json::write_json;
 use super::records::{for_each_record, next_position};
-use crate::cli::output::{Stdout, classify};
-use crate::wire::messages::fetch::PartitionData;
-use crate::wire::records::Records;
+use crate::output::{Stdout, classify};
 
 pub(super) struct Printer {
     out: Stdout,

@@ -11,7 +11,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use anyhow::{Result, bail};
+use ottla_client::{At, Client, Isolation, Metadata, RETRY_BACKOFF, Said};
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
+use ottla_wire::Uuid;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::fetch::{FetchResponse, FetchableTopicResponse, PartitionData};
 use tokio::task::JoinSet;
 
 use super::cursor::{Cursor, Key, Span, Wait};
@@ -22,13 +27,8 @@ use super::member::Part;
 use super::patience::Patience;
 use super::printer::{Printer, Style, bytes_of};
 use super::records::next_position;
-use crate::cli::client::{At, Client, Isolation, Metadata, RETRY_BACKOFF, Said};
-use crate::cli::say;
-use crate::cli::stops::Stops;
-use crate::clock;
-use crate::wire::Uuid;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::fetch::{FetchResponse, FetchableTopicResponse, PartitionData};
+use crate::say;
+use crate::stops::Stops;
 
 /// An answer to something that the reader asked.
 pub(super) enum Came {

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use ottla_storage::batch::{BatchView, Batches, EndTxnMarker, Record, TimestampType};
 
 use super::format::Shown;
-use crate::cli::embedded;
+use crate::embedded;
 
 /// What one batch may decompress to, and how many headers of a record are read. A node has less memory to spare for its console.
 fn limits() -> (usize, usize) {

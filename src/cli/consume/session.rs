@@ -11,7 +11,17 @@ use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use ottla_client::{
+    Answer, At, Client, ClientError, CommitOutcomes, Coordinator, GroupPartition, GroupTopic,
+    HostPort, Isolation, RETRY_BACKOFF, Said, Speaker,
+};
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
+use ottla_wire::Uuid;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::consumer_group_heartbeat::{
+    Assignment, ConsumerGroupHeartbeatRequest, RequestedTopicPartitions,
+};
 use tokio::task::JoinSet;
 
 use super::calls::{self, Done, Offsets, Verdict, verdict};
@@ -21,17 +31,7 @@ use super::member::{Member, Part};
 use super::patience::Patience;
 use super::place::{Asking, Place, Places};
 use super::reader::{Progress, Reader, Step, pause, say_moved};
-use crate::cli::client::{
-    Answer, At, Client, ClientError, CommitOutcomes, Coordinator, GroupPartition, GroupTopic,
-    HostPort, Isolation, RETRY_BACKOFF, Said, Speaker,
-};
-use crate::cli::say;
-use crate::clock;
-use crate::wire::Uuid;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::consumer_group_heartbeat::{
-    Assignment, ConsumerGroupHeartbeatRequest, RequestedTopicPartitions,
-};
+use crate::say;
 
 /// As often as Kafka's consumers commit.
 const COMMIT_EVERY: Duration = Duration::from_secs(5);
@@ -686,8 +686,9 @@ fn parts_of(assignment: &Assignment) -> BTreeSet<Part> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::Metadata;
+
     use super::*;
-    use crate::cli::client::Metadata;
 
     const LIMIT: Duration = Duration::from_secs(30);
 

@@ -11,15 +11,15 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper::header::{AUTHORIZATION, HOST};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
+use ottla_client::{HostPort, Security, tls_way_out};
+use ottla_config::DEFAULT_HTTP;
+use ottla_net::dial;
+use ottla_security::client::Login;
+use ottla_security::tls::{self, ClientTls};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 
-use crate::cli::client::{HostPort, Security, tls_way_out};
-use crate::cli::output::printable;
-use crate::config::DEFAULT_HTTP;
-use crate::net::dial;
-use crate::security::client::Login;
-use crate::security::tls::{self, ClientTls};
+use crate::output::printable;
 
 const PAGE_BYTES_MAX: usize = 1 << 30;
 

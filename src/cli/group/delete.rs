@@ -3,20 +3,20 @@
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_client::{Client, if_denied};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::delete_groups::DeleteGroupsRequest;
 use serde::Serialize;
 
-use crate::cli::client::{Client, if_denied};
-use crate::cli::output::{Report, Table, print};
-use crate::cli::{Reporting, confirm, message};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::delete_groups::DeleteGroupsRequest;
+use crate::output::{Report, Table, print};
+use crate::{Reporting, confirm, message};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// The groups to delete
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]

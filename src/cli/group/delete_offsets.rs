@@ -4,27 +4,27 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result, bail};
+use ottla_client::{Client, CommittedOffsets};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::offset_delete::{
+    OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
 use serde::Serialize;
 
 use super::inspect::{inspect, no_such_group};
 use super::scope::TopicScope;
-use crate::cli::client::{Client, CommittedOffsets};
-use crate::cli::output::{Report, Table, optional, print};
-use crate::cli::{Reporting, confirm};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::offset_delete::{
-    OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
-};
+use crate::output::{Report, Table, optional, print};
+use crate::{Reporting, confirm};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// The group
     #[arg(value_name = "GROUP")]
     group: String,
     /// The topic, or some of its partitions (repeatable)
     #[arg(long = "topic", required = true, value_name = "TOPIC[:N,...]")]
     topics: Vec<TopicScope>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]

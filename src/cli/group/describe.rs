@@ -6,16 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
+use ottla_client::{At, Client, CommittedOffsets, Isolation};
+use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use super::inspect::{Assigned, Group, inspect, no_such_group};
-use crate::cli::client::{At, Client, CommittedOffsets, Isolation};
-use crate::cli::output::print;
-use crate::cli::{Reporting, message, say};
-use crate::wire::error_code::ErrorCode;
+use crate::output::print;
+use crate::{Reporting, message, say};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// The groups to describe
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
@@ -236,8 +236,9 @@ impl Progress {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::Committed;
+
     use super::*;
-    use crate::cli::client::Committed;
 
     fn group() -> Group {
         Group {

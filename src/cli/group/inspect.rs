@@ -4,17 +4,16 @@
 //! assignment that cannot be read is shown as unknown, and is no error.
 
 use anyhow::{Result, bail};
-use serde::Serialize;
-
-use crate::cli::client::{Client, ClientError};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::consumer_group_describe::{
+use ottla_client::{Client, ClientError};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::consumer_group_describe::{
     self as consumer, ConsumerGroupDescribeRequest,
 };
-use crate::wire::messages::data::consumer_protocol_assignment::ConsumerProtocolAssignment;
-use crate::wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
-use crate::wire::messages::describe_groups::{self as classic, DescribeGroupsRequest};
-use crate::wire::versioned::decode_known_part;
+use ottla_wire::messages::data::consumer_protocol_assignment::ConsumerProtocolAssignment;
+use ottla_wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use ottla_wire::messages::describe_groups::{self as classic, DescribeGroupsRequest};
+use ottla_wire::versioned::decode_known_part;
+use serde::Serialize;
 
 /// The protocol type of groups whose members are consumers.
 const CONSUMERS: &str = "consumer";
@@ -241,9 +240,10 @@ fn read_assignment(bytes: &[u8]) -> Option<Vec<Assigned>> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::messages::data::consumer_protocol_assignment::TopicPartition;
+    use ottla_wire::versioned::encode;
+
     use super::*;
-    use crate::wire::messages::data::consumer_protocol_assignment::TopicPartition;
-    use crate::wire::versioned::encode;
 
     fn member(assignment: &[u8]) -> classic::DescribedGroupMember<'_> {
         classic::DescribedGroupMember {

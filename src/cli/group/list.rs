@@ -3,13 +3,13 @@
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_client::{Client, ClientError, Metadata, Topics};
+use ottla_wire::messages::list_groups::ListGroupsRequest;
 use serde::Serialize;
 
-use crate::cli::Reporting;
-use crate::cli::client::{Client, ClientError, Metadata, Topics};
-use crate::cli::output::{Report, Table, print};
-use crate::cli::value::one_of;
-use crate::wire::messages::list_groups::ListGroupsRequest;
+use crate::Reporting;
+use crate::output::{Report, Table, print};
+use crate::value::one_of;
 
 /// The states that groups can be in, as brokers spell them.
 const STATES: &[&str] = &[
@@ -26,7 +26,7 @@ const STATES: &[&str] = &[
 const TYPES: &[&str] = &["classic", "consumer", "share", "streams"];
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// Only groups in these states, such as Stable or Empty
     #[arg(long, value_name = "STATE,...", value_delimiter = ',', value_parser = state)]
     state: Vec<&'static str>,

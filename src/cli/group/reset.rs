@@ -10,21 +10,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result, bail};
+use ottla_client::{At, Client, CommittedOffsets, Isolation, ListedOffsets, Metadata, Topics};
+use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use self::goal::{Goal, GoalFlags, Known};
 use super::inspect::inspect;
 use super::scope::TopicScope;
-use crate::cli::client::{
-    At, Client, CommittedOffsets, Isolation, ListedOffsets, Metadata, Topics,
-};
-use crate::cli::output::{Report, Table, optional, print};
-use crate::cli::{Reporting, say};
-use crate::wire::error_code::ErrorCode;
+use crate::output::{Report, Table, optional, print};
+use crate::{Reporting, say};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// The group; one that does not exist yet is made
+pub(crate) struct Options {
+    /// The group; it is created if it does not exist
     #[arg(value_name = "GROUP")]
     group: String,
     #[command(flatten)]
@@ -34,7 +32,7 @@ pub(in crate::cli) struct Options {
     /// Only show what would change (default)
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
-    /// Change the offsets
+    /// Apply the new offsets
     #[arg(long)]
     execute: bool,
     #[command(flatten)]
@@ -47,7 +45,7 @@ struct ScopeFlags {
     /// A topic, or some of its partitions (repeatable)
     #[arg(long = "topic", value_name = "TOPIC[:N,...]")]
     topics: Vec<TopicScope>,
-    /// All topics that the group has offsets in
+    /// All topics in which the group has committed offsets
     #[arg(long)]
     all_topics: bool,
 }

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use super::describe::{Description, GroupDescription, Progress};
 use super::inspect::{Assigned, Member};
-use crate::cli::output::{Report, Table, joined, optional};
+use crate::output::{Report, Table, joined, optional};
 
 impl Report for Description {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {

@@ -8,8 +8,8 @@ use ottla_storage::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
 use serde::Serialize;
 
 use super::sink::{Line, Sink};
-use crate::cli::output::optional;
-use crate::cli::value::rfc3339;
+use crate::output::optional;
+use crate::value::rfc3339;
 
 /// What one batch may decompress to.
 const RECORDS_SIZE_MAX: usize = 256 * 1024 * 1024;

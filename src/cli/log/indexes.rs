@@ -6,7 +6,7 @@ use ottla_storage::index::{AbortedTransaction, OffsetIndexBytes, TimeIndexBytes}
 use serde::Serialize;
 
 use super::sink::{Line, Sink};
-use crate::cli::value::rfc3339;
+use crate::value::rfc3339;
 
 #[derive(Serialize)]
 struct OffsetLine {

@@ -1,14 +1,14 @@
 //! The files of the metadata quorum: segments of its log, and snapshots.
 
 use anyhow::{Result, bail};
+use ottla_metadata::record::Entry;
+use ottla_metadata::snapshot as image;
 use ottla_raft::inspect::{self, Item, Membership, Payload};
 use ottla_raft::{LogIndex, Term};
 use serde::Serialize;
 
 use super::sink::{Line, Sink};
-use crate::cli::output::optional;
-use crate::metadata::record::Entry;
-use crate::metadata::snapshot as image;
+use crate::output::optional;
 
 #[derive(Serialize)]
 struct FrameLine {

@@ -11,8 +11,8 @@ use ottla_storage::{
 use serde::Serialize;
 
 use super::sink::{Line, Sink};
-use crate::cli::output::optional;
-use crate::cli::value::rfc3339;
+use crate::output::optional;
+use crate::value::rfc3339;
 
 #[derive(Serialize)]
 struct ProducerLine {

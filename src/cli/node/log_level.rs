@@ -3,23 +3,24 @@
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_client::{Client, Topics};
+use ottla_telemetry::levels::{Level, ROOT};
 use serde::Serialize;
 
-use crate::cli::Reporting;
-use crate::cli::client::{Client, Topics};
-use crate::cli::configs::{self, Change, Kind};
-use crate::cli::output::{Report, Table, joined, print};
-use crate::telemetry::levels::{Level, ROOT};
+use crate::Reporting;
+use crate::configs::{self, Change, Kind};
+use crate::output::{Report, Table, joined, print};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// Levels to set until the next start: trace, debug, info, warn, error, or off (shown as FATAL); without LOGGER, for root
+pub(crate) struct Options {
+    /// The levels to set until the node restarts: trace, debug, info, warn, error, or off (shown as
+    /// FATAL); a level without LOGGER applies to the root logger
     #[arg(value_name = "[LOGGER=]LEVEL", value_parser = level)]
     levels: Vec<(String, Level)>,
-    /// Take back the level that was set for this logger (repeatable); root can only be set
+    /// Remove the level that was set for this logger (repeatable); the root logger cannot be reset
     #[arg(long, value_name = "LOGGER")]
     reset: Vec<String>,
-    /// Only this node [default: all that are live]
+    /// Only this node [default: all live nodes]
     #[arg(long, value_name = "N")]
     id: Option<i32>,
     #[command(flatten)]

@@ -3,14 +3,14 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_config::{NodeConfig, Sources, broker_keys};
 use serde::Serialize;
 
 use super::Start;
-use crate::cli::output::{OutputFormat, Report, Table, print};
-use crate::config::{NodeConfig, Sources, broker_keys};
+use crate::output::{OutputFormat, Report, Table, print};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     #[command(flatten)]
     start: Start,
     /// Print a table or JSON

@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::cli::client::{ClientError, Link};
-use crate::wire::Uuid;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::produce::{
+use ottla_client::{ClientError, Link};
+use ottla_wire::Uuid;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
-use crate::wire::records::Records;
+use ottla_wire::records::Records;
 
 /// One request and what came of it.
 pub(super) struct Exchange {

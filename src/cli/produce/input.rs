@@ -90,7 +90,7 @@ fn find<'a>(line: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
 /// Starts reading; the channel closes at the end of the input. An error is the last message.
 pub(super) fn read(files: Vec<PathBuf>, ends: Ends) -> mpsc::Receiver<Chunk> {
     let (chunks, receiver) = mpsc::channel(CHUNKS_AHEAD);
-    let given = crate::cli::embedded::input();
+    let given = crate::embedded::input();
     // Not a task: nothing waits for this thread, so a read that blocks cannot hold up the exit.
     std::thread::spawn(move || {
         let read = match given {

@@ -2,13 +2,13 @@
 
 use anyhow::{Context, Result};
 use ottla_storage::batch::NewRecord;
+use ottla_telemetry::clock;
 use tokio::sync::mpsc;
 
 use super::input::{Chunk, Parsing};
 use super::json::Consumed;
 use super::progress::Progress;
 use super::sender::{Sender, Source};
-use crate::clock;
 
 /// Name and value.
 pub(super) type Header = (Vec<u8>, Option<Vec<u8>>);

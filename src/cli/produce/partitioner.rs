@@ -9,12 +9,12 @@
 /// How partitions are chosen when the user names none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Partitioner {
-    /// By the key's hash, equal to the Java client; without a key as `sticky`
+    /// Hash the key as the Java client does; records without a key are treated as with `sticky`
     #[default]
     Murmur2,
     /// A random partition for every record
     Random,
-    /// One partition until a batch is full, whatever the key
+    /// Use one partition until a batch is full, ignoring keys
     Sticky,
 }
 

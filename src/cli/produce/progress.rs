@@ -18,7 +18,7 @@ impl Progress {
         let stdin = files.is_empty() || files.iter().any(|file| file == Path::new("-"));
         let is_typed = stdin && std::io::stdin().is_terminal();
         let is_hidden =
-            is_typed || crate::cli::embedded::is_inside_node() || !std::io::stderr().is_terminal();
+            is_typed || crate::embedded::is_inside_node() || !std::io::stderr().is_terminal();
         let sizes = files
             .iter()
             .map(|file| std::fs::metadata(file).ok().map(|meta| meta.len()));

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 
 use serde::Serialize;
 
-use crate::cli::output::{Report, Table, optional};
+use crate::output::{Report, Table, optional};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Summary {

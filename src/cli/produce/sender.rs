@@ -12,15 +12,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
+use ottla_client::{Client, Link, Metadata, RETRY_BACKOFF, Topics};
 use ottla_storage::batch::NewRecord;
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-
-use crate::cli::client::{Client, Link, Metadata, RETRY_BACKOFF, Topics};
-use crate::cli::stops::Stops;
-use crate::clock;
-use crate::wire::error_code::ErrorCode;
 
 use super::exchange::{self, Answered, Exchange, Target};
 use super::partitioner::{Chooser, Partitioner};
@@ -28,6 +26,7 @@ use super::queue::{Identity, Queue, Shape};
 use super::report::{Delivery, Summary};
 use super::start::{find_topic, init_producer};
 use super::transaction::{Terms, Transaction, check_fenced};
+use crate::stops::Stops;
 
 /// Batches of one request, together.
 const REQUEST_SIZE_MAX: usize = 4 * 1024 * 1024;

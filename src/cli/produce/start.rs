@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use ottla_client::{Client, ClientError, Metadata, RETRY_BACKOFF, Topics};
 use ottla_storage::{ProducerEpoch, ProducerId};
-
-use crate::cli::client::{Client, ClientError, Metadata, RETRY_BACKOFF, Topics};
-use crate::clock;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::init_producer_id::InitProducerIdRequest;
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::init_producer_id::InitProducerIdRequest;
 
 /// A topic that the broker is about to create appears within this time.
 const CREATION_WAIT: Duration = Duration::from_secs(5);

@@ -4,15 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use ottla_client::Client;
 use ottla_storage::{ProducerEpoch, ProducerId};
-
-use crate::cli::client::Client;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::add_partitions_to_txn::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,
 };
-use crate::wire::messages::end_txn::EndTxnRequest;
-use crate::wire::messages::init_producer_id::InitProducerIdRequest;
+use ottla_wire::messages::end_txn::EndTxnRequest;
+use ottla_wire::messages::init_producer_id::InitProducerIdRequest;
 
 const UNKNOWN: &str =
     "it is not known whether the transaction was committed; `ottla txn describe` tells";

@@ -4,8 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use anyhow::{Result, bail};
-
-use crate::metadata::quota::{CLIENT_ID, EntityName, IP, QuotaEntity, USER};
+use ottla_metadata::quota::{CLIENT_ID, EntityName, IP, QuotaEntity, USER};
 
 const DEFAULT: &str = "default-";
 

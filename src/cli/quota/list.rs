@@ -4,18 +4,19 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result};
+use ottla_client::told;
+use ottla_metadata::quota::{EntityName, QuotaEntity, QuotaKey};
+use ottla_wire::messages::describe_client_quotas::DescribeClientQuotasRequest;
 use serde::Serialize;
 
 use super::entity::{Part, Words};
-use crate::cli::client::told;
-use crate::cli::output::{Report, Table, print};
-use crate::cli::{Reporting, value};
-use crate::metadata::quota::{EntityName, QuotaEntity, QuotaKey};
-use crate::wire::messages::describe_client_quotas::DescribeClientQuotasRequest;
+use crate::output::{Report, Table, print};
+use crate::{Reporting, value};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// Only the quotas that name this: user:NAME, client-id:NAME, ip:ADDRESS, default-user, default-client-id, default-ip
+pub(crate) struct Options {
+    /// Only the quotas for this entity: user:NAME, client-id:NAME, ip:ADDRESS, default-user,
+    /// default-client-id or default-ip
     #[arg(value_name = "WHO")]
     parts: Vec<Part>,
     #[command(flatten)]

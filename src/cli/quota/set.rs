@@ -1,22 +1,24 @@
 //! `ottla quota set`. Quotas that are not named stay as they are.
 
 use anyhow::{Context as _, Result, bail};
+use ottla_client::told;
+use ottla_metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
+use ottla_wire::messages::alter_client_quotas::{
+    AlterClientQuotasRequest, OpData, RequestedEntityData, RequestedEntryData,
+};
 
 use super::entity::{self, Part, Words};
 use super::list::{Quota, Quotas};
-use crate::cli::client::told;
-use crate::cli::output::print;
-use crate::cli::{Reporting, value};
-use crate::metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
-use crate::wire::messages::alter_client_quotas::{
-    AlterClientQuotasRequest, OpData, RequestedEntityData, RequestedEntryData,
-};
+use crate::output::print;
+use crate::{Reporting, value};
 
 const OFF: &str = "off";
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// user:NAME, client-id:NAME, one of each, or ip:ADDRESS; default-user, default-client-id and default-ip are each one without a quota of its own
+pub(crate) struct Options {
+    /// The entity: user:NAME, client-id:NAME, one of each, or ip:ADDRESS; default-user,
+    /// default-client-id and default-ip apply to every user, client id or address that has no quota
+    /// of its own
     #[arg(required = true, value_name = "WHO")]
     parts: Vec<Part>,
     #[command(flatten)]
@@ -28,22 +30,22 @@ pub(in crate::cli) struct Options {
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
 struct Limits {
-    /// Bytes a second that may be written to each broker, or off
+    /// Bytes per second that may be produced to each broker, or off
     #[arg(long, visible_alias = "producer-byte-rate", value_name = "SIZE", value_parser = bytes)]
     produce: Option<Limit>,
-    /// Bytes a second that may be read from each broker, or off
+    /// Bytes per second that may be consumed from each broker, or off
     #[arg(long, visible_alias = "consumer-byte-rate", value_name = "SIZE", value_parser = bytes)]
     consume: Option<Limit>,
-    /// Percent of one core that requests may take on each broker, or off
+    /// Time that each broker may spend on requests, in percent of one core, or off
     #[arg(long, value_name = "N", value_parser = number)]
     request_percentage: Option<Limit>,
-    /// Partitions that may be created or deleted a second, or off
+    /// Partitions that may be created or deleted per second, or off
     #[arg(long, visible_alias = "controller-mutation-rate", value_name = "N", value_parser = number)]
     mutations: Option<Limit>,
-    /// New connections a second from an address to each broker, or off
+    /// New connections per second from an IP address to each broker, or off
     #[arg(long, visible_alias = "connection-creation-rate", value_name = "N", value_parser = number)]
     connections: Option<Limit>,
-    /// Remove all quotas that no other flag sets
+    /// Remove all quotas of this entity, except those set by other flags
     #[arg(long)]
     off: bool,
 }

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
+use ottla_client::Client;
+use ottla_wire::error_code::ErrorCode;
 use tokio::time::sleep;
 
 use super::layout::Layout;
@@ -12,14 +14,13 @@ use super::outcomes::Outcomes;
 use super::plan_file::{PlanFile, Target};
 use super::status::{PAUSE, Status};
 use super::{check, directories, throttle, verify};
-use crate::cli::client::Client;
-use crate::cli::output::print;
-use crate::cli::{Reporting, say, value};
-use crate::wire::error_code::ErrorCode;
+use crate::output::print;
+use crate::{Reporting, say, value};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// A plan of `ottla reassign plan --out` or `kafka-reassign-partitions.sh --generate`; - reads the standard input
+pub(crate) struct Options {
+    /// A plan from `ottla reassign plan --out` or `kafka-reassign-partitions.sh --generate`, or -
+    /// for standard input
     #[arg(value_name = "PLAN")]
     plan: PathBuf,
     #[command(flatten)]
@@ -30,16 +31,19 @@ pub(in crate::cli) struct Options {
 
 // How replicas are moved.
 #[derive(Clone, Debug, clap::Args)]
-pub(in crate::cli) struct Moving {
-    /// What each broker may copy for moves in a second, such as 50MiB; replicas in sync are not held back
+pub(crate) struct Moving {
+    /// Limit each broker's reassignment traffic, in bytes per second, such as 50MiB; in-sync
+    /// replicas are not throttled
     #[arg(long, value_name = "SIZE", value_parser = value::rate)]
     throttle: Option<u64>,
-    /// Wait until all has moved, and take the throttle away then; ended before, the moves go on
+    /// Wait until the reassignments finish, then remove the throttle; they continue if you
+    /// interrupt the command
     #[arg(long)]
     pub(super) wait: bool,
-    /// Move also to brokers that are fenced or lack room, and to fewer replicas than min.insync.replicas
+    /// Proceed even if a target broker is fenced or has too little disk space, or if a partition
+    /// would have fewer replicas than min.insync.replicas
     #[arg(long)]
-    pub(in crate::cli) force: bool,
+    pub(crate) force: bool,
 }
 
 /// Kafka's code and the reason, by partition.

@@ -3,15 +3,16 @@
 use anyhow::Result;
 
 use super::throttle;
-use crate::cli::configs::{self, Change, Kind};
-use crate::cli::{Connect, say, value};
+use crate::configs::{self, Change, Kind};
+use crate::{Connect, say, value};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// Whether the controller balances
+pub(crate) struct Options {
+    /// Whether the controller balances partitions automatically
     #[arg(value_parser = ["on", "off"])]
     state: String,
-    /// What each broker may copy for moves in a second from now on, such as 50MiB; `ottla reassign throttle --off` lifts it
+    /// Limit each broker's reassignment traffic, in bytes per second, such as 50MiB; the limit
+    /// stays until `ottla reassign throttle --off`
     #[arg(long, value_name = "SIZE", value_parser = value::rate)]
     throttle: Option<u64>,
     #[command(flatten)]

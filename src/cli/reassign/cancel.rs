@@ -12,15 +12,15 @@ use super::moves::{self, Name};
 use super::outcomes::Outcomes;
 use super::plan_file::{PlanFile, Target};
 use super::throttle;
-use crate::cli::output::print;
-use crate::cli::{Reporting, say};
+use crate::output::print;
+use crate::{Reporting, say};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// The plan whose moves are to be taken back; - reads the standard input
+pub(crate) struct Options {
+    /// The plan whose reassignments to cancel, or - for standard input
     #[arg(value_name = "PLAN", required_unless_present = "all")]
     plan: Option<PathBuf>,
-    /// Take back all moves that are going on
+    /// Cancel all reassignments in progress
     #[arg(long, conflicts_with = "plan")]
     all: bool,
     #[command(flatten)]

@@ -3,13 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::error_code::ErrorCode;
+
 use super::directories;
 use super::layout::{Layout, Located};
 use super::moves::Name;
 use super::plan_file::Target;
-use crate::cli::log_dirs::LogDir;
-use crate::cli::value::bytes;
-use crate::wire::error_code::ErrorCode;
+use crate::log_dirs::LogDir;
+use crate::value::bytes;
 
 /// Why a partition should not move as planned.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

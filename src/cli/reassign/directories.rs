@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use ottla_client::{Client, ClientError};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::alter_replica_log_dirs::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
+};
 use serde::Serialize;
 
 use super::apply::Refusals;
 use super::moves::{Name, by_topic};
 use super::plan_file::Target;
-use crate::cli::client::{Client, ClientError};
-use crate::cli::log_dirs::LogDir;
-use crate::cli::say;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::alter_replica_log_dirs::{
-    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
-};
+use crate::log_dirs::LogDir;
+use crate::say;
 
 /// A replica on its way to another directory of its broker.
 #[derive(Debug, Serialize)]

@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
+use ottla_balance::Extent;
+use ottla_client::Client;
 
 use super::apply::Moving;
 use super::layout::Layout;
 use super::moves::Refusal;
 use super::plan;
-use crate::balance::Extent;
-use crate::cli::client::Client;
 
 /// Gives each partition of topics so many replicas, or says with `dry_run` whether that can be. By topic: its state in a word,
 /// or the first refusal.
-pub(in crate::cli) async fn with_factor(
+pub(crate) async fn with_factor(
     client: &mut Client,
     (topics, factor): (&[String], u16),
     moving: &Moving,

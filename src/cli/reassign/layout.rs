@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail, ensure};
+use ottla_balance::{Place, Room};
+use ottla_client::{Client, Topics};
+use ottla_metadata::BrokerId;
 
 use super::moves::{self, Name, Ongoing};
-use crate::balance::{Place, Room};
-use crate::cli::broker::assignments;
-use crate::cli::client::{Client, Topics};
-use crate::cli::configs::{self, Kind};
-use crate::cli::log_dirs::{self, LogDir};
-use crate::metadata::BrokerId;
+use crate::broker::assignments;
+use crate::configs::{self, Kind};
+use crate::log_dirs::{self, LogDir};
 
 #[derive(Debug, Default)]
 pub(super) struct Layout {

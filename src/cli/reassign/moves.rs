@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
-use serde::Serialize;
-
-use crate::cli::client::Client;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::alter_partition_reassignments::{
+use ottla_client::Client;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
-use crate::wire::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
-use crate::wire::messages::list_partition_reassignments::ListPartitionReassignmentsRequest;
+use ottla_wire::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
+use ottla_wire::messages::list_partition_reassignments::ListPartitionReassignmentsRequest;
+use serde::Serialize;
 
 /// How many partitions one request names: each is a fact of one entry of the metadata log.
 const PARTITIONS_MAX: usize = 1000;

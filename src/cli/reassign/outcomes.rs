@@ -2,11 +2,11 @@
 
 use std::io::{self, Write};
 
+use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use super::moves::{Name, Refusal};
-use crate::cli::output::{Report, Table, joined};
-use crate::wire::error_code::ErrorCode;
+use crate::output::{Report, Table, joined};
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Outcomes {

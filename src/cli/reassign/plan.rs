@@ -5,43 +5,44 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use ottla_balance::{Extent, Movable};
+use ottla_client::Client;
+use ottla_metadata::BrokerId;
 use serde::Serialize;
 
 use super::check;
 use super::layout::{Layout, Located};
 use super::moves::{self, Name};
 use super::plan_file::{PlanFile, Target};
-use crate::balance::{self, Extent, Movable};
-use crate::cli::Reporting;
-use crate::cli::client::Client;
-use crate::cli::output::{Report, Table, joined, print};
-use crate::cli::value::{self, bytes, cell_bytes};
-use crate::metadata::BrokerId;
+use crate::Reporting;
+use crate::output::{Report, Table, joined, print};
+use crate::value::{self, bytes, cell_bytes};
 
 /// Bytes a second by which the time is estimated without a throttle: about what a link of one gigabit carries.
 const ASSUMED_RATE: u64 = 100 << 20;
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// The topics to plan for; without a name, all of them
+pub(crate) struct Options {
+    /// The topics to plan for [default: all topics]
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Brokers that shall have the replicas; the others give theirs up
+    /// Place the replicas on these brokers, and move them off all others
     #[arg(long, value_name = "ID,...", value_delimiter = ',')]
     to: Vec<i32>,
-    /// How many replicas each partition shall have
+    /// The new number of replicas for each partition
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
     /// Spread replicas and preferred leaders evenly
     #[arg(long)]
     balance: bool,
-    /// Estimate the time for this throttle, which `apply` has to be given, too [default: 100MiB]
+    /// Estimate the duration at this throttle, in bytes per second; to enforce it, also pass it to
+    /// `apply` [default: 100MiB]
     #[arg(long, value_name = "SIZE", value_parser = value::rate)]
     throttle: Option<u64>,
-    /// Store the plan in a new file, for `ottla reassign apply`; - prints it instead of the table
+    /// Write the plan to a new file for `ottla reassign apply`; - prints it instead of the table
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Store where the partitions are now in a new file: the plan that leads back
+    /// Write the current assignment to a new file, as a rollback plan
     #[arg(long, value_name = "FILE")]
     back: Option<PathBuf>,
     #[command(flatten)]
@@ -125,7 +126,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
 }
 
 /// Plans for a broker to leave, as the controller will. Returns the topics that move, and how much that is in a line.
-pub(in crate::cli) async fn without(
+pub(crate) async fn without(
     client: &mut Client,
     id: i32,
     throttle: Option<u64>,
@@ -191,7 +192,7 @@ pub(super) fn targets(
     let movable: Vec<_> = movable.collect();
     let names: Vec<_> = layout.partitions.keys().collect();
     let name = |position: usize| names.get(position).copied().cloned().unwrap_or_default();
-    let moves = balance::plan(&layout.places(only)?, &movable, extent).map_err(|error| {
+    let moves = ottla_balance::plan(&layout.places(only)?, &movable, extent).map_err(|error| {
         let (topic, index) = name(error.partition);
         anyhow!(
             "{topic}-{index}: {error}; brokers that are fenced, full or decommissioned get none"

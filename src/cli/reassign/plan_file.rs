@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::moves::Name;
-use crate::cli::output::{Stdout, classify};
+use crate::output::{Stdout, classify};
 
 /// What `--generate` prints before the plan; people keep the whole output.
 const PROPOSED: &str = "Proposed partition reassignment configuration";

@@ -5,26 +5,27 @@ use std::io::{self, IsTerminal as _, Write};
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_balance::Standing;
+use ottla_client::{Client, Topics};
 use serde::Serialize;
 use tokio::time::sleep;
 
 use super::directories::{self, DirectoryMove};
 use super::moves::{self, Name};
 use super::throttle;
-use crate::balance::Standing;
-use crate::cli::Reporting;
-use crate::cli::broker::assignments;
-use crate::cli::client::{Client, Topics};
-use crate::cli::log_dirs;
-use crate::cli::output::{CLEAR, OutputFormat, Report, Stdout, Table, classify, joined, print};
-use crate::cli::value::{bytes, cell_bytes};
+use crate::Reporting;
+use crate::broker::assignments;
+use crate::log_dirs;
+use crate::output::{CLEAR, OutputFormat, Report, Stdout, Table, classify, joined, print};
+use crate::value::{bytes, cell_bytes};
 
 /// Between two looks.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// Look every second until all has moved: redraws a terminal, else prints a line per change
+pub(crate) struct Options {
+    /// Refresh every second until all reassignments finish; without a terminal, print one line per
+    /// change
     #[arg(short, long)]
     watch: bool,
     #[command(flatten)]

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
+use ottla_client::{Client, Topics};
 
 use super::moves::{self, Name, Ongoing};
 use super::status::Status;
-use crate::cli::client::{Client, Topics};
-use crate::cli::configs::{self, Change, Kind};
-use crate::cli::{Connect, say, value};
+use crate::configs::{self, Change, Kind};
+use crate::{Connect, say, value};
 
 /// The last one is for moves between the directories of a broker.
 const RATES: [&str; 3] = [
@@ -22,11 +22,12 @@ const FOLLOWERS: &str = "follower.replication.throttled.replicas";
 const ALL: &str = "*";
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// What each broker may send and fetch for moves in a second, such as 50MiB
+pub(crate) struct Options {
+    /// The reassignment traffic that each broker may send and fetch, in bytes per second, such as
+    /// 50MiB
     #[arg(value_name = "SIZE", value_parser = value::rate, required_unless_present = "off")]
     rate: Option<u64>,
-    /// Take all throttles away
+    /// Remove all reassignment throttles
     #[arg(long, conflicts_with = "rate")]
     off: bool,
     #[command(flatten)]
@@ -102,7 +103,7 @@ pub(super) async fn set(
 }
 
 /// The same for whatever moves of these topics.
-pub(in crate::cli) async fn set_for(
+pub(crate) async fn set_for(
     client: &mut Client,
     topics: &BTreeSet<String>,
     rate: u64,
@@ -167,7 +168,7 @@ pub(super) async fn clear(client: &mut Client) -> Result<()> {
 }
 
 /// The same if nothing moves any more.
-pub(in crate::cli) async fn clear_if_idle(client: &mut Client) -> Result<()> {
+pub(crate) async fn clear_if_idle(client: &mut Client) -> Result<()> {
     if rate(client).await?.is_some() && Status::ask(client, None).await?.is_empty() {
         clear(client).await?;
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
+use ottla_client::{Client, Topics};
 
 use super::apply::Refusals;
 use super::directories::{self, Progress};
@@ -11,13 +12,12 @@ use super::moves;
 use super::outcomes::Outcomes;
 use super::plan_file::{PlanFile, Target};
 use super::throttle;
-use crate::cli::client::{Client, Topics};
-use crate::cli::output::print;
-use crate::cli::{Reporting, log_dirs};
+use crate::output::print;
+use crate::{Reporting, log_dirs};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// The plan that was applied; - reads the standard input
+pub(crate) struct Options {
+    /// The plan that was applied, or - for standard input
     #[arg(value_name = "PLAN")]
     plan: PathBuf,
     #[command(flatten)]

@@ -2,11 +2,12 @@
 
 use std::io::{self, Write};
 
+use ottla_telemetry::activity::{LagRow, LogRow};
+use ottla_telemetry::clock;
+
 use super::Top;
-use crate::cli::output::{Report, Table, optional, printable};
-use crate::cli::value::{cell_bytes, rfc3339};
-use crate::clock;
-use crate::telemetry::activity::{LagRow, LogRow};
+use crate::output::{Report, Table, optional, printable};
+use crate::value::{cell_bytes, rfc3339};
 
 impl Report for Top {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {

@@ -1,45 +1,44 @@
 //! `ottla topic alter`: settings, the number of partitions and that of replicas.
 
 use anyhow::{Result, bail};
-
-use crate::cli::Reporting;
-use crate::cli::client::Client;
-use crate::cli::reassign::{Moving, with_factor};
-use crate::cli::value::KeyValue;
-use crate::wire::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
-use crate::wire::messages::incremental_alter_configs::{
+use ottla_client::Client;
+use ottla_wire::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
+use ottla_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 
 use super::Outcomes;
 use super::settings::TOPIC_RESOURCE;
+use crate::Reporting;
+use crate::reassign::{Moving, with_factor};
+use crate::value::KeyValue;
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// The topics to change
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Set a setting (repeatable)
+    /// Change a setting (repeatable)
     #[arg(short, long, alias = "add-config", value_name = "KEY=VALUE")]
     set: Vec<KeyValue>,
-    /// Take a setting back to its default (repeatable)
+    /// Reset a setting to its default (repeatable)
     #[arg(short, long, aliases = ["unset", "delete-config"], value_name = "KEY")]
     delete: Vec<String>,
     /// Add a value to a list setting (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     append: Vec<KeyValue>,
-    /// Take a value out of a list setting (repeatable)
+    /// Remove a value from a list setting (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     subtract: Vec<KeyValue>,
-    /// Grow to this number of partitions; keys move to other partitions
+    /// Increase the number of partitions to N; existing keys may then map to different partitions
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// How many replicas each partition shall have; `ottla reassign status` shows how far they are
+    /// The new number of replicas for each partition; `ottla reassign status` shows the progress
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
     #[command(flatten)]
     moving: Moving,
-    /// Only check whether it would work
+    /// Check whether the command would succeed, without changing anything
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

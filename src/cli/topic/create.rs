@@ -1,34 +1,33 @@
 //! `ottla topic create`.
 
 use anyhow::Result;
-
-use crate::cli::Reporting;
-use crate::cli::value::KeyValue;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::create_topics::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::create_topics::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
 
 use super::Outcomes;
+use crate::Reporting;
+use crate::value::KeyValue;
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// The topics to create
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Partitions of each topic [default: the broker's num.partitions]
+    /// The number of partitions of each topic [default: the broker's num.partitions]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// Replicas of each partition [default: the broker's default.replication.factor]
+    /// The number of replicas of each partition [default: the broker's default.replication.factor]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// A topic setting under its Kafka name (repeatable)
+    /// A topic setting, by its Kafka name (repeatable)
     #[arg(short, long, value_name = "KEY=VALUE")]
     config: Vec<KeyValue>,
-    /// A topic that exists already is fine
+    /// Do not fail if a topic already exists
     #[arg(long)]
     if_not_exists: bool,
-    /// Only check whether it would work
+    /// Check whether the command would succeed, without changing anything
     #[arg(short, long)]
     dry_run: bool,
     #[command(flatten)]

@@ -1,22 +1,21 @@
 //! `ottla topic delete`.
 
 use anyhow::Result;
-
-use crate::cli::{Reporting, confirm};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 
 use super::Outcomes;
+use crate::{Reporting, confirm};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// The topics to delete
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// A topic that does not exist is fine
+    /// Do not fail if a topic does not exist
     #[arg(long)]
     if_exists: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]

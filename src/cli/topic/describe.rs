@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_client::{At, Client, Isolation, Metadata, Partition, Topics};
+use ottla_wire::Uuid;
+use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use super::eligible::{Eligible, EligibleLeaders, eligible_leaders};
 use super::settings::{Setting, min_insync_replicas, settings};
-use crate::cli::Reporting;
-use crate::cli::client::{At, Client, Isolation, Metadata, Partition, Topics};
-use crate::cli::log_dirs::{self, Sizes};
-use crate::cli::output::{Report, Table, joined, optional, print};
-use crate::cli::value::cell_bytes;
-use crate::wire::Uuid;
-use crate::wire::error_code::ErrorCode;
+use crate::Reporting;
+use crate::log_dirs::{self, Sizes};
+use crate::output::{Report, Table, joined, optional, print};
+use crate::value::cell_bytes;
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// The topics to describe; without a name, all of them
+pub(crate) struct Options {
+    /// The topics to describe [default: all topics]
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
     #[command(flatten)]
@@ -59,7 +59,7 @@ struct Filters {
     /// Only partitions without a leader, or whose ISR is smaller than min.insync.replicas
     #[arg(long, alias = "under-min-isr-partitions")]
     under_min_isr: bool,
-    /// Only partitions whose leader is missing or not alive
+    /// Only partitions without a live leader
     #[arg(long, alias = "unavailable-partitions")]
     unavailable: bool,
 }
@@ -277,7 +277,7 @@ async fn ends(client: &mut Client, names: &[String], metadata: &Metadata) -> End
 }
 
 /// Kafka prints ids as base64 without padding, in the alphabet for URLs.
-pub(in crate::cli) fn topic_id(id: Uuid) -> String {
+pub(crate) fn topic_id(id: Uuid) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let bits = id.as_u128();
     let mut text = String::with_capacity(22);
@@ -386,8 +386,9 @@ impl TopicDescription {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::{Broker, HostPort};
+
     use super::*;
-    use crate::cli::client::{Broker, HostPort};
 
     /// By the names of the filters that show a partition of replicas 1 to 3 with a minimum of two.
     fn shown(leader: Option<i32>, isr: &[i32], live: &[i32]) -> Vec<&'static str> {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::client::{Client, ClientError};
-use crate::wire::messages::describe_topic_partitions::{
+use ottla_client::{Client, ClientError};
+use ottla_wire::messages::describe_topic_partitions::{
     DescribeTopicPartitionsRequest, RequestedCursor, TopicRequest,
 };
 

@@ -3,18 +3,18 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_client::{Topic, Topics};
 use serde::Serialize;
 
-use crate::cli::Reporting;
-use crate::cli::client::{Topic, Topics};
-use crate::cli::output::{Report, Table, print};
+use crate::Reporting;
+use crate::output::{Report, Table, print};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// Only topics whose name contains this text
     #[arg(value_name = "TEXT")]
     matching: Option<String>,
-    /// Internal topics too
+    /// Include internal topics
     #[arg(short, long)]
     internal: bool,
     #[command(flatten)]

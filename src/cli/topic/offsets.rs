@@ -4,21 +4,21 @@ use std::io::{self, Write};
 use std::str::FromStr;
 
 use anyhow::{Result, bail};
+use ottla_client::{At, Client, Isolation, Topics};
+use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
-use crate::cli::Reporting;
-use crate::cli::client::{At, Client, Isolation, Topics};
-use crate::cli::output::{Report, Table, optional, print};
-use crate::cli::value::moment_ms;
-use crate::wire::error_code::ErrorCode;
+use crate::Reporting;
+use crate::output::{Report, Table, optional, print};
+use crate::value::moment_ms;
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// The topics to ask for
+pub(crate) struct Options {
+    /// The topics whose offsets to show
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// earliest, latest, max-timestamp, milliseconds since 1970, or a time such as
-    /// 2026-01-31T08:00:00Z (UTC where it names no zone)
+    /// The offset to look up: earliest, latest, max-timestamp, milliseconds since 1970, or a time
+    /// such as 2026-01-31T08:00:00Z (UTC if it has no time zone)
     #[arg(
         short,
         long,
@@ -30,7 +30,8 @@ pub(in crate::cli) struct Options {
     /// Only these partitions
     #[arg(short, long, value_name = "N,...", value_delimiter = ',')]
     partition: Vec<i32>,
-    /// Which end `latest` means
+    /// The isolation level; `latest` is the high watermark, or the last stable offset with
+    /// `read_committed`
     #[arg(long, value_name = "LEVEL", default_value = "read_uncommitted")]
     isolation: Isolation,
     #[command(flatten)]

@@ -3,20 +3,19 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
+use ottla_client::Client;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use serde::Serialize;
-
-use crate::cli::client::Client;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 
 /// Kafka's code of the resource type "topic".
 pub(super) const TOPIC_RESOURCE: i8 = 2;
 
 /// How small an ISR may be for acks=all.
-pub(in crate::cli) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 #[derive(Debug, Serialize)]
-pub(in crate::cli) struct Setting {
+pub(crate) struct Setting {
     key: String,
     value: Option<String>,
     source: &'static str,
@@ -37,7 +36,7 @@ impl Setting {
 }
 
 /// The settings of each topic: all of them, or those with one key.
-pub(in crate::cli) async fn settings(
+pub(crate) async fn settings(
     client: &mut Client,
     topics: &[String],
     key: Option<&'static str>,
@@ -77,7 +76,7 @@ pub(in crate::cli) async fn settings(
 }
 
 /// The `min.insync.replicas` among a topic's settings.
-pub(in crate::cli) fn min_insync_replicas(settings: &[Setting]) -> Option<usize> {
+pub(crate) fn min_insync_replicas(settings: &[Setting]) -> Option<usize> {
     let found = settings.iter().find(|one| one.key == MIN_INSYNC_REPLICAS)?;
     found.value.as_ref()?.parse().ok()
 }

@@ -5,23 +5,23 @@
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result, bail};
+use ottla_client::{Client, ClientError, Metadata, Topics};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::init_producer_id::InitProducerIdRequest;
+use ottla_wire::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
+};
 use serde::Serialize;
 
 use super::describe::describe;
 use super::hanging::owners;
-use crate::cli::client::{Client, ClientError, Metadata, Topics};
-use crate::cli::output::{Report, Table, print, printable};
-use crate::cli::producer::{self, Producer};
-use crate::cli::{Reporting, confirm};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::init_producer_id::InitProducerIdRequest;
-use crate::wire::messages::write_txn_markers::{
-    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
-};
+use crate::output::{Report, Table, print, printable};
+use crate::producer::{self, Producer};
+use crate::{Reporting, confirm};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
-    /// The transactional id whose open transaction is aborted; its producer is fenced
+pub(crate) struct Options {
+    /// The transactional id whose open transaction to abort; this also fences its producer
     #[arg(
         value_name = "ID",
         required_unless_present = "topic",
@@ -31,13 +31,13 @@ pub(in crate::cli) struct Options {
     /// The topic of a hanging transaction, as `ottla txn list --hanging` shows it
     #[arg(long, value_name = "TOPIC", requires_all = ["partition", "start_offset"])]
     topic: Option<String>,
-    /// Its partition
+    /// The partition of the hanging transaction
     #[arg(short, long, value_name = "N", requires = "topic")]
     partition: Option<i32>,
-    /// Its first offset
+    /// The first offset of the hanging transaction
     #[arg(long, value_name = "OFFSET", requires = "topic")]
     start_offset: Option<i64>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]

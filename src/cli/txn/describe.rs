@@ -3,17 +3,17 @@
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result, bail};
+use ottla_client::Client;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_transactions::DescribeTransactionsRequest;
 use serde::Serialize;
 
-use crate::cli::Reporting;
-use crate::cli::client::Client;
-use crate::cli::output::{Report, Table, joined, optional, print, printable};
-use crate::cli::value::rfc3339;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_transactions::DescribeTransactionsRequest;
+use crate::Reporting;
+use crate::output::{Report, Table, joined, optional, print, printable};
+use crate::value::rfc3339;
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// The transactional id
     #[arg(value_name = "ID")]
     id: String,

@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
+use ottla_client::{Client, ClientError, Metadata, Topics};
+use ottla_metadata::TRANSACTION_TOPIC;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::list_transactions::ListTransactionsRequest;
 
 use super::describe::describe;
 use super::list::{Listed, list};
-use crate::cli::client::{Client, ClientError, Metadata, Topics};
-use crate::cli::producer::{self, Producer};
-use crate::metadata::TRANSACTION_TOPIC;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::list_transactions::ListTransactionsRequest;
+use crate::producer::{self, Producer};
 
 /// Those of the topics, or of all if none is named.
 pub(super) async fn find(client: &mut Client, topics: &[String]) -> Result<Vec<Producer>> {

@@ -4,16 +4,16 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_client::{Client, ClientError, Metadata, Topics};
+use ottla_metadata::TRANSACTION_TOPIC;
+use ottla_wire::messages::list_transactions::ListTransactionsRequest;
 use serde::Serialize;
 
 use super::hanging;
-use crate::cli::client::{Client, ClientError, Metadata, Topics};
-use crate::cli::output::{Report, Table, print};
-use crate::cli::producer::Producers;
-use crate::cli::value::{duration, one_of};
-use crate::cli::{Reporting, say};
-use crate::metadata::TRANSACTION_TOPIC;
-use crate::wire::messages::list_transactions::ListTransactionsRequest;
+use crate::output::{Report, Table, print};
+use crate::producer::Producers;
+use crate::value::{duration, one_of};
+use crate::{Reporting, say};
 
 /// The states that transactional ids can be in, as brokers spell them.
 const STATES: &[&str] = &[
@@ -26,17 +26,18 @@ const STATES: &[&str] = &[
 ];
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// Only ids in these states, such as Ongoing
     #[arg(long, value_name = "STATE,...", value_delimiter = ',', value_parser = |text: &str| one_of(STATES, text))]
     state: Vec<&'static str>,
     /// Only ids whose last transaction began longer ago than this
     #[arg(long, value_name = "TIME", value_parser = duration)]
     older_than: Option<Duration>,
-    /// List instead the transactions that are open in a partition and that no coordinator will end
+    /// List hanging transactions instead: those that are open in a partition and that no
+    /// coordinator will complete
     #[arg(long, conflicts_with_all = ["state", "older_than"])]
     hanging: bool,
-    /// Look for them in these topics only [default: all]
+    /// Search only these topics for hanging transactions [default: all]
     #[arg(
         long,
         value_name = "TOPIC,...",

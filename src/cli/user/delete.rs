@@ -3,18 +3,18 @@
 use anyhow::{Context as _, Result};
 
 use super::{Outcomes, forget, no_such_user, users};
-use crate::cli::output::print;
-use crate::cli::{Reporting, confirm};
+use crate::output::print;
+use crate::{Reporting, confirm};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// The users to delete
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
-    /// A user that does not exist is fine
+    /// Do not fail if a user does not exist
     #[arg(long)]
     if_exists: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]

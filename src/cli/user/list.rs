@@ -3,14 +3,14 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_metadata::credential::ScramHash;
 use serde::Serialize;
 
-use crate::cli::Reporting;
-use crate::cli::output::{Report, Table, joined, print};
-use crate::metadata::credential::ScramHash;
+use crate::Reporting;
+use crate::output::{Report, Table, joined, print};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     #[command(flatten)]
     reporting: Reporting,
 }

@@ -4,28 +4,28 @@ use std::io::{IsTerminal as _, Read as _};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail};
-
-use super::{Outcomes, alter, forget, no_such_user, users};
-use crate::cli::Reporting;
-use crate::cli::client::Client;
-use crate::cli::credentials::prompt;
-use crate::cli::output::print;
-use crate::config::Secret;
-use crate::config::sasl::Mechanism;
-use crate::metadata::credential::ScramHash;
-use crate::security::files::read_secret;
-use crate::security::nonce;
-use crate::security::scram::{ITERATIONS, SaltedPassword};
-use crate::wire::messages::alter_user_scram_credentials::{
+use ottla_client::Client;
+use ottla_config::Secret;
+use ottla_config::sasl::Mechanism;
+use ottla_metadata::credential::ScramHash;
+use ottla_security::files::read_secret;
+use ottla_security::nonce;
+use ottla_security::scram::{ITERATIONS, SaltedPassword};
+use ottla_wire::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
 };
+
+use super::{Outcomes, alter, forget, no_such_user, users};
+use crate::Reporting;
+use crate::credentials::prompt;
+use crate::output::print;
 
 /// More than this on the standard input is a mistake, not a password.
 const INPUT_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct CreateOptions {
-    /// A user that exists is fine, and keeps its password
+pub(crate) struct CreateOptions {
+    /// Do not fail if the user already exists; the password is then left unchanged
     #[arg(long)]
     if_not_exists: bool,
     #[command(flatten)]
@@ -33,13 +33,13 @@ pub(in crate::cli) struct CreateOptions {
 }
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct NewPassword {
-    /// Whose password it is
+pub(crate) struct NewPassword {
+    /// The user's name
     name: String,
-    /// A file with the new password [default: the standard input, or a prompt]
+    /// A file with the new password [default: standard input, or a prompt]
     #[arg(long = "new-password-file", value_name = "FILE")]
     file: Option<PathBuf>,
-    /// The user logs in with this one only: SCRAM-SHA-256 or SCRAM-SHA-512 [default: both]
+    /// Set the password for this mechanism only: SCRAM-SHA-256 or SCRAM-SHA-512 [default: both]
     #[arg(long, value_name = "NAME", value_parser = scram)]
     new_mechanism: Option<ScramHash>,
     #[command(flatten)]
@@ -104,7 +104,7 @@ impl NewPassword {
     }
 
     fn read(&self) -> Result<Secret> {
-        let password = match (&self.file, crate::cli::embedded::input()) {
+        let password = match (&self.file, crate::embedded::input()) {
             (_, Some(given)) => piped(given.as_slice())?,
             (Some(path), None) => read_secret(path)?,
             (None, None) if std::io::stdin().is_terminal() => {

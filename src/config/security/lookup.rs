@@ -1,9 +1,9 @@
 //! Finds a setting under the most specific of its names: with a listener's and a mechanism's prefix, with the listener's, or bare.
 
-use crate::config::key::list_items;
-use crate::config::listener::conflict;
-use crate::config::security_keys::{self, LISTENER_PREFIX};
-use crate::config::{ConfigError, Secret};
+use crate::key::list_items;
+use crate::listener::conflict;
+use crate::security_keys::{self, LISTENER_PREFIX};
+use crate::{ConfigError, Secret};
 
 /// The settings as one listener, or a client, sees them.
 #[derive(Clone)]
@@ -20,12 +20,12 @@ impl<'a> Lookup<'a> {
         Self { given, prefixes }
     }
 
-    pub(in crate::config) fn of_listener(&self, name: &str) -> Self {
+    pub(crate) fn of_listener(&self, name: &str) -> Self {
         self.with(format!("{LISTENER_PREFIX}{}.", name.to_ascii_lowercase()))
     }
 
     /// Looks under a mechanism's name first.
-    pub(in crate::config) fn under(&self, mechanism: &str) -> Self {
+    pub(crate) fn under(&self, mechanism: &str) -> Self {
         let outer = self.prefixes.first().map_or("", String::as_str);
         self.with(format!("{outer}{}.", mechanism.to_ascii_lowercase()))
     }
@@ -37,13 +37,13 @@ impl<'a> Lookup<'a> {
     }
 
     /// Whether the key is given under the most specific prefix.
-    pub(in crate::config) fn is_own(&self, key: &str) -> bool {
+    pub(crate) fn is_own(&self, key: &str) -> bool {
         let prefix = self.prefixes.first().map_or("", String::as_str);
         (self.given)(&format!("{prefix}{key}")).is_some()
     }
 
     /// The value as it was given, or the default.
-    pub(in crate::config) fn raw(&self, key: &str) -> Option<String> {
+    pub(crate) fn raw(&self, key: &str) -> Option<String> {
         let mut names = self.prefixes.iter().map(|prefix| format!("{prefix}{key}"));
         let default = || Some(security_keys::find(key)?.default?.to_owned());
         names.find_map(|name| (self.given)(&name)).or_else(default)
@@ -55,24 +55,24 @@ impl<'a> Lookup<'a> {
         (!text.is_empty()).then_some(text)
     }
 
-    pub(in crate::config) fn secret(&self, key: &str) -> Option<Secret> {
+    pub(crate) fn secret(&self, key: &str) -> Option<Secret> {
         self.raw(key)
             .filter(|text| !text.is_empty())
             .map(Secret::from)
     }
 
-    pub(in crate::config) fn items(&self, key: &str) -> Vec<String> {
+    pub(crate) fn items(&self, key: &str) -> Vec<String> {
         let text = self.text(key).unwrap_or_default();
         list_items(&text).into_iter().map(str::to_owned).collect()
     }
 
-    pub(in crate::config) fn flag(&self, key: &str) -> bool {
+    pub(crate) fn flag(&self, key: &str) -> bool {
         self.text(key)
             .is_some_and(|text| text.eq_ignore_ascii_case("true"))
     }
 
     /// A negative number is 0.
-    pub(in crate::config) fn number(&self, key: &'static str) -> Result<u64, ConfigError> {
+    pub(crate) fn number(&self, key: &'static str) -> Result<u64, ConfigError> {
         let text = self.text(key).unwrap_or_default();
         let known = security_keys::find(key).and_then(|key| key.normalise(&text).ok());
         let number = known.and_then(|text| text.parse::<i64>().ok());

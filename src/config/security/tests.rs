@@ -1,7 +1,7 @@
 //! Security settings as Kafka's files have them.
 
 use super::*;
-use crate::config::{NodeConfig, Sources};
+use crate::{NodeConfig, Sources};
 
 /// `lines` are `key=value`, separated by line ends.
 fn load(lines: &str) -> Result<NodeConfig, String> {

@@ -1,11 +1,11 @@
 //! What a node says at each start about settings that protect less than they seem to.
 
-use crate::config::key::Effect;
-use crate::config::listener::is_loopback;
-use crate::config::sasl::Mechanism;
-use crate::config::security::HTTP_LISTENER;
-use crate::config::security_keys::LISTENER_PREFIX;
-use crate::config::{Bracketed, NodeConfig, broker_keys};
+use crate::key::Effect;
+use crate::listener::is_loopback;
+use crate::sasl::Mechanism;
+use crate::security::HTTP_LISTENER;
+use crate::security_keys::LISTENER_PREFIX;
+use crate::{Bracketed, NodeConfig, broker_keys};
 
 /// The classes whose rules ottla has.
 const KAFKAS_AUTHORIZERS: [&str; 2] = [
@@ -64,7 +64,7 @@ impl NodeConfig {
     }
 
     /// One line for each thing that an operator should know.
-    pub(in crate::config) fn security_warnings(&self) -> Vec<String> {
+    pub(crate) fn security_warnings(&self) -> Vec<String> {
         let security = &self.security;
         let given = self.values.iter().map(|(name, _)| name);
         let astray = given.filter(|name| {

@@ -1,8 +1,7 @@
 //! What brokers say of the directories that their replicas lie in.
 
+use ottla_metadata::{BrokerEpoch, BrokerId, TopicId};
 use ottla_storage::ids::DirectoryId;
-
-use crate::metadata::{BrokerEpoch, BrokerId, TopicId};
 
 /// A broker says where some of its replicas lie.
 #[derive(Clone, Debug, PartialEq, Eq)]

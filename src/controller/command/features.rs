@@ -1,7 +1,7 @@
 //! The levels of features: which format versions and facts the whole cluster understands.
 
-use crate::metadata::BrokerId;
-use crate::metadata::image::FeatureRange;
+use ottla_metadata::BrokerId;
+use ottla_metadata::image::FeatureRange;
 
 /// Levels to set, all or none.
 #[derive(Clone, Debug, Default)]

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_metadata::{PartitionIndex, TopicId};
+
 use super::{AssignmentError, OperationTooLarge};
-use crate::metadata::{PartitionIndex, TopicId};
 
 /// Bytes of the largest replica of each partition, as the brokers told them lately.
 pub type LogSizes = Arc<BTreeMap<(TopicId, PartitionIndex), u64>>;

@@ -1,10 +1,7 @@
 //! What brokers ask for themselves: that they live, and who is in sync with the partitions they lead.
 
+use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, PartitionEpoch, RecoveryState, TopicId};
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
-
-use crate::metadata::{
-    BrokerEpoch, BrokerId, ImageVersion, PartitionEpoch, RecoveryState, TopicId,
-};
 
 /// A broker says that it lives, and what it wants.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Changes of users, ACLs and quotas. What can be checked without the metadata was checked by the request's handler.
 
-use crate::metadata::credential::{Credential, ScramHash};
-use crate::metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
-use crate::metadata::record::SECURITY_SINCE;
+use ottla_metadata::credential::{Credential, ScramHash};
+use ottla_metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
+use ottla_metadata::record::SECURITY_SINCE;
 
 /// Credentials to set or delete.
 #[derive(Clone, Debug, Default)]

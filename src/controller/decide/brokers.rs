@@ -10,17 +10,15 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
+use ottla_metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED, is_reserved_directory};
+use ottla_metadata::image::{Assignments, BrokerImage};
+use ottla_metadata::record::{BrokerChange, Record};
+use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionImage};
 use ottla_storage::ids::DirectoryId;
 
-use crate::controller::command::{
-    BrokerState, ChangeBroker, ChangeBrokerError, RegisterBroker, RegisterError,
-};
-use crate::controller::decide::partitions::{Candidates, PartitionUpdate};
-use crate::controller::decide::{Decision, STEP_RECORDS_MAX, Settings, features};
-use crate::metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED, is_reserved_directory};
-use crate::metadata::image::{Assignments, BrokerImage};
-use crate::metadata::record::{BrokerChange, Record};
-use crate::metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionImage};
+use crate::command::{BrokerState, ChangeBroker, ChangeBrokerError, RegisterBroker, RegisterError};
+use crate::decide::partitions::{Candidates, PartitionUpdate};
+use crate::decide::{Decision, STEP_RECORDS_MAX, Settings, features};
 
 /// The current registration of a broker.
 pub(super) fn registration(

@@ -7,24 +7,25 @@
 
 use std::sync::Arc;
 
-use crate::config::key::{Effect, Kind, list_items};
-use crate::config::subscription::SubscriptionError;
-use crate::config::topic_keys::{self, TopicKey};
-use crate::config::{Layers, LiveConfig, TopicConfig, broker_keys, group_keys, subscription};
-use crate::controller::command::{
+use ottla_config::key::{Effect, Kind, list_items};
+use ottla_config::subscription::SubscriptionError;
+use ottla_config::topic_keys::{self, TopicKey};
+use ottla_config::{Layers, LiveConfig, TopicConfig, broker_keys, group_keys, subscription};
+use ottla_metadata::image::{ASSIGNMENTS, Assignments, BrokerImage, CLUSTER_ID};
+use ottla_metadata::record::{
+    CLIENT_METRICS_SINCE, GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE, Record,
+};
+use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, Overrides, PartitionImage};
+
+use crate::command::{
     AlterConfigs, AlterConfigsError, AlterResource, ConfigChange, ConfigOp, LOGGERS, NamedResource,
     OperationTooLarge, occurrences,
 };
-use crate::controller::decide::brokers::update_partitions;
-use crate::controller::decide::partitions::Candidates;
-use crate::controller::decide::spread::BALANCE;
-use crate::controller::decide::topics::check_name;
-use crate::controller::decide::{Decision, Settings, check_leaving};
-use crate::metadata::image::{ASSIGNMENTS, Assignments, BrokerImage, CLUSTER_ID};
-use crate::metadata::record::{
-    CLIENT_METRICS_SINCE, GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE, Record,
-};
-use crate::metadata::{BrokerId, ConfigResource, MetadataImage, Overrides, PartitionImage};
+use crate::decide::brokers::update_partitions;
+use crate::decide::partitions::Candidates;
+use crate::decide::spread::BALANCE;
+use crate::decide::topics::check_name;
+use crate::decide::{Decision, Settings, check_leaving};
 
 /// Kafka's limit: a value's length was once a 16-bit number.
 const VALUE_SIZE_MAX: usize = 32_767;

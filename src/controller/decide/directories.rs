@@ -7,18 +7,16 @@
 
 use std::collections::BTreeSet;
 
+use ottla_metadata::ids::{DIRECTORY_LOST, is_reserved_directory};
+use ottla_metadata::image::BrokerImage;
+use ottla_metadata::record::Record;
+use ottla_metadata::{MetadataImage, PartitionImage, PartitionIndex, TopicId};
 use ottla_storage::ids::DirectoryId;
 
-use crate::controller::command::{
-    AssignReplicaError, AssignReplicas, AssignedReplicas, ChangeBrokerError,
-};
-use crate::controller::decide::brokers::registration;
-use crate::controller::decide::partitions::PartitionUpdate;
-use crate::controller::decide::{Decision, STEP_RECORDS_MAX, Settings};
-use crate::metadata::ids::{DIRECTORY_LOST, is_reserved_directory};
-use crate::metadata::image::BrokerImage;
-use crate::metadata::record::Record;
-use crate::metadata::{MetadataImage, PartitionImage, PartitionIndex, TopicId};
+use crate::command::{AssignReplicaError, AssignReplicas, AssignedReplicas, ChangeBrokerError};
+use crate::decide::brokers::registration;
+use crate::decide::partitions::PartitionUpdate;
+use crate::decide::{Decision, STEP_RECORDS_MAX, Settings};
 
 /// Notes the directories that a broker names.
 pub(super) fn assign(

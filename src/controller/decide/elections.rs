@@ -6,15 +6,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::controller::command::{
+use ottla_metadata::image::Assignments;
+use ottla_metadata::record::Record;
+use ottla_metadata::{MetadataImage, PartitionImage, PartitionIndex, TopicImage};
+
+use crate::command::{
     ElectLeaders, ElectionError, ElectionKind, LogSizes, OperationTooLarge, TopicElections,
 };
-use crate::controller::decide::brokers::update_partitions;
-use crate::controller::decide::partitions::{Candidates, PartitionUpdate};
-use crate::controller::decide::{Decision, Settings, spread};
-use crate::metadata::image::Assignments;
-use crate::metadata::record::Record;
-use crate::metadata::{MetadataImage, PartitionImage, PartitionIndex, TopicImage};
+use crate::decide::brokers::update_partitions;
+use crate::decide::partitions::{Candidates, PartitionUpdate};
+use crate::decide::{Decision, Settings, spread};
 
 /// Holds the elections of a command.
 pub(super) fn elect(

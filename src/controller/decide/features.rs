@@ -6,16 +6,17 @@
 
 use std::collections::BTreeSet;
 
-use crate::controller::command::{
-    FeatureChange, FeatureError, FeatureErrorKind, FeatureUpdate, RegisterBroker, UpdateFeatures,
-};
-use crate::controller::decide::{Decision, Settings};
-use crate::metadata::image::{Assignments, FeatureRange};
-use crate::metadata::record::{
+use ottla_metadata::image::{Assignments, FeatureRange};
+use ottla_metadata::record::{
     CLIENT_METRICS_SINCE, FEATURE, FEATURE_MAX, FEATURE_MIN, GROUP_CONFIGS_SINCE,
     REASSIGNMENTS_SINCE, Record, SECURITY_SINCE, TRANSACTIONS_SINCE,
 };
-use crate::metadata::{ConfigResource, MetadataImage, TRANSACTION_TOPIC};
+use ottla_metadata::{ConfigResource, MetadataImage, TRANSACTION_TOPIC};
+
+use crate::command::{
+    FeatureChange, FeatureError, FeatureErrorKind, FeatureUpdate, RegisterBroker, UpdateFeatures,
+};
+use crate::decide::{Decision, Settings};
 
 /// The level that a new cluster begins with, once this registration makes its first nodes complete.
 pub(super) fn first_level(

@@ -5,19 +5,17 @@
 //!   an image without it.
 //! - A broker that stops leads nothing when it is told to go, and every active broker knows that.
 
+use ottla_metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
+use ottla_metadata::image::BrokerImage;
+use ottla_metadata::record::Record;
+use ottla_metadata::{ImageVersion, MetadataImage, PartitionImage};
 use ottla_storage::ids::DirectoryId;
 
-use crate::controller::Sessions;
-use crate::controller::command::{ChangeBrokerError, Heartbeat, HeartbeatAnswer};
-use crate::controller::decide::brokers::{
-    changed, fence, registration, shut_down, unfence, update_partitions,
-};
-use crate::controller::decide::partitions::Candidates;
-use crate::controller::decide::{Decision, Settings};
-use crate::metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
-use crate::metadata::image::BrokerImage;
-use crate::metadata::record::Record;
-use crate::metadata::{ImageVersion, MetadataImage, PartitionImage};
+use crate::Sessions;
+use crate::command::{ChangeBrokerError, Heartbeat, HeartbeatAnswer};
+use crate::decide::brokers::{changed, fence, registration, shut_down, unfence, update_partitions};
+use crate::decide::partitions::Candidates;
+use crate::decide::{Decision, Settings};
 
 /// Decides what becomes of the sender.
 pub(super) fn hear(

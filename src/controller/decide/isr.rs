@@ -7,20 +7,20 @@
 
 use std::collections::BTreeSet;
 
-use ottla_storage::ids::LeaderEpoch;
-
-use crate::controller::command::{
-    AlterPartition, AlterPartitionError, AlterPartitionOne, AlteredPartition, AlteredPartitions,
-    ChangeBrokerError,
-};
-use crate::controller::decide::brokers::registration;
-use crate::controller::decide::partitions::PartitionUpdate;
-use crate::controller::decide::{Decision, STEP_RECORDS_MAX, Settings};
-use crate::metadata::record::{PartitionChange, Record};
-use crate::metadata::{
+use ottla_metadata::record::{PartitionChange, Record};
+use ottla_metadata::{
     BrokerId, MetadataImage, PartitionEpoch, PartitionImage, PartitionIndex, RecoveryState,
     TopicId, TopicImage,
 };
+use ottla_storage::ids::LeaderEpoch;
+
+use crate::command::{
+    AlterPartition, AlterPartitionError, AlterPartitionOne, AlteredPartition, AlteredPartitions,
+    ChangeBrokerError,
+};
+use crate::decide::brokers::registration;
+use crate::decide::partitions::PartitionUpdate;
+use crate::decide::{Decision, STEP_RECORDS_MAX, Settings};
 
 /// Changes the ISRs that a leader names.
 pub(super) fn alter(

@@ -7,17 +7,17 @@
 //! - The ELR holds who left the ISR below the minimum with everything acknowledged (KIP-966): as the
 //!   high watermark stands still there, it can lead without loss. ottla always works so.
 
-use ottla_storage::ids::DirectoryId;
-
-use crate::config::MinInsyncReplicas;
-use crate::controller::decide::Settings;
-use crate::controller::decide::topics::only_directory;
-use crate::metadata::ids::DIRECTORY_UNASSIGNED;
-use crate::metadata::image::{Assignments, RecoveryState};
-use crate::metadata::record::PartitionChange;
-use crate::metadata::{
+use ottla_config::MinInsyncReplicas;
+use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
+use ottla_metadata::image::{Assignments, RecoveryState};
+use ottla_metadata::record::PartitionChange;
+use ottla_metadata::{
     BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicId, TopicImage,
 };
+use ottla_storage::ids::DirectoryId;
+
+use crate::decide::Settings;
+use crate::decide::topics::only_directory;
 
 /// Who may lead at all: active brokers whose directory of the replica is online.
 #[derive(Clone, Copy, Debug)]

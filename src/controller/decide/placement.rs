@@ -9,10 +9,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::controller::command::PlacementError;
-use crate::controller::decide::Draw;
-use crate::metadata::image::Assignments;
-use crate::metadata::{BrokerId, MetadataImage};
+use ottla_metadata::image::Assignments;
+use ottla_metadata::{BrokerId, MetadataImage};
+
+use crate::command::PlacementError;
+use crate::decide::Draw;
 
 /// Brokers of one kind in one rack, taken in turn.
 #[derive(Debug, Default)]

@@ -1,9 +1,10 @@
 //! Producer ids are given out in blocks, so that a broker asks once for many producers.
 
-use crate::controller::command::{AllocateError, ProducerIdBlock};
-use crate::controller::decide::{Decision, brokers};
-use crate::metadata::record::Record;
-use crate::metadata::{BrokerEpoch, BrokerId, MetadataImage};
+use ottla_metadata::record::Record;
+use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage};
+
+use crate::command::{AllocateError, ProducerIdBlock};
+use crate::decide::{Decision, brokers};
 
 /// Ids in a block.
 const BLOCK_COUNT: i32 = 1_000;

@@ -7,14 +7,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::controller::command::{
-    AlterReassignments, OperationTooLarge, ReassignError, Reassignment,
-};
-use crate::controller::decide::partitions::{Candidates, PartitionUpdate};
-use crate::controller::decide::topics::check_brokers;
-use crate::controller::decide::{Decision, Settings};
-use crate::metadata::record::{PartitionChange, REASSIGNMENTS_SINCE, Record};
-use crate::metadata::{MetadataImage, PartitionImage, PartitionIndex};
+use ottla_metadata::record::{PartitionChange, REASSIGNMENTS_SINCE, Record};
+use ottla_metadata::{MetadataImage, PartitionImage, PartitionIndex};
+
+use crate::command::{AlterReassignments, OperationTooLarge, ReassignError, Reassignment};
+use crate::decide::partitions::{Candidates, PartitionUpdate};
+use crate::decide::topics::check_brokers;
+use crate::decide::{Decision, Settings};
 
 /// Begins, changes and cancels moves.
 pub(super) fn alter(

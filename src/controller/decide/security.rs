@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::controller::command::{AlterCredentials, AlterQuotas, SecurityError};
-use crate::controller::decide::Decision;
-use crate::metadata::MetadataImage;
-use crate::metadata::acl::{Acl, AclFilter};
-use crate::metadata::credential::ScramHash;
-use crate::metadata::record::{Record, SECURITY_SINCE};
+use ottla_metadata::MetadataImage;
+use ottla_metadata::acl::{Acl, AclFilter};
+use ottla_metadata::credential::ScramHash;
+use ottla_metadata::record::{Record, SECURITY_SINCE};
+
+use crate::command::{AlterCredentials, AlterQuotas, SecurityError};
+use crate::decide::Decision;
 
 fn check_level(image: &MetadataImage) -> Result<(), SecurityError> {
     match image.feature_level() {

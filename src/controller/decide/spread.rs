@@ -7,14 +7,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::balance::{Extent, Movable, Place, Room, plan};
-use crate::config::{Layers, broker_keys};
-use crate::controller::command::{AlterConfigsError, LogSizes};
-use crate::controller::decide::partitions::PartitionUpdate;
-use crate::controller::decide::{STEP_RECORDS_MAX, Settings};
-use crate::metadata::image::Assignments;
-use crate::metadata::record::{REASSIGNMENTS_SINCE, Record};
-use crate::metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage};
+use ottla_balance::{Extent, Movable, Place, Room, plan};
+use ottla_config::{Layers, broker_keys};
+use ottla_metadata::image::Assignments;
+use ottla_metadata::record::{REASSIGNMENTS_SINCE, Record};
+use ottla_metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage};
+
+use crate::command::{AlterConfigsError, LogSizes};
+use crate::decide::partitions::PartitionUpdate;
+use crate::decide::{STEP_RECORDS_MAX, Settings};
 
 /// Whether replicas are spread evenly over the brokers.
 pub(super) const BALANCE: &str = "balance.enable";

@@ -1,14 +1,15 @@
 //! Decisions against the rules: one row per error, and every decision applies to its image.
 
+use ottla_config::{GroupConfig, NodeConfig, Sources, StaticConfig};
 use ottla_storage::ids::DirectoryId;
 use uuid::Uuid;
 
 use super::*;
-use crate::config::{GroupConfig, NodeConfig, Sources, StaticConfig};
-use crate::controller::command::*;
-use crate::metadata::image::FeatureRange;
-use crate::metadata::record::{EndpointRecord, Entry, FEATURE_MAX, FEATURE_MIN};
-use crate::metadata::{BrokerEpoch, BrokerId, Incarnation, PartitionIndex, TopicId};
+use crate::command::*;
+pub(crate) use crate::testing::{SESSION_TIMEOUT, registration};
+use ottla_metadata::image::FeatureRange;
+use ottla_metadata::record::{Entry, FEATURE_MAX};
+use ottla_metadata::{BrokerEpoch, BrokerId, Incarnation, PartitionIndex, TopicId};
 
 mod assignments;
 mod brokers;
@@ -26,9 +27,6 @@ pub(crate) fn broker(id: i32) -> BrokerId {
     BrokerId::from_wire(id).unwrap()
 }
 
-/// No test is so slow that a broker is silent for a session without meaning it.
-pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_hours(1);
-
 pub(crate) fn settings() -> Settings {
     Settings {
         partitions_default: 1,
@@ -42,27 +40,6 @@ pub(crate) fn settings() -> Settings {
         balance_interval: SESSION_TIMEOUT,
         consumer_groups: GroupConfig::default().consumer,
         fixed: StaticConfig::default(),
-    }
-}
-
-/// A first registration of a broker with one directory.
-pub(crate) fn registration(id: u8) -> RegisterBroker {
-    RegisterBroker {
-        broker: broker(i32::from(id)),
-        incarnation: Incarnation(Uuid::from_bytes([id; 16])),
-        previous_epoch: None,
-        endpoints: vec![EndpointRecord {
-            listener: "PLAINTEXT".to_owned(),
-            host: "localhost".to_owned(),
-            port: 9092,
-            security_protocol: 0,
-        }],
-        rack: None,
-        directories: vec![DirectoryId::new(Uuid::from_bytes([0x80 | id; 16]))],
-        feature: FeatureRange {
-            min: FEATURE_MIN,
-            max: FEATURE_MAX,
-        },
     }
 }
 
@@ -210,7 +187,7 @@ impl World {
         self.image.topics().by_name(name).unwrap()
     }
 
-    fn partition(&self, name: &str, index: i32) -> &crate::metadata::PartitionImage {
+    fn partition(&self, name: &str, index: i32) -> &ottla_metadata::PartitionImage {
         self.topic(name)
             .partition(PartitionIndex::from_wire(index).unwrap())
             .unwrap()

@@ -3,20 +3,20 @@
 //! The topics of one request are decided in its order, each over what the ones before it made, so a
 //! request can't create two topics that collide. The operation as a whole is one atomic entry.
 
+use ottla_config::{Overrides, TopicConfig};
+use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
+use ottla_metadata::image::{Assignments, ConfigResource, TopicImage};
+use ottla_metadata::record::{PartitionState, Record};
+use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId, is_internal};
 use ottla_storage::ids::DirectoryId;
 
-use crate::config::{Overrides, TopicConfig};
-use crate::controller::command::{
+use crate::command::{
     Assignment, AssignmentError, CreatePartitions, CreatePartitionsError, CreateTopicError,
     CreateTopics, CreatedTopic, DeleteTopicError, DeleteTopics, DeletedTopic, MorePartitions,
     NameError, NewTopic, OperationTooLarge, PlacementError, TopicRef, occurrences,
 };
-use crate::controller::decide::placement::Placer;
-use crate::controller::decide::{Decision, Draw, Settings};
-use crate::metadata::ids::DIRECTORY_UNASSIGNED;
-use crate::metadata::image::{Assignments, ConfigResource, TopicImage};
-use crate::metadata::record::{PartitionState, Record};
-use crate::metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId, is_internal};
+use crate::decide::placement::Placer;
+use crate::decide::{Decision, Draw, Settings};
 
 const NAME_LENGTH_MAX: usize = 249;
 /// The topic that Kafka shows its quorum's log as.

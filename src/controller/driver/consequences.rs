@@ -7,15 +7,16 @@
 use std::cell::LazyCell;
 use std::fmt;
 
-use super::Driver;
-use crate::balance::Standing;
-use crate::controller::Command;
-use crate::controller::command::{BrokerState, ChangeBroker, Heartbeat};
-use crate::metadata::record::{BrokerChange, Record};
-use crate::metadata::{
+use ottla_balance::Standing;
+use ottla_metadata::record::{BrokerChange, Record};
+use ottla_metadata::{
     BrokerEpoch, BrokerId, MetadataImage, PartitionImage, PartitionIndex, RecoveryState, TopicId,
 };
-use crate::telemetry::counters::Counters;
+use ottla_telemetry::counters::Counters;
+
+use super::Driver;
+use crate::Command;
+use crate::command::{BrokerState, ChangeBroker, Heartbeat};
 
 /// Partitions that a line names.
 const NAMED_MAX: u64 = 5;
@@ -356,8 +357,9 @@ impl fmt::Display for Ids<'_> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_metadata::record::{PartitionChange, PartitionState};
+
     use super::*;
-    use crate::metadata::record::{PartitionChange, PartitionState};
 
     const TOPIC: [u8; 16] = [7; 16];
 
@@ -423,7 +425,7 @@ mod tests {
             &elections.unclean,
             &elections.leaderless,
         ];
-        (found, counts.map(crate::telemetry::counters::Counter::get))
+        (found, counts.map(ottla_telemetry::counters::Counter::get))
     }
 
     #[test]

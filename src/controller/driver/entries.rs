@@ -4,8 +4,9 @@
 //!   some of them only. So it is cut where each entry makes sense by itself.
 //! - A new topic is whole, with its configs and partitions, and so are the changed configs of one resource.
 
-use crate::controller::driver::GROUP_SIZE_MAX;
-use crate::metadata::record::{PartitionChange, PartitionState, Record, Resource};
+use ottla_metadata::record::{PartitionChange, PartitionState, Record, Resource};
+
+use crate::driver::GROUP_SIZE_MAX;
 
 /// Facts of one entry, with their size as estimated.
 #[derive(Debug, Default)]
@@ -143,10 +144,11 @@ fn change_size(change: &PartitionChange) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use ottla_metadata::record::{Entry, FEATURE_MAX};
+    use ottla_metadata::testing::{every_record, security_records};
+
     use super::*;
-    use crate::controller::decide::STEP_RECORDS_MAX;
-    use crate::metadata::record::tests::{every_record, security_records};
-    use crate::metadata::record::{Entry, FEATURE_MAX};
+    use crate::decide::STEP_RECORDS_MAX;
 
     /// What `Raft::propose` takes beyond a group: room for the frame and for what estimates miss.
     const SLACK: usize = 64 << 10;

@@ -6,18 +6,18 @@
 
 use std::time::Duration;
 
+use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage};
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
 
 use super::group::queue_up;
 use super::watch::Probed;
 use super::{Driver, Quorum};
-use crate::clock;
-use crate::controller::Command;
-use crate::controller::command::{BrokerState, ChangeBroker};
-use crate::controller::decide::{check_leaving, spreads_replicas};
-use crate::controller::handle::{QUEUE_MAX, Request, Suspect};
-use crate::controller::probe::Prober;
-use crate::metadata::{BrokerEpoch, BrokerId, MetadataImage};
+use crate::Command;
+use crate::command::{BrokerState, ChangeBroker};
+use crate::decide::{check_leaving, spreads_replicas};
+use crate::handle::{QUEUE_MAX, Request, Suspect};
+use crate::probe::Prober;
 
 /// How often brokers that leave are looked after.
 const LEAVING_INTERVAL: Duration = Duration::from_secs(1);

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::controller::decide::{Draw, Settings, decide};
-use crate::controller::driver::GROUP_SIZE_MAX;
-use crate::controller::driver::consequences::Consequences;
-use crate::controller::driver::entries::estimated_size;
-use crate::controller::handle::ControllerError;
-use crate::controller::{Command, Outcome, Sessions};
-use crate::metadata::record::Record;
-use crate::metadata::{BrokerId, MetadataImage};
+use ottla_metadata::record::Record;
+use ottla_metadata::{BrokerId, MetadataImage};
+
+use crate::decide::{Draw, Settings, decide};
+use crate::driver::GROUP_SIZE_MAX;
+use crate::driver::consequences::Consequences;
+use crate::driver::entries::estimated_size;
+use crate::handle::ControllerError;
+use crate::{Command, Outcome, Sessions};
 
 /// Puts a command where its turn is: an urgent one goes before the bulk ones that wait.
 pub fn queue_up<T: AsRef<Command>>(waiting: &mut VecDeque<T>, next: T) {

@@ -1,9 +1,8 @@
 //! What the driver asks of the quorum: narrow, so that tests can stand in for it.
 
+use ottla_metadata::BrokerId;
 use ottla_raft::{BarrierError, Leadership, ProposeError, Raft};
 use tokio::sync::watch;
-
-use crate::metadata::BrokerId;
 
 /// Why the quorum did not carry something out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

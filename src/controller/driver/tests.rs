@@ -2,16 +2,16 @@
 
 use std::rc::Rc;
 
+use ottla_metadata::record::FEATURE_MAX;
 use tokio::task::LocalSet;
 
-use super::fake::{Doors, Fake};
 use super::*;
-use crate::controller::ControllerHandle;
-use crate::controller::command::{
+use crate::ControllerHandle;
+use crate::command::{
     BrokerState, ChangeBroker, Command, CreateTopicError, CreateTopics, NewTopic, Outcome,
 };
-use crate::controller::decide::tests::{broker, registration, settings};
-use crate::metadata::record::FEATURE_MAX;
+use crate::decide::tests::{broker, registration, settings};
+use crate::testing::{self, Doors, Fake};
 
 mod watch;
 
@@ -36,7 +36,7 @@ fn with_settings<F: Future<Output = ()>>(settings: Settings, test: impl FnOnce(W
         let publisher = Publisher::default();
         let doors = Doors::default();
         let (controller, fake, driver) =
-            fake::spawn_among(publisher.clone(), settings, doors.clone());
+            testing::spawn_among(publisher.clone(), settings, doors.clone());
         test(World {
             fake,
             doors,
@@ -50,7 +50,7 @@ fn with_settings<F: Future<Output = ()>>(settings: Settings, test: impl FnOnce(W
 }
 
 async fn join(world: &World) {
-    fake::join(&world.controller, registration(1)).await;
+    testing::join(&world.controller, registration(1)).await;
 }
 
 #[test]

@@ -9,15 +9,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_metadata::image::BrokerImage;
+use ottla_metadata::{BrokerId, MetadataImage};
 use ottla_storage::time::MonoMillis;
 use tokio::sync::mpsc;
 
-use crate::controller::command::RegisterError;
-use crate::controller::handle::{Request, Suspect};
-use crate::controller::probe::Prober;
-use crate::controller::{Command, Outcome, Sessions, Settings};
-use crate::metadata::image::BrokerImage;
-use crate::metadata::{BrokerId, MetadataImage};
+use crate::command::RegisterError;
+use crate::handle::{Request, Suspect};
+use crate::probe::Prober;
+use crate::{Command, Outcome, Sessions, Settings};
 
 /// Probes whose answers may wait at once; more wait in their tasks.
 const ENDED_MAX: usize = 64;

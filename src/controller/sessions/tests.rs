@@ -1,14 +1,14 @@
 //! Sessions: who is silent, who has to be probed, who may go.
 
+use ottla_metadata::Incarnation;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::*;
-use crate::controller::command::{BrokerState, ChangeBroker, Command};
-use crate::controller::decide::tests::{broker, registration, settings};
-use crate::controller::decide::{Draw, decide, first_records};
-use crate::metadata::Incarnation;
+use crate::command::{BrokerState, ChangeBroker, Command};
+use crate::decide::tests::{broker, registration, settings};
+use crate::decide::{Draw, decide, first_records};
 
 const TIMEOUT: Duration = Duration::from_millis(100);
 

@@ -22,7 +22,7 @@ use super::effects::{Cx, Effects};
 use super::names::{GroupId, MemberId};
 use super::record::{ClassicValue, Fact, Record};
 use super::request::{Described, DescribedMember, Listed};
-use crate::coordinator::core::deadlines::Deadlines;
+use crate::core::deadlines::Deadlines;
 
 mod commit;
 mod handover;

@@ -29,7 +29,7 @@ use super::effects::{Cx, Effects};
 use super::error::GroupError;
 use super::names::{GroupId, MemberId};
 use super::record::{Fact, Record};
-use crate::coordinator::core::deadlines::Deadlines;
+use crate::core::deadlines::Deadlines;
 
 pub use convert::check_upgrade;
 pub use heartbeat::check;

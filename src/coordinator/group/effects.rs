@@ -2,14 +2,15 @@
 
 use std::fmt::{self, Write as _};
 
+use ottla_config::GroupConfig;
+use ottla_config::group::Timing;
+
 use super::names::GroupId;
 use super::record::Record;
 use super::request::{AskId, Response};
-use crate::config::GroupConfig;
-use crate::config::group::Timing;
 
 /// What a decision may look at besides the group.
-pub type Cx<'a> = crate::coordinator::core::Cx<'a, GroupConfig>;
+pub type Cx<'a> = crate::core::Cx<'a, GroupConfig>;
 
 impl Cx<'_> {
     /// What a group of the new consumer protocol keeps to: its own configs, then the broker's.

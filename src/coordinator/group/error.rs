@@ -1,9 +1,9 @@
 //! Why a coordinator refuses.
 
+use ottla_config::pattern::InvalidPattern;
 use ottla_storage::producer_state::ProducerError;
 
-use crate::coordinator::core::Unserved;
-use crate::pattern::InvalidPattern;
+use crate::core::Unserved;
 
 /// Why a request on a group is refused; each is an error code of the protocol.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -22,7 +22,7 @@ use super::request::{
     AskId, CommitOffsets, ConsumerHeartbeat, DeleteOffsets, FetchOffsets, FetchedOffsets,
     Heartbeat, Join, Leave, ListFilter, Listed, Request, Response, Surveyed, Sync, TopicPartition,
 };
-use crate::coordinator::core::deadlines::Deadlines;
+use crate::core::deadlines::Deadlines;
 
 /// Groups whose offsets are looked through before something else may have its turn.
 const SWEEP_COUNT: usize = 256;

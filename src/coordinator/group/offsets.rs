@@ -10,12 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::MetadataImage;
 use ottla_storage::ProducerId;
 use ottla_storage::time::WallMillis;
 
 use super::record::OffsetValue;
 use super::request::{CommittedOffset, FetchedOffset, TopicPartition};
-use crate::metadata::MetadataImage;
 
 /// Since when an offset of a group is of no use (KIP-211). Those of topics that the group is subscribed to never are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_metadata::TopicId;
 use ottla_storage::time::WallMillis;
 
 use super::names::{GroupId, InstanceId, MemberId};
 use super::request::{Client, FIELD_BYTES, Partitions, Protocol, RECORD_BYTES, TopicPartition};
-use crate::metadata::TopicId;
 
 /// One fact; its group is the first part of its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -202,7 +202,7 @@ pub struct ConsumerCurrentValue {
     pub revoking: Partitions,
     /// Since which epoch it has each partition, also those that it is to give up, where the log tells (KIP-1251); empty
     /// if it does not.
-    pub assigned_since: BTreeMap<TopicId, BTreeMap<crate::metadata::PartitionIndex, i32>>,
+    pub assigned_since: BTreeMap<TopicId, BTreeMap<ottla_metadata::PartitionIndex, i32>>,
 }
 
 impl ConsumerCurrentValue {

@@ -12,8 +12,8 @@ use ottla_storage::{ProducerEpoch, ProducerId};
 
 use super::error::GroupError;
 use super::names::{GroupId, InstanceId, MemberId};
-pub use crate::coordinator::core::{AskId, TopicPartition};
-use crate::metadata::{PartitionIndex, TopicId};
+pub use crate::core::{AskId, TopicPartition};
+use ottla_metadata::{PartitionIndex, TopicId};
 
 /// What a record takes besides its texts, at most.
 pub(super) const RECORD_BYTES: usize = 96;

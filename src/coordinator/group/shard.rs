@@ -23,11 +23,11 @@ use super::groups::{Groups, Outcomes};
 use super::names::GroupId;
 use super::record::Record;
 use super::request::{AskId, InTransaction, Request, Response};
-pub use crate::coordinator::core::BatchId;
-use crate::coordinator::core::uncommitted::Uncommitted;
+pub use crate::core::BatchId;
+use crate::core::uncommitted::Uncommitted;
 
 /// What happens to a shard of groups.
-pub type Event = crate::coordinator::core::Event<Request>;
+pub type Event = crate::core::Event<Request>;
 
 /// What a shard wants.
 #[derive(Clone, Debug)]

@@ -6,47 +6,47 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_storage::time::WallMillis;
+use ottla_wire::consumer_offsets::{Key, encode_value};
+use ottla_wire::messages::data::consumer_group_current_member_assignment::{
+    self as current, ConsumerGroupCurrentMemberAssignmentKey,
+    ConsumerGroupCurrentMemberAssignmentValue,
+};
+use ottla_wire::messages::data::consumer_group_member_metadata::{
+    ClassicMemberMetadata, ClassicProtocol, ConsumerGroupMemberMetadataKey,
+    ConsumerGroupMemberMetadataValue,
+};
+use ottla_wire::messages::data::consumer_group_metadata::{
+    ConsumerGroupMetadataKey, ConsumerGroupMetadataValue,
+};
+use ottla_wire::messages::data::consumer_group_regular_expression::{
+    ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue,
+};
+use ottla_wire::messages::data::consumer_group_target_assignment_member::{
+    self as target, ConsumerGroupTargetAssignmentMemberKey,
+    ConsumerGroupTargetAssignmentMemberValue,
+};
+use ottla_wire::messages::data::consumer_group_target_assignment_metadata::{
+    ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue,
+};
+use ottla_wire::messages::data::group_metadata::{
+    GroupMetadataKey, GroupMetadataValue, MemberMetadata,
+};
+use ottla_wire::messages::data::legacy_offset_commit::LegacyOffsetCommitValue;
+use ottla_wire::messages::data::offset_commit::{OffsetCommitKey, OffsetCommitValue};
+use ottla_wire::versioned::{self, Versioned, VersionedError};
+use ottla_wire::writer::EncodeError;
 use uuid::Uuid;
 
-use crate::coordinator::batch::{CodecError, LogRecord};
-use crate::coordinator::group::names::{GroupId, InstanceId, MemberId};
-use crate::coordinator::group::record::{
+use crate::batch::{CodecError, LogRecord};
+use crate::group::names::{GroupId, InstanceId, MemberId};
+use crate::group::record::{
     ClassicMemberValue, ClassicValue, ConsumerClassicValue, ConsumerCurrentValue,
     ConsumerEpochValue, ConsumerMemberValue, ConsumerRegexValue, ConsumerTargetEpochValue, Fact,
     OffsetValue, Record,
 };
-use crate::coordinator::group::request::{Client, Partitions, Protocol, TopicPartition};
-use crate::metadata::{PartitionIndex, TopicId};
-use crate::wire::consumer_offsets::{Key, encode_value};
-use crate::wire::messages::data::consumer_group_current_member_assignment::{
-    self as current, ConsumerGroupCurrentMemberAssignmentKey,
-    ConsumerGroupCurrentMemberAssignmentValue,
-};
-use crate::wire::messages::data::consumer_group_member_metadata::{
-    ClassicMemberMetadata, ClassicProtocol, ConsumerGroupMemberMetadataKey,
-    ConsumerGroupMemberMetadataValue,
-};
-use crate::wire::messages::data::consumer_group_metadata::{
-    ConsumerGroupMetadataKey, ConsumerGroupMetadataValue,
-};
-use crate::wire::messages::data::consumer_group_regular_expression::{
-    ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue,
-};
-use crate::wire::messages::data::consumer_group_target_assignment_member::{
-    self as target, ConsumerGroupTargetAssignmentMemberKey,
-    ConsumerGroupTargetAssignmentMemberValue,
-};
-use crate::wire::messages::data::consumer_group_target_assignment_metadata::{
-    ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue,
-};
-use crate::wire::messages::data::group_metadata::{
-    GroupMetadataKey, GroupMetadataValue, MemberMetadata,
-};
-use crate::wire::messages::data::legacy_offset_commit::LegacyOffsetCommitValue;
-use crate::wire::messages::data::offset_commit::{OffsetCommitKey, OffsetCommitValue};
-use crate::wire::versioned::{self, Versioned, VersionedError};
-use crate::wire::writer::EncodeError;
+use crate::group::request::{Client, Partitions, Protocol, TopicPartition};
 
 impl LogRecord for Record {
     fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {

@@ -8,13 +8,13 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use ottla_metadata::{MetadataImage, PartitionIndex};
+use ottla_replica::request::RequestError;
 use ottla_storage::Offset;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Job, Machine};
-use crate::coordinator::core::{BatchId, Unserved};
-use crate::metadata::{MetadataImage, PartitionIndex};
-use crate::replica::request::RequestError;
+use crate::core::{BatchId, Unserved};
 
 /// Requests that may wait for the thread.
 const ASKS_MAX: usize = 10_000;

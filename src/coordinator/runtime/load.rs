@@ -6,7 +6,7 @@ use ottla_storage::batch::{BatchError, BatchView};
 use ottla_storage::{LogView, Offset, ReadError, ReadLimits};
 
 use super::Machine;
-use crate::coordinator::batch::UnreadableError;
+use crate::batch::UnreadableError;
 
 /// Bytes that are read before anybody else has a turn; one batch is read whatever its size.
 const CHUNK_BYTES: u64 = 1 << 20;

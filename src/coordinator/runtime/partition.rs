@@ -11,6 +11,13 @@ use std::task::{Wake, Waker};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use ottla_metadata::PartitionIndex;
+use ottla_replica::request::{
+    Acks, AskedBy, Asker, Batch, Done, Produce, Request, RequestError, Submission, WriteFailure,
+    Writer,
+};
+use ottla_replica::view::{Change, Led, View, Watch};
+use ottla_replica::{OPEN_PAUSE, Replica, Watching};
 use ottla_storage::log::PrepareError;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::{LeaderEpoch, Offset};
@@ -18,15 +25,8 @@ use ottla_storage::{LeaderEpoch, Offset};
 use super::inbox::{Appended, Asked, Inbox, News, ReplyTo};
 use super::load::Load;
 use super::{Encoded, Job, Machine, Output};
-use crate::coordinator::core::{AskId, BatchId, Cx, Event, Unserved};
-use crate::coordinator::may_serve;
-use crate::metadata::PartitionIndex;
-use crate::replica::request::{
-    Acks, AskedBy, Asker, Batch, Done, Produce, Request, RequestError, Submission, WriteFailure,
-    Writer,
-};
-use crate::replica::view::{Change, Led, View, Watch};
-use crate::replica::{OPEN_PAUSE, Replica, Watching};
+use crate::core::{AskId, BatchId, Cx, Event, Unserved};
+use crate::may_serve;
 
 /// How long a log that could not be read back is left alone.
 const LOAD_PAUSE: Duration = Duration::from_secs(10);

@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex};
+use ottla_replica::Replicas;
+use ottla_telemetry::clock;
+
 use super::Machine;
 use super::inbox::{Asked, Inbox, Mail, News};
 use super::partition::Partition;
-use crate::clock;
-use crate::coordinator::core::deadlines::Deadlines;
-use crate::coordinator::core::{Cx, Unserved};
-use crate::metadata::{BrokerId, MetadataImage, PartitionIndex};
-use crate::replica::Replicas;
+use crate::core::deadlines::Deadlines;
+use crate::core::{Cx, Unserved};
 
 /// Without a deadline the thread still looks up from time to time: that costs nothing.
 const NAP_MAX: Duration = Duration::from_mins(1);

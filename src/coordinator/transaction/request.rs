@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_config::pattern::Pattern;
 use ottla_storage::producer_state::TxnVersion;
 
 use super::state::{Producer, State, Transaction};
-use crate::coordinator::core::{TopicPartition, Unserved};
-use crate::pattern::Pattern;
+use crate::core::{TopicPartition, Unserved};
 
 /// `transactional.id`.
 pub type TransactionalId = Arc<str>;

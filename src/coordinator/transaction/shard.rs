@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_config::TransactionConfig;
 use ottla_storage::Offset;
 use ottla_storage::producer_state::TxnVersion;
 use ottla_storage::time::{MonoMillis, WallMillis};
@@ -17,10 +18,9 @@ use super::request::{
     Answer, ListFilter, Listed, Operation, Request, Response, TransactionalId, TxnError,
 };
 use super::state::{Producer, State, Step, Transaction};
-use crate::config::TransactionConfig;
-use crate::coordinator::core::deadlines::Deadlines;
-use crate::coordinator::core::uncommitted::Uncommitted;
-use crate::coordinator::core::{self, AskId, BatchId, TopicPartition, Unserved};
+use crate::core::deadlines::Deadlines;
+use crate::core::uncommitted::Uncommitted;
+use crate::core::{self, AskId, BatchId, TopicPartition, Unserved};
 
 /// What a decision may look at besides the shard.
 pub type Cx<'a> = core::Cx<'a, TransactionConfig>;

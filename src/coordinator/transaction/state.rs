@@ -14,7 +14,7 @@ use ottla_storage::producer_state::TxnVersion;
 use ottla_storage::time::WallMillis;
 
 use super::request::{Answer, End, Init, Partitions, TxnError};
-use crate::coordinator::core::TopicPartition;
+use crate::core::TopicPartition;
 
 /// The highest epoch that a producer is given.
 pub const LAST_EPOCH: i16 = i16::MAX - 1;

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_config::TransactionConfig;
+use ottla_metadata::MetadataImage;
 use ottla_storage::Offset;
 use ottla_storage::producer_state::TxnVersion::{self, V1, V2};
 use ottla_storage::time::{MonoMillis, WallMillis};
@@ -14,9 +16,7 @@ use super::request::TxnError::{
 use super::request::{Answer, End, Init, Operation, Partitions, Request, Response};
 use super::shard::{Action, Cx, Event, Markers, Record, Shard};
 use super::state::{LAST_EPOCH, Producer, State, Transaction};
-use crate::config::TransactionConfig;
-use crate::coordinator::core::{AskId, BatchId, TopicPartition, Unserved};
-use crate::metadata::MetadataImage;
+use crate::core::{AskId, BatchId, TopicPartition, Unserved};
 
 const ID: &str = "id";
 const PID: i64 = 7;

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_storage::producer_state::TxnVersion;
 use ottla_storage::time::WallMillis;
-
-use crate::coordinator::batch::{CodecError, LogRecord};
-use crate::coordinator::core::{TopicPartition, by_topic};
-use crate::coordinator::transaction::shard::Record;
-use crate::coordinator::transaction::state::{Producer, State, Transaction};
-use crate::wire::messages::data::transaction_log::{
+use ottla_wire::messages::data::transaction_log::{
     PartitionsSchema, TYPE, TransactionLogKey, TransactionLogValue,
 };
-use crate::wire::reader::Reader;
-use crate::wire::versioned;
-use crate::wire::writer::EncodeError;
+use ottla_wire::reader::Reader;
+use ottla_wire::versioned;
+use ottla_wire::writer::EncodeError;
+
+use crate::batch::{CodecError, LogRecord};
+use crate::core::{TopicPartition, by_topic};
+use crate::transaction::shard::Record;
+use crate::transaction::state::{Producer, State, Transaction};
 
 const KEY_VERSION: i16 = 0;
 const VALUE_VERSION: i16 = 1;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::metadata::acl::{Acl, PatternType, ResourceType, WILDCARD};
-use crate::metadata::image::cow_map::CowMap;
-use crate::metadata::image::digest::Digest;
+use crate::acl::{Acl, PatternType, ResourceType, WILDCARD};
+use crate::image::cow_map::CowMap;
+use crate::image::digest::Digest;
 
 /// The ACLs of each name, sorted. No name has an empty list.
 type ByName = CowMap<Arc<str>, Arc<Vec<Acl>>>;

@@ -3,9 +3,9 @@
 //! Total: a stale entry, or one with a fact that doesn't fit the image, is rejected as a whole and
 //! counted; every node rejects the same ones, because it has the same image (M1).
 
-use crate::metadata::image::{ConfigResource, MetadataImage};
-use crate::metadata::record::{Entry, FEATURE, FEATURE_MAX, Record, Resource};
-use crate::metadata::{ImageVersion, TopicId};
+use crate::image::{ConfigResource, MetadataImage};
+use crate::record::{Entry, FEATURE, FEATURE_MAX, Record, Resource};
+use crate::{ImageVersion, TopicId};
 
 /// Why a fact doesn't fit the image: a bug of the controller that wrote it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -88,9 +88,11 @@ impl MetadataImage {
         }
     }
 
-    /// Applies facts without a new version: what a group under decision looks like so far. After an
-    /// error the image holds some of the facts and is of no use.
-    pub(crate) fn apply_records(&mut self, records: &[Record]) -> Result<(), Rejection> {
+    /// Applies facts without a new version: what a group under decision looks like so far.
+    ///
+    /// # Errors
+    /// [`Rejection`]. After an error the image holds some of the facts and is of no use.
+    pub fn apply_records(&mut self, records: &[Record]) -> Result<(), Rejection> {
         for (position, record) in records.iter().enumerate() {
             self.apply_record(record)
                 .map_err(|reason| Rejection::Invalid { position, reason })?;

@@ -1,6 +1,6 @@
 //! What each broker is given to do: a dynamic config of its own, which stays when its registration goes.
 
-use crate::metadata::{BrokerId, MetadataImage};
+use crate::{BrokerId, MetadataImage};
 
 /// The dynamic config of one broker that says it.
 pub const ASSIGNMENTS: &str = "broker.assignments";

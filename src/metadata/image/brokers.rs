@@ -5,12 +5,12 @@ use std::sync::Arc;
 use ottla_storage::ids::DirectoryId;
 use uuid::Uuid;
 
-use crate::metadata::ids::{DIRECTORY_UNASSIGNED, is_reserved_directory};
-use crate::metadata::image::RecordError;
-use crate::metadata::image::cow_map::CowMap;
-use crate::metadata::image::digest::Digest;
-use crate::metadata::record::{BrokerChange, BrokerRegistration, EndpointRecord, Record};
-use crate::metadata::{BrokerEpoch, BrokerId, ImageVersion, Incarnation};
+use crate::ids::{DIRECTORY_UNASSIGNED, is_reserved_directory};
+use crate::image::RecordError;
+use crate::image::cow_map::CowMap;
+use crate::image::digest::Digest;
+use crate::record::{BrokerChange, BrokerRegistration, EndpointRecord, Record};
+use crate::{BrokerEpoch, BrokerId, ImageVersion, Incarnation};
 
 /// The levels of a feature that a broker works with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl BrokerImage {
         })
     }
 
-    pub(crate) fn to_record(&self) -> BrokerRegistration {
+    pub fn to_record(&self) -> BrokerRegistration {
         BrokerRegistration {
             broker: self.id.get(),
             epoch: self.epoch.get(),

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::metadata::image::cow_map::CowMap;
-use crate::metadata::image::digest::Digest;
-use crate::metadata::record::{Record, Resource};
-use crate::metadata::{BrokerId, TopicId};
+use crate::image::cow_map::CowMap;
+use crate::image::digest::Digest;
+use crate::record::{Record, Resource};
+use crate::{BrokerId, TopicId};
 
 /// Dynamic values of one resource, canonical texts by key.
 pub type Overrides = BTreeMap<String, String>;
@@ -43,7 +43,7 @@ impl ConfigResource {
     }
 
     /// As facts have it.
-    pub(crate) fn to_record(&self) -> Resource {
+    pub fn to_record(&self) -> Resource {
         match self {
             Self::Topic(id) => Resource::Topic(id.to_bytes()),
             Self::Broker(id) => Resource::Broker(id.get()),

@@ -3,11 +3,11 @@
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 use uuid::Uuid;
 
-use crate::metadata::ids::DIRECTORY_UNASSIGNED;
-use crate::metadata::image::RecordError;
-use crate::metadata::image::digest::Digest;
-use crate::metadata::record::{PartitionChange, PartitionState};
-use crate::metadata::{BrokerId, PartitionEpoch, PartitionIndex, TopicId};
+use crate::ids::DIRECTORY_UNASSIGNED;
+use crate::image::RecordError;
+use crate::image::digest::Digest;
+use crate::record::{PartitionChange, PartitionState};
+use crate::{BrokerId, PartitionEpoch, PartitionIndex, TopicId};
 
 /// Whether a leader may lack records that were acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -197,7 +197,7 @@ impl PartitionImage {
     }
 
     /// The fact that makes this partition.
-    pub(crate) fn to_record(&self) -> PartitionState {
+    pub fn to_record(&self) -> PartitionState {
         let is_unassigned = self
             .directories
             .iter()

@@ -1,8 +1,8 @@
 //! The cluster's client quotas.
 
-use crate::metadata::image::cow_map::CowMap;
-use crate::metadata::image::digest::Digest;
-use crate::metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
+use crate::image::cow_map::CowMap;
+use crate::image::digest::Digest;
+use crate::quota::{QuotaEntity, QuotaKey, QuotaValue};
 
 /// Quotas by entity and key.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -3,12 +3,12 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::record::FEATURE_MAX;
-use crate::metadata::record::{
+use crate::delta::MetadataDelta;
+use crate::record::FEATURE_MAX;
+use crate::record::{
     BrokerChange, BrokerRegistration, Entry, PartitionChange, PartitionState, Resource,
 };
-use crate::metadata::{PartitionIndex, snapshot};
+use crate::{PartitionIndex, snapshot};
 
 /// Facts over few names, so that most of them fit and many don't.
 pub(crate) fn record() -> impl Strategy<Value = Record> {

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::metadata::image::cow_map::CowMap;
-use crate::metadata::image::digest::Digest;
-use crate::metadata::image::{PartitionImage, RecordError};
-use crate::metadata::record::{PartitionChange, PartitionState, Record};
-use crate::metadata::{PartitionIndex, TopicId};
+use crate::image::cow_map::CowMap;
+use crate::image::digest::Digest;
+use crate::image::{PartitionImage, RecordError};
+use crate::record::{PartitionChange, PartitionState, Record};
+use crate::{PartitionIndex, TopicId};
 
 /// One topic.
 #[derive(Clone, Debug, PartialEq)]

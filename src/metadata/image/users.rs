@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::metadata::credential::{Credential, ScramHash};
-use crate::metadata::image::cow_map::CowMap;
-use crate::metadata::image::digest::Digest;
+use crate::credential::{Credential, ScramHash};
+use crate::image::cow_map::CowMap;
+use crate::image::digest::Digest;
 
 /// Credentials by user and mechanism. A user exists while it has one.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -3,104 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-
-/// One of each fact, every field set.
-pub(crate) fn every_record() -> Vec<Record> {
-    let state = PartitionState {
-        replicas: vec![1, 2, 3],
-        directories: vec![[1; 16], [2; 16], [3; 16]],
-        isr: vec![1, 2],
-        elr: vec![3],
-        last_known_elr: vec![3],
-        adding: vec![3],
-        removing: vec![2],
-        leader: 1,
-        leader_epoch: 4,
-        partition_epoch: 9,
-        recovering: true,
-    };
-    let registration = BrokerRegistration {
-        broker: 1,
-        epoch: 7,
-        incarnation: [8; 16],
-        registered_at: 5,
-        endpoints: vec![EndpointRecord {
-            listener: "PLAINTEXT".to_owned(),
-            host: "localhost".to_owned(),
-            port: 9092,
-            security_protocol: 0,
-        }],
-        rack: Some("r1".to_owned()),
-        directories: vec![[9; 16]],
-        feature_min: 1,
-        feature_max: 1,
-        fenced: true,
-        in_controlled_shutdown: false,
-    };
-    vec![
-        Record::FeatureLevel {
-            name: FEATURE.to_owned(),
-            level: 1,
-        },
-        Record::BrokerRegistration(registration),
-        Record::BrokerChange(BrokerChange {
-            broker: 1,
-            epoch: 7,
-            fenced: Some(false),
-            in_controlled_shutdown: Some(true),
-            directories: Some(vec![[9; 16]]),
-        }),
-        Record::BrokerRemoval {
-            broker: 1,
-            epoch: 7,
-        },
-        Record::Topic {
-            id: [5; 16],
-            name: "orders".to_owned(),
-        },
-        Record::Partition {
-            topic: [5; 16],
-            partition: 0,
-            state,
-        },
-        Record::PartitionChange(PartitionChange {
-            topic: [5; 16],
-            partition: 0,
-            replicas: Some(vec![1, 3]),
-            directories: Some(vec![[1; 16], [3; 16]]),
-            isr: Some(vec![1]),
-            elr: Some(vec![]),
-            last_known_elr: Some(vec![]),
-            adding: Some(vec![]),
-            removing: Some(vec![]),
-            leader: Some(-1),
-            leader_epoch: 5,
-            partition_epoch: 10,
-            recovering: Some(false),
-        }),
-        Record::TopicRemoval { id: [5; 16] },
-        Record::Config {
-            resource: Resource::Topic([5; 16]),
-            key: "retention.ms".to_owned(),
-            value: Some("1000".to_owned()),
-        },
-        Record::Config {
-            resource: Resource::Broker(1),
-            key: "k".to_owned(),
-            value: None,
-        },
-        Record::Config {
-            resource: Resource::Cluster,
-            key: "k".to_owned(),
-            value: None,
-        },
-        Record::ProducerIds {
-            broker: 1,
-            broker_epoch: 7,
-            next: 1000,
-        },
-    ]
-}
+use crate::testing::{every_record, security_records};
 
 /// The bytes that each version wrote on the day it was made. They never change; a new version gets a file of its own.
 const GOLDEN_V1: &[u8] = include_bytes!("golden-v1.bin");
@@ -109,51 +12,6 @@ const GOLDEN_V3: &[u8] = include_bytes!("golden-v3.bin");
 const GOLDEN_V4: &[u8] = include_bytes!("golden-v4.bin");
 const GOLDEN_V5: &[u8] = include_bytes!("golden-v5.bin");
 const GOLDEN_V6: &[u8] = include_bytes!("golden-v6.bin");
-
-/// One of each fact that version 4 has added.
-pub(crate) fn security_records() -> Vec<Record> {
-    use crate::metadata::acl::{Operation, PatternType, Permission, ResourceType};
-    use crate::metadata::quota::EntityName;
-    let acl = Acl {
-        resource_type: ResourceType::TransactionalId,
-        pattern_type: PatternType::Prefixed,
-        name: "payments-".to_owned(),
-        principal: "User:a-long-name".to_owned(),
-        host: "10.1.0.0/16".to_owned(),
-        operation: Operation::TwoPhaseCommit,
-        permission: Permission::Allow,
-    };
-    let credential = Credential {
-        salt: vec![1; 16],
-        iterations: 4_096,
-        stored_key: vec![2; 64],
-        server_key: vec![3; 64],
-    };
-    let entity = QuotaEntity {
-        user: Some(EntityName::Named("a-long-name".to_owned())),
-        client_id: Some(EntityName::Default),
-        ip: None,
-    };
-    vec![
-        Record::Credential {
-            user: "a-long-name".to_owned(),
-            hash: ScramHash::Sha512,
-            credential: Some(credential),
-        },
-        Record::Administrator {
-            user: Some("a-long-name".to_owned()),
-        },
-        Record::Acl {
-            acl,
-            is_present: true,
-        },
-        Record::Quota {
-            entity,
-            key: QuotaKey::ControllerMutationRate,
-            value: QuotaValue::new(2.5),
-        },
-    ]
-}
 
 #[test]
 fn version_4_has_users_acls_and_quotas_and_no_older_one_takes_them() {
@@ -290,7 +148,7 @@ proptest! {
             near[at] = byte;
         }
         if let Ok(entry) = Entry::decode(&frame(MAGIC, version, &near).unwrap()) {
-            let _ = crate::metadata::MetadataImage::default().apply(&entry);
+            let _ = crate::MetadataImage::default().apply(&entry);
         }
     }
 }

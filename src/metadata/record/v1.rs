@@ -12,7 +12,7 @@ use super::{
 
 /// See [`super::Record`].
 #[derive(Archive, Serialize, Deserialize)]
-pub(in crate::metadata) enum Record {
+pub(crate) enum Record {
     FeatureLevel {
         name: String,
         level: u16,
@@ -50,7 +50,7 @@ pub(in crate::metadata) enum Record {
 
 /// See [`super::Resource`].
 #[derive(Archive, Serialize, Deserialize)]
-pub(in crate::metadata) enum Resource {
+pub(crate) enum Resource {
     Topic([u8; 16]),
     Broker(i32),
     Cluster,
@@ -84,12 +84,12 @@ impl From<Entry> for super::Entry {
 }
 
 /// Facts in this version.
-pub(in crate::metadata) fn older(records: Vec<Newest>) -> Result<Vec<Record>, EncodeError> {
+pub(crate) fn older(records: Vec<Newest>) -> Result<Vec<Record>, EncodeError> {
     records.into_iter().map(Record::try_from).collect()
 }
 
 /// Facts of this version in the newest one.
-pub(in crate::metadata) fn newer(records: Vec<Record>) -> Vec<Newest> {
+pub(crate) fn newer(records: Vec<Record>) -> Vec<Newest> {
     records.into_iter().map(Newest::from).collect()
 }
 

@@ -8,17 +8,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use ottla_storage::fs::{File, Fs, OpenMode, StdFs};
+use ottla_wire::api::ApiKey;
+use ottla_wire::reader::DecodeError;
+use ottla_wire::records::ExternalRange;
+use ottla_wire::writer::{Piece, Segments};
 use tokio::sync::Notify;
 
 use super::*;
-use crate::broker::reply::{FileSlice, HeldFile};
-use crate::net::{
+use crate::reply::{FileSlice, HeldFile};
+use crate::{
     ConnectionQuota, CoreStart, Guard, Listener, ListenerConfig, Server, SocketOptions, StartError,
 };
-use crate::wire::api::ApiKey;
-use crate::wire::reader::DecodeError;
-use crate::wire::records::ExternalRange;
-use crate::wire::writer::{Piece, Segments};
 
 /// What a test's service was asked and lets go on.
 #[derive(Default)]
@@ -111,8 +111,8 @@ impl Service for Echo {
             // What no request should do: it keeps the core, here until the gate opens and for longer than a turn.
             Some(b'c') => {
                 drop(script.gate.lock().unwrap());
-                let begin = crate::clock::uptime();
-                while crate::clock::uptime() < begin + 2 * TURN_TIME {}
+                let begin = ottla_telemetry::clock::uptime();
+                while ottla_telemetry::clock::uptime() < begin + 2 * TURN_TIME {}
                 Reply::Ready(response(&frame))
             }
             Some(b'w') => Reply::waiting(async move {

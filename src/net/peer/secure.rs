@@ -3,22 +3,22 @@
 use std::io;
 use std::time::Duration;
 
+use ottla_security::client::Login;
+use ottla_security::tls::handshake::Handshake;
+use ottla_security::tls::{self, ClientTls};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::frame::encode_request;
+use ottla_wire::header::{RequestHeader, decode_response_header};
+use ottla_wire::messages::Request;
+use ottla_wire::messages::sasl_authenticate::SaslAuthenticateRequest;
+use ottla_wire::messages::sasl_handshake::SaslHandshakeRequest;
+use ottla_wire::reader::Reader;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::{PeerConnection, PeerError};
-use crate::net::stream::Stream;
-use crate::net::tls::TlsStream;
-use crate::security::client::Login;
-use crate::security::tls::handshake::Handshake;
-use crate::security::tls::{self, ClientTls};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::frame::encode_request;
-use crate::wire::header::{RequestHeader, decode_response_header};
-use crate::wire::messages::Request;
-use crate::wire::messages::sasl_authenticate::SaslAuthenticateRequest;
-use crate::wire::messages::sasl_handshake::SaslHandshakeRequest;
-use crate::wire::reader::Reader;
+use crate::stream::Stream;
+use crate::tls::TlsStream;
 
 /// Of both requests: every broker since Kafka 2.2 has it, and it tells how long the session lasts.
 const VERSION: i16 = 1;

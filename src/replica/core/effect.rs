@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ottla_config::MinInsyncReplicas;
+use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, PartitionEpoch};
 use ottla_storage::ids::{LeaderEpoch, Offset};
 use ottla_storage::time::MonoMillis;
 
-use crate::config::MinInsyncReplicas;
-use crate::metadata::{BrokerEpoch, BrokerId, ImageVersion, PartitionEpoch};
-use crate::replica::isr_change::IsrAnswer;
+use crate::isr_change::IsrAnswer;
 
 /// Names one request that waits for this partition; never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

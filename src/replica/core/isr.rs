@@ -7,8 +7,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::config::MinInsyncReplicas;
-use crate::metadata::{BrokerId, PartitionEpoch};
+use ottla_config::MinInsyncReplicas;
+use ottla_metadata::{BrokerId, PartitionEpoch};
 
 /// The committed in-sync set, and the one that was asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_metadata::{BrokerId, ImageVersion, PartitionEpoch};
 use ottla_storage::ids::{LeaderEpoch, Offset};
 use ottla_storage::time::MonoMillis;
 
@@ -19,8 +20,7 @@ use super::effect::{
 use super::high_watermark::HighWatermark;
 use super::isr::Isr;
 use super::progress::Progress;
-use crate::metadata::{BrokerId, ImageVersion, PartitionEpoch};
-use crate::replica::isr_change::IsrAnswer;
+use crate::isr_change::IsrAnswer;
 
 /// Requests that wait for an offset to be reached, by that offset.
 #[derive(Clone, Debug, Default)]

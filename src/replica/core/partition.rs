@@ -7,6 +7,7 @@
 
 use std::cmp::Ordering;
 
+use ottla_metadata::BrokerId;
 use ottla_storage::ids::{LeaderEpoch, Offset};
 use ottla_storage::time::MonoMillis;
 
@@ -15,7 +16,6 @@ use super::effect::{
 };
 use super::follower::Follower;
 use super::leader::Leader;
-use crate::metadata::BrokerId;
 
 /// What readers see of the epoch in which this broker leads, besides the log itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use ottla_metadata::{BrokerEpoch, ImageVersion};
 use ottla_storage::ids::Offset;
 use ottla_storage::time::MonoMillis;
 
 use super::effect::FollowerFetch;
-use crate::metadata::{BrokerEpoch, ImageVersion};
 
 /// One follower in one leader epoch. It counts from its first fetch in that epoch; until then it is taken to hold nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -107,9 +107,10 @@ impl Progress {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::metadata::BrokerId;
+    use ottla_metadata::BrokerId;
     use ottla_storage::ids::LeaderEpoch;
+
+    use super::*;
 
     const LAG_MAX: Duration = Duration::from_millis(100);
 

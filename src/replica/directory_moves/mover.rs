@@ -13,10 +13,10 @@ use ottla_storage::log_dir::{FutureLog, LogDir, MoveError};
 use ottla_storage::{DirectoryId, LogView, Offset};
 
 use super::{DirectoryMoves, Move};
-use crate::replica::directories::{log_key, wait_for};
-use crate::replica::replicas::Replicas;
-use crate::replica::view::View;
-use crate::replica::{OpenFailure, OpenedLog, Replica, ReplicaKey};
+use crate::directories::{log_key, wait_for};
+use crate::replicas::Replicas;
+use crate::view::View;
+use crate::{OpenFailure, OpenedLog, Replica, ReplicaKey};
 
 /// After a round of copying that was this small or this short, writes may wait for the next one.
 const LAST_ROUND_BYTES: u64 = 1 << 20;

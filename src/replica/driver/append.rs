@@ -8,11 +8,11 @@ use ottla_storage::producer_state::{AppendOrigin, TxnContext};
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::validate::{Arrival, Policy};
 use ottla_storage::{LeaderEpoch, Offset};
+use ottla_telemetry::traffic::ReplicaTraffic;
 
 use super::super::core::effect::{self, Acks, Ticket};
 use super::super::request::{Batch, Done, RequestError, Writer};
 use super::{Driver, Log, Turn};
-use crate::telemetry::traffic::ReplicaTraffic;
 
 /// A batch that is to be appended with its neighbours.
 #[derive(Debug)]

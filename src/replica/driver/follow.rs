@@ -9,12 +9,12 @@ use std::ops::Range;
 use ottla_storage::Offset;
 use ottla_storage::log::{FollowerAppendError, PrepareError, TruncateError, WriteError};
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::counters::Counter;
 
 use super::super::core::effect::{self, Cut};
 use super::super::following::{Answer, FromLeader};
 use super::log::{Disposal, Log, bounds};
 use super::{Driver, LogBounds};
-use crate::telemetry::counters::Counter;
 
 impl Driver {
     pub(super) fn hear_leader(&mut self, now: MonoMillis, from: FromLeader) {

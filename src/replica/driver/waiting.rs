@@ -121,7 +121,7 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     use super::*;
-    use crate::replica::request::{AskedBy, Asker, DeleteRecords, Done, RequestError};
+    use crate::request::{AskedBy, Asker, DeleteRecords, Done, RequestError};
 
     /// The parts that were told, in order.
     #[derive(Debug, Default)]

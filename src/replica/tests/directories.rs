@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use ottla_metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
+
 use super::*;
-use crate::metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
-use crate::replica::request::Refusal;
+use crate::request::Refusal;
 
 /// A broker with two directories, each on a disk of its own.
 struct Pair {

@@ -3,10 +3,11 @@
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread::JoinHandle;
 
+use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
+
 use super::*;
-use crate::metadata::ids::DIRECTORY_UNASSIGNED;
-use crate::replica::directory_moves::MoveRefusal;
-use crate::replica::worker;
+use crate::directory_moves::MoveRefusal;
+use crate::worker;
 
 struct Pair {
     disks: [SimDisk; 2],

@@ -1,10 +1,11 @@
 //! A1: each rule of the authorizer, in a few words.
 
-use super::*;
-use crate::metadata::acl::Operation::{
+use ottla_metadata::acl::Operation::{
     All, Alter, AlterConfigs, Describe, DescribeConfigs, Read, Write,
 };
-use crate::metadata::acl::Permission::{Allow, Deny};
+use ottla_metadata::acl::Permission::{Allow, Deny};
+
+use super::*;
 
 const ALICE: Caller<'static> = Caller {
     principal: "User:alice",

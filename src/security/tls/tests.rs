@@ -1,9 +1,9 @@
 //! Key stores as tools write them and people save them.
 
+use ottla_config::security::Lookup;
 use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};
 
 use super::*;
-use crate::config::security::Lookup;
 
 fn made() -> rcgen::CertifiedKey<rcgen::KeyPair> {
     rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap()

@@ -1,9 +1,9 @@
-//! The bytes of docs/formats/consumer-offsets.md; tests/interop compares random ones with Kafka's own classes.
+//! The bytes of docs/formats/consumer-offsets.md; tests/clients/codec compares random ones with Kafka's own classes.
 
 use std::fmt::Debug;
 
 use super::*;
-use crate::wire::{
+use crate::{
     Uuid,
     messages::data::{
         consumer_group_current_member_assignment as current,

@@ -3,7 +3,7 @@
 //! a field that a version lacks reads as its default.
 
 use super::ControllerRequest;
-use crate::wire::{Uuid, api::ControllerApi, error_code::ErrorCode, reader::{DecodeError, Reader}, writer::Writer};
+use crate::{Uuid, api::ControllerApi, error_code::ErrorCode, reader::{DecodeError, Reader}, writer::Writer};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterPartitionRequest {

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use super::Request;
-use crate::wire::{api::ApiKey, error_code::ErrorCode, reader::{DecodeError, Reader}, writer::Writer};
+use crate::{api::ApiKey, error_code::ErrorCode, reader::{DecodeError, Reader}, writer::Writer};
 
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct AlterReplicaLogDirsRequest<'a> {

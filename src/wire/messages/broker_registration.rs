@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use super::ControllerRequest;
-use crate::wire::{Uuid, api::ControllerApi, error_code::ErrorCode, reader::{DecodeError, Reader}, writer::Writer};
+use crate::{Uuid, api::ControllerApi, error_code::ErrorCode, reader::{DecodeError, Reader}, writer::Writer};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerRegistrationRequest<'a> {

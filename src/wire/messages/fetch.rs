@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use super::Request;
-use crate::wire::{Uuid, api::ApiKey, error_code::ErrorCode, reader::{DecodeError, Reader}, records::Records, writer::Writer};
+use crate::{Uuid, api::ApiKey, error_code::ErrorCode, reader::{DecodeError, Reader}, records::Records, writer::Writer};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchRequest<'a> {

@@ -12,7 +12,7 @@
               and not every message differs between its versions"
 )]
 
-use crate::wire::{
+use crate::{
     api::{ApiKey, ControllerApi},
     reader::{DecodeError, Reader},
     writer::Writer,

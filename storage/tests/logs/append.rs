@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_jepsen::disk::SimDisk;
+use ottla_sim_disk::SimDisk;
 use ottla_storage::batch::{BatchBuilder, Batches, Compression, CompressionLevels, NewRecord};
 use ottla_storage::log::{
     FollowerAppendError, LeaderAppend, LogConfig, PrepareError, Prepared, SegmentConfig,

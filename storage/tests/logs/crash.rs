@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_jepsen::disk::SimDisk;
-use ottla_jepsen::rng::Rng;
+use ottla_sim_disk::SimDisk;
+use ottla_sim_disk::rng::Rng;
 use ottla_storage::Offset;
 use ottla_storage::log::{FlushConfig, LogConfig, PartitionLog, RetentionConfig, SegmentConfig};
 

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_jepsen::disk::SimDisk;
-use ottla_jepsen::rng::Rng;
+use ottla_sim_disk::SimDisk;
+use ottla_sim_disk::rng::Rng;
 use ottla_storage::log::PartitionLog;
 use ottla_storage::log_dir::{FutureLog, LogStatus, MoveError};
 use ottla_storage::{Clock, DirectoryId};

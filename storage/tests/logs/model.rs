@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_jepsen::disk::SimDisk;
+use ottla_sim_disk::SimDisk;
 use ottla_storage::LeaderEpoch;
 use proptest::prelude::*;
 

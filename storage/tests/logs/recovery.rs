@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_jepsen::disk::SimDisk;
+use ottla_sim_disk::SimDisk;
 use ottla_storage::OpenError;
 use ottla_storage::epoch_cache::EpochEnd;
 use ottla_storage::fs::{Fs, OpenMode, StdFs};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla_jepsen::disk::SimDisk;
+use ottla_sim_disk::SimDisk;
 use ottla_storage::Clock;
 use ottla_storage::fs::{Fs, OpenMode};
 use ottla_storage::log::{CompactionConfig, LogConfig, RetentionConfig};

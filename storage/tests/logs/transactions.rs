@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_jepsen::disk::SimDisk;
-use ottla_jepsen::rng::Rng;
+use ottla_sim_disk::SimDisk;
+use ottla_sim_disk::rng::Rng;
 use ottla_storage::batch::{BatchBuilder, BatchView, Batches, EndTxnMarker, ProducerStamp};
 use ottla_storage::compact::CleanTools;
 use ottla_storage::log::{PartitionLog, PrepareError, Prepared};

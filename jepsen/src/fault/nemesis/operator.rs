@@ -1,4 +1,4 @@
-//! The steps that an operator takes, in the order of docs/operations.md and docs/moving.md: moves, upgrades, nodes that join
+//! The steps that an operator takes, in the order of docs/cluster.md, docs/upgrade.md and docs/moving.md: moves, upgrades, nodes that join
 //! and leave.
 //!
 //! A run may end between any two steps. Mending therefore finishes whatever was begun, from the cluster's state.

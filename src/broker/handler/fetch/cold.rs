@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 use super::Admitted;
 use super::read::{self, Reading};
-use crate::broker::context::Context;
+use crate::context::Context;
 
 /// Fetches that are expected to be cold after one that was: more than one read-ahead serves. Loading records that are cached
 /// costs a thread for nothing, so a few evicted pages must not keep a fast reader on this path.

@@ -9,15 +9,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
+use ottla_replica::view::{Change, Watch};
+use ottla_replica::{OPEN_PAUSE, Replica, Watching};
+use ottla_telemetry::clock;
+
 use super::read::{self, Reading};
 use super::{Admitted, answer};
-use crate::broker::authorize::has_authorizer;
-use crate::broker::context::Context;
-use crate::broker::purgatory::{Place, WakeCell};
-use crate::broker::reply::Reply;
-use crate::clock;
-use crate::replica::view::{Change, Watch};
-use crate::replica::{OPEN_PAUSE, Replica, Watching};
+use crate::authorize::has_authorizer;
+use crate::context::Context;
+use crate::purgatory::{Place, WakeCell};
+use crate::reply::Reply;
 
 /// A consumer that would get nothing waits at least so long for a log that is being opened.
 const OPENING_WAIT_MIN: Duration = Duration::from_secs(2);

@@ -1,17 +1,18 @@
 //! One look at a fetch's partitions: what each has for this reader, from one view each.
 
+use ottla_metadata::{BrokerId, ImageVersion};
+use ottla_replica::request::FollowerFetch;
+use ottla_replica::view::{Followed, Led, View};
 use ottla_storage::index::AbortedTransaction;
 use ottla_storage::{FileRange, LeaderEpoch, LogView, Offset, ReadLimits};
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::fetch::EpochEndOffset;
 
 use super::{Admitted, Fetch, Follower, Target};
-use crate::broker::fetch_session::{PartitionAnswer, PartitionAsk};
-use crate::broker::partitions::check_epoch;
-use crate::clock;
-use crate::metadata::{BrokerId, ImageVersion};
-use crate::replica::request::{FollowerFetch, Refusal};
-use crate::replica::view::{Followed, Led, View};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::fetch::EpochEndOffset;
+use crate::ToErrorCode as _;
+use crate::fetch_session::{PartitionAnswer, PartitionAsk};
+use crate::partitions::check_epoch;
 
 /// What a partition has for the reader, in the wire's terms (-1: none).
 #[derive(Debug)]
@@ -208,7 +209,7 @@ fn read_target(target: &Target, fetch: &Fetch, reading: &mut Reading) -> Partiti
             }
             read
         }
-        View::Refused(refusal) => PartitionRead::error(Refusal::into(*refusal)),
+        View::Refused(refusal) => PartitionRead::error(refusal.code()),
         View::Followed(followed) if target.is_followed => {
             read_moment(&followed.into(), &target.ask, reader).unwrap_or_else(PartitionRead::error)
         }
@@ -269,7 +270,7 @@ fn read_moment(
         Ok(range)
     });
     let range = found.map_err(|error| {
-        let code = ErrorCode::from(&error);
+        let code = error.code();
         if code != ErrorCode::OffsetOutOfRange {
             let error = &error as &dyn std::error::Error;
             tracing::error!(offset = offset.get(), error, "could not read a log");

@@ -1,13 +1,13 @@
 //! The checks of a request's batches, before they go to their partitions.
 //!
-//! A core does what it has time for, and leaves the rest to the broker's [workers](crate::broker::workers). Later requests
+//! A core does what it has time for, and leaves the rest to the broker's [workers](crate::workers). Later requests
 //! of the connection wait, so batches keep their order.
 
 use bytes::{Bytes, BytesMut};
+use ottla_replica::request::Holding;
 use ottla_storage::validate::{Arrival, Check, Checked, Policy, ValidateError, check};
 
-use crate::broker::workers::{CORE_WORK, Workers};
-use crate::replica::request::Holding;
+use crate::workers::{CORE_WORK, Workers};
 
 /// The batches of a request, in its order.
 #[derive(Debug)]

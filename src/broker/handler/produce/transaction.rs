@@ -6,18 +6,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_coordinator::core::TopicPartition;
+use ottla_replica::Replica;
+use ottla_replica::request::Writer;
+use ottla_replica::view::View;
 use ottla_storage::Sequence;
 use ottla_storage::batch::{BatchHeader, BatchView};
 use ottla_storage::producer_state::TxnVersion;
+use ottla_wire::error_code::ErrorCode;
 
 use super::{Part, Plan};
-use crate::broker::context::{Context, Unsent};
-use crate::broker::transactions::{Claim, Unverified, begin_verification, confirm};
-use crate::coordinator::core::TopicPartition;
-use crate::replica::Replica;
-use crate::replica::request::Writer;
-use crate::replica::view::View;
-use crate::wire::error_code::ErrorCode;
+use crate::context::{Context, Unsent};
+use crate::transactions::{Claim, Unverified, begin_verification, confirm};
 
 /// From here on producers know `TRANSACTION_ABORTABLE`.
 const ABORTABLE_SINCE: i16 = 11;

@@ -1,16 +1,17 @@
 //! Looking at configs and changing them.
 
-use super::*;
-use crate::wire::messages::alter_configs::{self as legacy, AlterConfigsRequest};
-use crate::wire::messages::describe_configs::{
+use ottla_wire::messages::alter_configs::{self as legacy, AlterConfigsRequest};
+use ottla_wire::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResult,
 };
-use crate::wire::messages::incremental_alter_configs::{
+use ottla_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use crate::wire::messages::list_config_resources::ListConfigResourcesRequest;
-use crate::wire::messages::unregister_broker::UnregisterBrokerRequest;
-use crate::wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla_wire::messages::list_config_resources::ListConfigResourcesRequest;
+use ottla_wire::messages::unregister_broker::UnregisterBrokerRequest;
+use ottla_wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
+
+use super::*;
 
 fn resource(kind: i8, name: &str) -> DescribeConfigsResource<'_> {
     DescribeConfigsResource {

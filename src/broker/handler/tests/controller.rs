@@ -5,25 +5,23 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use ottla_metadata::BrokerEpoch;
 use ottla_raft::Peer;
+use ottla_wire::envelope::{Answer, BrokerCall, Envelope};
+use ottla_wire::header::RequestHeader;
+use ottla_wire::messages::ControllerRequest;
+use ottla_wire::messages::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use ottla_wire::messages::broker_registration::BrokerRegistrationResponse;
+use ottla_wire::reader::Reader;
+use ottla_wire::writer::Writer;
 use uuid::Uuid;
 
 use super::*;
-use crate::broker::controller_channel::{
-    Carried, Carry, CarryClass, ControllerChannel, Unanswered,
-};
-use crate::broker::controller_service::{ControllerService, Served};
-use crate::broker::dispatch::Dispatcher;
-use crate::broker::lifecycle::{Lifecycle, Registration, State};
-use crate::broker::reply::{CloseReason, Reply, Service as _};
-use crate::metadata::BrokerEpoch;
-use crate::wire::envelope::{Answer, BrokerCall, Envelope};
-use crate::wire::header::RequestHeader;
-use crate::wire::messages::ControllerRequest;
-use crate::wire::messages::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
-use crate::wire::messages::broker_registration::BrokerRegistrationResponse;
-use crate::wire::reader::Reader;
-use crate::wire::writer::Writer;
+use crate::controller_channel::{Carried, Carry, CarryClass, ControllerChannel, Unanswered};
+use crate::controller_service::{ControllerService, Served};
+use crate::dispatch::Dispatcher;
+use crate::lifecycle::{Lifecycle, Registration, State};
+use crate::reply::{CloseReason, Reply, Service as _};
 
 const CLUSTER: Uuid = Uuid::from_u128(7);
 const VERSION: i16 = 1;
@@ -277,7 +275,7 @@ fn begin_life(world: &World, clerk: &Clerk) -> Lifecycle {
     let channel = way_to(world, clerk.clone());
     let registration = Registration {
         cluster_id: CLUSTER_ID.into(),
-        command: crate::controller::decide::tests::registration(1),
+        command: testing::registration(1),
     };
     let runtime = tokio::runtime::Handle::current();
     let on_end = Box::new(|end| panic!("{end:?}"));
@@ -338,7 +336,7 @@ fn after_a_pause_only_an_answer_that_proves_something_ends_the_doubt() {
         ] {
             *clerk.code.lock().unwrap() = code;
             clerk.answered().await;
-            let now = crate::clock::mono();
+            let now = ottla_telemetry::clock::mono();
             pauses.look(now);
             pauses.look(now.saturating_add(Duration::from_hours(1)));
             clerk.answered().await;
@@ -440,7 +438,7 @@ fn a_request_that_is_none_is_passed_on_once() {
             client_id: Some("test".into()),
         };
         // One topic is announced, and the frame ends.
-        let frame = crate::wire::frame::encode_request(&header, |writer| writer.i8(2));
+        let frame = ottla_wire::frame::encode_request(&header, |writer| writer.i8(2));
         let bytes = frame.unwrap().into_bytes().unwrap();
         let reply = dispatcher
             .start(BytesMut::from(&bytes[4..]))

@@ -11,16 +11,16 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use ottla_storage::batch::{BatchBuilder, Compression, CompressionLevels, NewRecord};
 use ottla_storage::log_dir::{LogDir, LogDirOptions, Tuning};
+use ottla_telemetry::clock;
+use ottla_wire::header::{RequestHeader, decode_response_header};
+use ottla_wire::messages::Request;
+use ottla_wire::reader::Reader;
+use ottla_wire::writer::Piece;
+use ottla_wire::{Uuid, frame};
 
 use super::*;
-use crate::broker::dispatch::Dispatcher;
-use crate::broker::reply::{CloseReason, Service};
-use crate::clock;
-use crate::wire::header::{RequestHeader, decode_response_header};
-use crate::wire::messages::Request;
-use crate::wire::reader::Reader;
-use crate::wire::writer::Piece;
-use crate::wire::{Uuid, frame};
+use crate::dispatch::Dispatcher;
+use crate::reply::{CloseReason, Service};
 
 /// A directory without threads: its I/O is done by `run_io`.
 pub(super) fn directory(disk: &SimDisk, number: usize, map: Arc<ReplicaMap>) -> Arc<LogDir> {
@@ -64,12 +64,12 @@ impl World {
     }
 
     /// Appends one record to partition 0 of "t".
-    pub(in crate::broker::handler) async fn append(&self) {
+    pub(in crate::handler) async fn append(&self) {
         assert_eq!(self.try_append().await, ErrorCode::None);
     }
 
     /// The same, whatever comes of it.
-    pub(in crate::broker::handler) async fn try_append(&self) -> ErrorCode {
+    pub(in crate::handler) async fn try_append(&self) -> ErrorCode {
         let answer = produce::produce(self, &self.client(), 9, &batch_of(1, 10)).await;
         answer.error_code
     }

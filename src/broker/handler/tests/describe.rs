@@ -1,13 +1,14 @@
 //! Describing topics page by page, the cluster and the quorum.
 
-use super::*;
-use crate::wire::messages::describe_cluster::DescribeClusterRequest;
-use crate::wire::messages::describe_quorum::{
+use ottla_wire::messages::describe_cluster::DescribeClusterRequest;
+use ottla_wire::messages::describe_quorum::{
     DescribeQuorumRequest, RequestedPartitionData, RequestedTopicData,
 };
-use crate::wire::messages::describe_topic_partitions::{
+use ottla_wire::messages::describe_topic_partitions::{
     DescribeTopicPartitionsRequest, RequestedCursor, TopicRequest,
 };
+
+use super::*;
 
 fn topics(names: &[&'static str]) -> Vec<TopicRequest<'static>> {
     names

@@ -2,20 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use ottla_controller::command::{DeleteTopics, RegisterBroker, TopicRef};
+use ottla_metadata::RecoveryState;
+use ottla_metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
 use ottla_storage::DirectoryId;
+use ottla_wire::messages::alter_replica_log_dirs::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
+};
+use ottla_wire::messages::describe_log_dirs::DescribeLogDirsRequest;
+use ottla_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use uuid::Uuid;
 
 use super::*;
-use crate::broker::assign_replicas;
-use crate::broker::lifecycle::{Lifecycle, Registration};
-use crate::controller::command::{DeleteTopics, RegisterBroker, TopicRef};
-use crate::metadata::RecoveryState;
-use crate::metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
-use crate::wire::messages::alter_replica_log_dirs::{
-    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
-};
-use crate::wire::messages::describe_log_dirs::DescribeLogDirsRequest;
-use crate::wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
+use crate::assign_replicas;
+use crate::lifecycle::{Lifecycle, Registration};
 
 const TWO: &[(&str, &str)] = &[("log.dirs", "/data0,/data1")];
 
@@ -217,7 +217,7 @@ fn a_node_whose_part_of_the_quorum_hangs_for_good_ends() {
             let dirs = world.broker.replicas.directories().iter();
             let command = RegisterBroker {
                 directories: dirs.map(|dir| dir.id()).collect(),
-                ..crate::controller::decide::tests::registration(1)
+                ..testing::registration(1)
             };
             let registration = Registration {
                 cluster_id: CLUSTER_ID.into(),

@@ -1,8 +1,9 @@
 //! What handlers of groups answer without asking a coordinator.
 
+use ottla_wire::messages::consumer_group_describe::ConsumerGroupDescribeRequest;
+use ottla_wire::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
+
 use super::*;
-use crate::wire::messages::consumer_group_describe::ConsumerGroupDescribeRequest;
-use crate::wire::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 
 /// `group.coordinator.rebalance.protocols` without `consumer`.
 #[test]

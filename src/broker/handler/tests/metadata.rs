@@ -1,12 +1,13 @@
 //! What clients learn at the beginning.
 
+use ottla_controller::testing::registration;
+use ottla_wire::Uuid;
+use ottla_wire::messages::describe_cluster::DescribeClusterRequest;
+use ottla_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
+
 use super::super::metadata::handle;
 use super::*;
-use crate::broker::partitions::endpoint;
-use crate::controller::decide::tests::registration;
-use crate::wire::Uuid;
-use crate::wire::messages::describe_cluster::DescribeClusterRequest;
-use crate::wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
+use crate::partitions::endpoint;
 
 fn named(name: &str) -> MetadataRequestTopic<'_> {
     MetadataRequestTopic {
@@ -210,7 +211,7 @@ fn a_broker_that_is_fenced_like_all_others_names_itself() {
 fn fenced_brokers_are_not_handed_to_clients() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
-        fake::join(&world.broker.admin.controller, registration(2)).await;
+        testing::join(&world.broker.admin.controller, registration(2)).await;
         world.change(BrokerState::Fenced).await;
         for version in 0..=13 {
             let topics = Some(vec![named("t")]);
@@ -246,8 +247,8 @@ fn fenced_brokers_are_not_handed_to_clients() {
 /// librdkafka waited another second when the old leader was missing from the answer that named the new one.
 #[test]
 fn librdkafka_hears_of_a_dead_broker_for_a_moment() {
-    use crate::controller::command::CreateTopics;
-    use crate::wire::messages::api_versions::ApiVersionsRequest;
+    use ottla_controller::command::CreateTopics;
+    use ottla_wire::messages::api_versions::ApiVersionsRequest;
     with_world(&[], |world| async move {
         let broker = &world.broker;
         let applied = async || {
@@ -259,7 +260,7 @@ fn librdkafka_hears_of_a_dead_broker_for_a_moment() {
                 .await
                 .unwrap();
         };
-        fake::join(&broker.admin.controller, registration(2)).await;
+        testing::join(&broker.admin.controller, registration(2)).await;
         let mut command = CreateTopics::with_defaults("t");
         command.topics[0].replication_factor = 2;
         broker
@@ -288,7 +289,7 @@ fn librdkafka_hears_of_a_dead_broker_for_a_moment() {
             assert_eq!(response.brokers.len(), count, "{software}");
         }
         applied().await;
-        let later = crate::clock::mono().saturating_add(Duration::from_secs(3));
+        let later = ottla_telemetry::clock::mono().saturating_add(Duration::from_secs(3));
         assert!(!broker.recently_live.contains(later, id(2)));
     });
 }

@@ -1,15 +1,16 @@
 //! Creating, deleting and growing topics.
 
-use super::*;
-use crate::wire::Uuid;
-use crate::wire::messages::create_partitions::{
+use ottla_wire::Uuid;
+use ottla_wire::messages::create_partitions::{
     CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
 };
-use crate::wire::messages::create_topics::{
+use ottla_wire::messages::create_topics::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
-use crate::wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
-use crate::wire::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
+use ottla_wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
+use ottla_wire::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
+
+use super::*;
 
 fn creatable(name: &str, partitions: i32) -> CreatableTopic<'_> {
     CreatableTopic {
@@ -256,7 +257,7 @@ fn without_a_controller_the_answer_is_retriable() {
         world
             .fake
             .leader
-            .send_replace(crate::controller::driver::Leader {
+            .send_replace(ottla_controller::driver::Leader {
                 term: 2,
                 node: None,
             });

@@ -4,21 +4,22 @@ use anyhow::{Context as _, Result};
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
 
-use crate::cli::consume::format::Shown;
-use crate::cli::value::KeyValue;
+use crate::consume::format::Shown;
+use crate::value::KeyValue;
 
 /// A larger value is not parsed, and so has no fields: its tree would take many times its size.
 const JSON_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct Flags {
-    /// Only records with exactly this key
+    /// Match records that have exactly this key
     #[arg(short, long, value_name = "KEY")]
     key: Option<String>,
-    /// Only records with this text in the key, the value or a header, in any case
+    /// Match records that contain this text in the key, the value or a header, ignoring case
     #[arg(short, long, value_name = "TEXT")]
     text: Option<String>,
-    /// Only JSON values in which this field has this value, such as user.id=7 or items.0.name=tea (repeatable)
+    /// Match JSON values in which this field has this value, such as user.id=7 or items.0.name=tea
+    /// (repeatable)
     #[arg(short, long, value_name = "PATH=VALUE")]
     field: Vec<KeyValue>,
 }

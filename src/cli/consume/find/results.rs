@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde_json::Value;
 
-use crate::cli::consume::format::Shown;
-use crate::cli::consume::json::json_of;
+use crate::consume::format::Shown;
+use crate::consume::json::json_of;
 
 /// The bytes of all matches, unless there is only one.
 const BYTES_MAX: usize = 4 << 20;

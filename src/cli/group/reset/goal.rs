@@ -4,33 +4,34 @@ use std::str::FromStr;
 
 use anyhow::{Result, bail};
 use jiff::{Span, SpanRelativeTo};
+use ottla_telemetry::clock;
 
-use crate::cli::value::{moment_ms, rfc3339};
-use crate::clock;
+use crate::value::{moment_ms, rfc3339};
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
 pub(super) struct GoalFlags {
-    /// To the start of the log
+    /// Reset to the start of the log
     #[arg(long)]
     to_earliest: bool,
-    /// To the end of the log
+    /// Reset to the end of the log
     #[arg(long)]
     to_latest: bool,
-    /// To this offset
+    /// Reset to this offset
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
-    /// To the first record at or after this time: RFC 3339, a date (UTC where it names no zone), or
-    /// milliseconds since 1970
+    /// Reset to the first record at or after this time: RFC 3339, a date (UTC if it has no time
+    /// zone), or milliseconds since 1970
     #[arg(long, value_name = "TIME", value_parser = moment_ms)]
     to_datetime: Option<i64>,
-    /// By so many records, back if negative
+    /// Move the current offset forwards by N, or backwards if N is negative
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     shift_by: Option<i64>,
-    /// To the first record that is no older than this: `PnDTnHnMnS`, such as PT1H30M or P7D
+    /// Reset to the first record that is no older than this duration: `PnDTnHnMnS`, such as PT1H30M
+    /// or P7D
     #[arg(long, value_name = "DURATION")]
     by_duration: Option<Age>,
-    /// To where it is, or to the end of the log where it has no offset
+    /// Keep the current offset, or use the end of the log if the group has no offset
     #[arg(long)]
     to_current: bool,
 }

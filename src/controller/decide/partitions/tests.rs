@@ -1,9 +1,9 @@
 //! One partition's change against its rules, and random changes against M2 and M3.
 
+use ottla_metadata::record::{BrokerRegistration, Entry, FEATURE, PartitionState, Record};
 use proptest::prelude::*;
 
 use super::*;
-use crate::metadata::record::{BrokerRegistration, Entry, FEATURE, PartitionState, Record};
 
 const TOPIC: [u8; 16] = [1; 16];
 

@@ -1,7 +1,8 @@
 //! Brokers: registration, fencing, letting in, and what becomes of their partitions.
 
+use ottla_metadata::RecoveryState;
+
 use super::*;
-use crate::metadata::RecoveryState;
 
 fn restarted(id: u8, incarnation: u8, previous_epoch: Option<BrokerEpoch>) -> RegisterBroker {
     let incarnation = Incarnation(Uuid::from_bytes([incarnation; 16]));

@@ -93,8 +93,7 @@ fn what_is_set_already_makes_no_fact() {
         resources,
         validate_only: false,
     };
-    let decision =
-        crate::controller::decide::configs::alter(&world.settings, &world.image, &command);
+    let decision = crate::decide::configs::alter(&world.settings, &world.image, &command);
     assert!(decision.records.is_empty());
     assert_eq!(decision.outcome, vec![Ok(())]);
 }
@@ -383,6 +382,6 @@ fn allowing_unclean_elections_elects_at_once() {
     assert_eq!(partition.leader, Some(broker(i32::from(other))));
     assert_eq!(
         partition.recovery_state,
-        crate::metadata::RecoveryState::Recovering
+        ottla_metadata::RecoveryState::Recovering
     );
 }

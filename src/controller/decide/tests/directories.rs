@@ -1,8 +1,9 @@
 //! Directories: brokers say where replicas lie, directories fail, and come back or not.
 
+use ottla_metadata::RecoveryState;
+use ottla_metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
+
 use super::*;
-use crate::metadata::RecoveryState;
-use crate::metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
 
 fn directory(id: u8) -> DirectoryId {
     DirectoryId::new(Uuid::from_bytes([id; 16]))

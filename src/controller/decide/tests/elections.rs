@@ -1,7 +1,8 @@
 //! Elections that are asked for, and leaderships that go back.
 
+use ottla_metadata::RecoveryState;
+
 use super::*;
-use crate::metadata::RecoveryState;
 
 /// Brokers 1 to 3 with "t", whose preferred replica is 1 and which 2 leads: 1 was away.
 fn led_by_another(settings: Settings) -> World {

@@ -1,9 +1,10 @@
 //! The level that the cluster works at.
 
+use ottla_config::group_keys::GroupConfigError;
+use ottla_metadata::record::{CLIENT_METRICS_SINCE, FEATURE, FEATURE_MAX, GROUP_CONFIGS_SINCE};
+use ottla_metadata::snapshot;
+
 use super::*;
-use crate::config::group_keys::GroupConfigError;
-use crate::metadata::record::{CLIENT_METRICS_SINCE, FEATURE, FEATURE_MAX, GROUP_CONFIGS_SINCE};
-use crate::metadata::snapshot;
 
 fn knowing(id: u8, max: u16) -> RegisterBroker {
     RegisterBroker {

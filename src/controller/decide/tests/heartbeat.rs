@@ -1,9 +1,9 @@
 //! Heartbeats: a broker's state and wishes, and what becomes of both.
 
+use ottla_metadata::ImageVersion;
 use ottla_storage::time::MonoMillis;
 
 use super::*;
-use crate::metadata::ImageVersion;
 
 fn heartbeat(world: &World, id: i32) -> Heartbeat {
     Heartbeat {
@@ -191,7 +191,7 @@ fn a_failed_directory_costs_the_replicas_on_it_their_place() {
     });
     let mut world = world.with_replicas(&[3, 1, 2]);
     let partition = world.partition("t", 0);
-    let placed = crate::metadata::record::PartitionChange {
+    let placed = ottla_metadata::record::PartitionChange {
         topic: world.topic("t").id().to_bytes(),
         partition: 0,
         replicas: None,
@@ -239,7 +239,7 @@ fn a_broker_that_is_in_gets_what_nobody_leads() {
     let mut world = World::with_brokers(settings(), 1).with_replicas(&[1]);
     world.change(1, BrokerState::Fenced);
     assert_eq!(world.partition("t", 0).leader, None);
-    let unfenced = crate::metadata::record::BrokerChange {
+    let unfenced = ottla_metadata::record::BrokerChange {
         broker: 1,
         epoch: world.epoch(1).get(),
         fenced: Some(false),

@@ -1,8 +1,9 @@
 //! Changes of ISRs: a row per check, in the order of the checks.
 
+use ottla_metadata::record::PartitionChange;
+use ottla_metadata::{PartitionImage, RecoveryState};
+
 use super::*;
-use crate::metadata::record::PartitionChange;
-use crate::metadata::{PartitionImage, RecoveryState};
 
 /// Brokers 1 to 4, and "t" with the replicas 1, 2 and 3, led by 1.
 fn world() -> World {

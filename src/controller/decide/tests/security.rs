@@ -1,12 +1,13 @@
 //! Users, ACLs and quotas, and the level that they need.
 
+use ottla_metadata::acl::{AclFilter, PatternFilter};
+use ottla_metadata::credential::{Credential, ScramHash};
+use ottla_metadata::record::SECURITY_SINCE;
+use ottla_metadata::snapshot;
+use ottla_metadata::testing::security_records;
+
 use super::features::update;
 use super::*;
-use crate::metadata::acl::{AclFilter, PatternFilter};
-use crate::metadata::credential::{Credential, ScramHash};
-use crate::metadata::record::SECURITY_SINCE;
-use crate::metadata::record::tests::security_records;
-use crate::metadata::snapshot;
 
 fn change(user: &str, hash: ScramHash, salt: Option<u8>) -> CredentialChange {
     let credential = salt.map(|salt| Credential {
@@ -118,7 +119,7 @@ fn an_acl_exists_once_and_is_listed_by_every_filter_that_deletes_it() {
     );
     assert_eq!(
         *world.image.acls(),
-        crate::metadata::image::AclsImage::default()
+        ottla_metadata::image::AclsImage::default()
     );
 }
 

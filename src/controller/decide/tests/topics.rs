@@ -217,12 +217,8 @@ fn each_wrong_topic_has_its_error() {
             topics: vec![wrong.clone()],
             validate_only: false,
         };
-        let decision = crate::controller::decide::topics::create(
-            &world.settings,
-            &world.image,
-            &command,
-            &mut world.draw,
-        );
+        let decision =
+            crate::decide::topics::create(&world.settings, &world.image, &command, &mut world.draw);
         assert_eq!(decision.outcome, vec![Err(error)], "{wrong:?}");
         assert!(decision.records.is_empty());
     }

@@ -3,22 +3,22 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ottla_metadata::record::EndpointRecord;
+use ottla_metadata::{BrokerEpoch, Incarnation, PartitionImage, TopicId};
+use ottla_telemetry::counters::Counter;
 use uuid::Uuid;
 
 use super::*;
-use crate::controller::command::{
+use crate::command::{
     AlterPartition, AlterPartitionOne, Assignment, BrokerState, ChangeBroker, CreateTopics,
     Heartbeat, RegisterBroker, RegisterError,
 };
-use crate::metadata::record::EndpointRecord;
-use crate::metadata::{BrokerEpoch, Incarnation, PartitionImage, TopicId};
-use crate::telemetry::counters::Counter;
 
 const SHORT: Duration = Duration::from_millis(50);
 
 impl World {
     async fn let_in(&self, id: u8) -> BrokerEpoch {
-        fake::join(&self.controller, registration(id)).await
+        testing::join(&self.controller, registration(id)).await
     }
 
     fn is_fenced(&self, id: i32) -> bool {
@@ -48,7 +48,7 @@ impl World {
         self.controller.register_broker(command).await.unwrap()
     }
 
-    async fn hear(&self, epoch: BrokerEpoch) -> crate::controller::command::HeartbeatAnswer {
+    async fn hear(&self, epoch: BrokerEpoch) -> crate::command::HeartbeatAnswer {
         let heartbeat = Heartbeat {
             broker: broker(2),
             epoch,
@@ -172,7 +172,7 @@ fn brokers_are_knocked_at_where_brokers_reach_them() {
                 ..own.clone()
             },
         );
-        let epoch = fake::join(&world.controller, two).await;
+        let epoch = testing::join(&world.controller, two).await;
         world.controller.suspect(broker(2), epoch);
         world.until_knocked().await;
         assert_eq!(world.doors.last.lock().unwrap().as_ref(), Some(&own));

@@ -2,10 +2,10 @@
 
 use super::state::State;
 use super::{CONSUMER, ClassicGroup};
-use crate::coordinator::group::effects::Cx;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::offsets::Expiry;
-use crate::coordinator::group::request::Identity;
+use crate::group::effects::Cx;
+use crate::group::error::GroupError;
+use crate::group::offsets::Expiry;
+use crate::group::request::Identity;
 
 impl ClassicGroup {
     /// Whether offsets may be committed by whom. A member that may has shown itself, as with a heartbeat.

@@ -8,9 +8,9 @@ use super::join::answer_parked;
 use super::member::{ClassicMember, Member};
 use super::state::State;
 use super::{CONSUMER, ClassicGroup};
-use crate::coordinator::group::effects::{Cx, Effects};
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::{GroupId, MemberId};
+use crate::group::effects::{Cx, Effects};
+use crate::group::error::GroupError;
+use crate::group::names::{GroupId, MemberId};
 
 impl ClassicGroup {
     /// The members, for a consumer group that takes them over at the group's [generation](Self::generation). Those that

@@ -2,9 +2,9 @@
 
 use super::ClassicGroup;
 use super::state::State;
-use crate::coordinator::group::effects::{Cx, Effects};
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::request::{AskId, Heartbeat, Identity, Response};
+use crate::group::effects::{Cx, Effects};
+use crate::group::error::GroupError;
+use crate::group::request::{AskId, Heartbeat, Identity, Response};
 
 impl ClassicGroup {
     /// A member is still there.

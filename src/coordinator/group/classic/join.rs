@@ -8,10 +8,10 @@ use std::time::Duration;
 use super::member::{ClassicMember, Member};
 use super::state::{Preparing, State};
 use super::{ClassicGroup, Timer};
-use crate::coordinator::group::effects::{Cx, Effects, Said};
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::MemberId;
-use crate::coordinator::group::request::{AskId, Join, Joined, JoinedMember, Response};
+use crate::group::effects::{Cx, Effects, Said};
+use crate::group::error::GroupError;
+use crate::group::names::MemberId;
+use crate::group::request::{AskId, Join, Joined, JoinedMember, Response};
 
 /// How long a member may wait to join its first generation. It cannot send heartbeats meanwhile, and one without an id
 /// that lost its connection comes again as somebody else: this is what ends its former self. Kafka's constant.

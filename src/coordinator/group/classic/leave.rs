@@ -1,9 +1,9 @@
 //! `LeaveGroup`: members go by themselves, or an operator removes static ones.
 
 use super::ClassicGroup;
-use crate::coordinator::group::effects::{Cx, Effects, Said};
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::request::{AskId, Leave, Leaving, Response};
+use crate::group::effects::{Cx, Effects, Said};
+use crate::group::error::GroupError;
+use crate::group::request::{AskId, Leave, Leaving, Response};
 
 impl ClassicGroup {
     /// Members leave; each is answered by itself. The others are to join again, once for all that left.

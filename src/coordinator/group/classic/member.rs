@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::coordinator::group::names::{InstanceId, MemberId};
-use crate::coordinator::group::record::ClassicMemberValue;
-use crate::coordinator::group::request::{AskId, Client, Join, Protocol};
+use crate::group::names::{InstanceId, MemberId};
+use crate::group::record::ClassicMemberValue;
+use crate::group::request::{AskId, Client, Join, Protocol};
 
 /// What is known of a member: what a consumer group that takes it over needs, and what makes one again.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use super::member::{ClassicMember, Member};
 use super::votes::Votes;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::{InstanceId, MemberId};
-use crate::coordinator::group::request::{AskId, Protocol};
+use crate::group::error::GroupError;
+use crate::group::names::{InstanceId, MemberId};
+use crate::group::request::{AskId, Protocol};
 
 /// The members of a group.
 #[derive(Clone, Debug, Default)]

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use super::state::{InitialDelay, Preparing, State};
 use super::{ClassicGroup, Timer};
-use crate::coordinator::group::effects::{Cx, Effects};
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::MemberId;
-use crate::coordinator::group::request::Response;
+use crate::group::effects::{Cx, Effects};
+use crate::group::error::GroupError;
+use crate::group::names::MemberId;
+use crate::group::request::Response;
 
 /// A group of static members of which none has come back looks again after their rebalance timeout, but not more often
 /// than this, whatever the members say.

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use ottla_wire::reader::Reader;
+
 use super::ClassicGroup;
-use crate::wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
-use crate::wire::reader::Reader;
 
 /// The topics that a group is subscribed to.
 #[derive(Clone, Debug, PartialEq, Eq)]

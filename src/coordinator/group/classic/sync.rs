@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use super::state::State;
 use super::{ClassicGroup, Timer};
-use crate::coordinator::group::effects::{Cx, Effects};
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::MemberId;
-use crate::coordinator::group::request::{AskId, Response, Sync, Synced};
+use crate::group::effects::{Cx, Effects};
+use crate::group::error::GroupError;
+use crate::group::names::MemberId;
+use crate::group::request::{AskId, Response, Sync, Synced};
 
 impl ClassicGroup {
     /// A member asks for its assignment. It is answered now, or when the leader has brought it.

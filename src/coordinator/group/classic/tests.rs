@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_config::GroupConfig;
+use ottla_metadata::MetadataImage;
 use ottla_storage::time::{MonoMillis, WallMillis};
 
 use super::*;
-use crate::config::GroupConfig;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::InstanceId;
-use crate::coordinator::group::request::{
+use crate::group::error::GroupError;
+use crate::group::names::InstanceId;
+use crate::group::request::{
     AskId, Client, Heartbeat, Identity, Join, Joined, Leave, Leaving, Protocol, Response, Sync,
     Synced,
 };
-use crate::metadata::MetadataImage;
 
 mod history;
 mod join;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::coordinator::group::request::Protocol;
+use crate::group::request::Protocol;
 
 /// How many members name each protocol.
 #[derive(Clone, Debug, Default)]

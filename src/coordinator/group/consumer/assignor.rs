@@ -11,10 +11,11 @@ mod uniform;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::config::group::Assignor;
-use crate::coordinator::group::names::{InstanceId, MemberId};
-use crate::coordinator::group::request::Partitions;
-use crate::metadata::{PartitionIndex, TopicId};
+use ottla_config::group::Assignor;
+use ottla_metadata::{PartitionIndex, TopicId};
+
+use crate::group::names::{InstanceId, MemberId};
+use crate::group::request::Partitions;
 
 /// What each member is to read.
 pub(super) type Assignment = BTreeMap<MemberId, Partitions>;

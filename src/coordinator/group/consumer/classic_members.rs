@@ -14,12 +14,12 @@ use ottla_storage::time::MonoMillis;
 use super::embedded::{self, Subscription};
 use super::reconcile::MemberState;
 use super::{ConsumerGroup, Timer};
-use crate::coordinator::group::classic::CONSUMER;
-use crate::coordinator::group::effects::{Cx, Effects, Said};
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::MemberId;
-use crate::coordinator::group::record::{ConsumerClassicValue, ConsumerMemberValue};
-use crate::coordinator::group::request::{
+use crate::group::classic::CONSUMER;
+use crate::group::effects::{Cx, Effects, Said};
+use crate::group::error::GroupError;
+use crate::group::names::MemberId;
+use crate::group::record::{ConsumerClassicValue, ConsumerMemberValue};
+use crate::group::request::{
     AskId, Heartbeat, Identity, Join, Joined, Leave, Leaving, Protocol, Response, Sync, Synced,
 };
 

@@ -8,22 +8,22 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use ottla_config::group::{GroupConfig, MigrationPolicy};
+use ottla_config::pattern::Pattern;
+use ottla_metadata::MetadataImage;
 
 use super::ConsumerGroup;
 use super::embedded;
 use super::reconcile::STABLE;
-use crate::config::group::{GroupConfig, MigrationPolicy};
-use crate::coordinator::group::classic::{CONSUMER, ClassicGroup, ClassicMember};
-use crate::coordinator::group::effects::{Cx, Effects};
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::{GroupId, MemberId};
-use crate::coordinator::group::record::{
+use crate::group::classic::{CONSUMER, ClassicGroup, ClassicMember};
+use crate::group::effects::{Cx, Effects};
+use crate::group::error::GroupError;
+use crate::group::names::{GroupId, MemberId};
+use crate::group::record::{
     ClassicMemberValue, ClassicValue, ConsumerClassicValue, ConsumerCurrentValue,
     ConsumerEpochValue, ConsumerMemberValue, ConsumerTargetEpochValue, Fact, Record,
 };
-use crate::coordinator::group::request::{ConsumerHeartbeat, Partitions};
-use crate::metadata::MetadataImage;
-use crate::pattern::Pattern;
+use crate::group::request::{ConsumerHeartbeat, Partitions};
 
 /// Whether a classic group may become a consumer group for a member of the new protocol that wants to join, and that
 /// may join then: who is refused changes nothing. A group without members always may become one.

@@ -1,12 +1,13 @@
 //! A consumer group, as it is told to whoever asks.
 
+use ottla_config::group::GroupConfig;
+
 use super::ConsumerGroup;
 use super::reconcile::is_reconciled;
-use crate::config::group::GroupConfig;
-use crate::coordinator::group::classic::CONSUMER;
-use crate::coordinator::group::names::MemberId;
-use crate::coordinator::group::record::ConsumerMemberValue;
-use crate::coordinator::group::request::{ConsumerDescribed, ConsumerDescribedMember, Listed};
+use crate::group::classic::CONSUMER;
+use crate::group::names::MemberId;
+use crate::group::record::ConsumerMemberValue;
+use crate::group::request::{ConsumerDescribed, ConsumerDescribedMember, Listed};
 
 impl ConsumerGroup {
     /// The group with its members.

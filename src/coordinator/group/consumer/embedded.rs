@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use crate::coordinator::group::request::Partitions;
-use crate::metadata::{MetadataImage, PartitionIndex};
-use crate::wire::messages::data::consumer_protocol_assignment::{
+use ottla_metadata::{MetadataImage, PartitionIndex};
+use ottla_wire::messages::data::consumer_protocol_assignment::{
     ConsumerProtocolAssignment, TopicPartition,
 };
-use crate::wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
-use crate::wire::versioned::{self, Versioned, VersionedError};
+use ottla_wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use ottla_wire::versioned::{self, Versioned, VersionedError};
+
+use crate::group::request::Partitions;
 
 /// What a consumer wants and has.
 #[derive(Debug, Default)]

@@ -8,16 +8,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_storage::time::WallMillis;
 
 use super::reconcile::STABLE;
-use crate::coordinator::group::names::{InstanceId, MemberId};
-use crate::coordinator::group::record::{
+use crate::group::names::{InstanceId, MemberId};
+use crate::group::record::{
     ConsumerCurrentValue, ConsumerEpochValue, ConsumerMemberValue, ConsumerRegexValue,
     ConsumerTargetEpochValue, Fact,
 };
-use crate::coordinator::group::request::Partitions;
-use crate::metadata::{PartitionIndex, TopicId};
+use crate::group::request::Partitions;
 
 /// The durable part of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq)]

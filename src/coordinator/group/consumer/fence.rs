@@ -4,11 +4,11 @@
 //! - A static member that leaves for a while keeps what it is to have, until it comes back or its session ends.
 
 use super::{ConsumerGroup, LEAVE_FOR_A_WHILE, Timer};
-use crate::coordinator::group::effects::{Cx, Effects};
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::{InstanceId, MemberId};
-use crate::coordinator::group::record::{ConsumerCurrentValue, Fact};
-use crate::coordinator::group::request::{ConsumerHeard, ConsumerHeartbeat, Partitions};
+use crate::group::effects::{Cx, Effects};
+use crate::group::error::GroupError;
+use crate::group::names::{InstanceId, MemberId};
+use crate::group::record::{ConsumerCurrentValue, Fact};
+use crate::group::request::{ConsumerHeard, ConsumerHeartbeat, Partitions};
 
 impl ConsumerGroup {
     /// A heartbeat that says goodbye.

@@ -5,19 +5,18 @@
 
 use std::sync::Arc;
 
+use ottla_config::group::GroupConfig;
+use ottla_config::pattern::Pattern;
+
 use super::place::Place;
 use super::reconcile::{Goal, is_reconciled, step};
 use super::subscription::Brought;
 use super::{ConsumerGroup, JOIN, LEAVE, LEAVE_FOR_A_WHILE, Timer};
-use crate::config::group::GroupConfig;
-use crate::coordinator::group::effects::{Cx, Effects};
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::MemberId;
-use crate::coordinator::group::record::{ConsumerMemberValue, Fact};
-use crate::coordinator::group::request::{
-    AskId, ConsumerHeard, ConsumerHeartbeat, Partitions, Response,
-};
-use crate::pattern::Pattern;
+use crate::group::effects::{Cx, Effects};
+use crate::group::error::GroupError;
+use crate::group::names::MemberId;
+use crate::group::record::{ConsumerMemberValue, Fact};
+use crate::group::request::{AskId, ConsumerHeard, ConsumerHeartbeat, Partitions, Response};
 
 /// Whether a heartbeat makes sense, whatever the group. To be asked before a group is made or converted for it.
 ///

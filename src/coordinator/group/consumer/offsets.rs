@@ -6,12 +6,13 @@
 
 use std::collections::BTreeMap;
 
+use ottla_metadata::{PartitionIndex, TopicId};
+
 use super::ConsumerGroup;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::MemberId;
-use crate::coordinator::group::record::ConsumerCurrentValue;
-use crate::coordinator::group::request::Identity;
-use crate::metadata::{PartitionIndex, TopicId};
+use crate::group::error::GroupError;
+use crate::group::names::MemberId;
+use crate::group::record::ConsumerCurrentValue;
+use crate::group::request::Identity;
 
 /// For which partitions a client may commit.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,11 +6,11 @@
 
 use super::reconcile::{MemberState, owns_only};
 use super::{ConsumerGroup, JOIN, LEAVE_FOR_A_WHILE};
-use crate::coordinator::group::effects::Effects;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::MemberId;
-use crate::coordinator::group::record::{ConsumerCurrentValue, Fact};
-use crate::coordinator::group::request::ConsumerHeartbeat;
+use crate::group::effects::Effects;
+use crate::group::error::GroupError;
+use crate::group::names::MemberId;
+use crate::group::record::{ConsumerCurrentValue, Fact};
+use crate::group::request::ConsumerHeartbeat;
 
 /// Which member a heartbeat is of.
 #[derive(Debug)]

@@ -8,9 +8,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::coordinator::group::record::ConsumerCurrentValue;
-use crate::coordinator::group::request::Partitions;
-use crate::metadata::{PartitionIndex, TopicId};
+use ottla_metadata::{PartitionIndex, TopicId};
+
+use crate::group::record::ConsumerCurrentValue;
+use crate::group::request::Partitions;
 
 /// Kafka's number of [`MemberState::Stable`].
 pub(super) const STABLE: i8 = 0;

@@ -13,16 +13,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::pattern::Pattern;
+use ottla_metadata::{MetadataImage, TopicId};
 use ottla_storage::time::MonoMillis;
 
 use super::ConsumerGroup;
-use crate::coordinator::group::effects::{Cx, Effects};
-use crate::coordinator::group::record::{
-    ConsumerEpochValue, ConsumerMemberValue, ConsumerRegexValue, Fact,
-};
-use crate::coordinator::group::request::Sight;
-use crate::metadata::{MetadataImage, TopicId};
-use crate::pattern::Pattern;
+use crate::group::effects::{Cx, Effects};
+use crate::group::record::{ConsumerEpochValue, ConsumerMemberValue, ConsumerRegexValue, Fact};
+use crate::group::request::Sight;
 
 /// How long after all patterns were resolved they are not resolved again, whatever happens.
 const RESOLVE_INTERVAL_MIN: Duration = Duration::from_secs(10);

@@ -7,12 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_config::group::{Assignor, ConsumerGroupConfig};
+use ottla_metadata::MetadataImage;
+
 use super::ConsumerGroup;
 use super::assignor::{Assignment, Subscriber, Subscribers, assign};
-use crate::config::group::{Assignor, ConsumerGroupConfig};
-use crate::coordinator::group::effects::{Cx, Effects};
-use crate::coordinator::group::record::{ConsumerTargetEpochValue, Fact};
-use crate::metadata::MetadataImage;
+use crate::group::effects::{Cx, Effects};
+use crate::group::record::{ConsumerTargetEpochValue, Fact};
 
 impl ConsumerGroup {
     /// Computes the target of the group's epoch, if that has not been done.

@@ -13,20 +13,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_config::GroupConfig;
+use ottla_metadata::record::{PartitionState, Record as MetadataRecord, Resource};
+use ottla_metadata::{MetadataImage, PartitionIndex, TopicId};
 use ottla_storage::time::WallMillis;
+use ottla_wire::messages::data::consumer_protocol_subscription::{
+    ConsumerProtocolSubscription, TopicPartition as OwnedPartition,
+};
+use ottla_wire::versioned;
 
 use super::*;
-use crate::config::GroupConfig;
-use crate::coordinator::group::request::{
+use crate::group::request::{
     AskId, Client, ConsumerHeard, ConsumerHeartbeat, Heartbeat, Identity, Join, Joined, Leave,
     Leaving, Partitions, Protocol, Response, Sync,
 };
-use crate::metadata::record::{PartitionState, Record as MetadataRecord, Resource};
-use crate::metadata::{MetadataImage, PartitionIndex, TopicId};
-use crate::wire::messages::data::consumer_protocol_subscription::{
-    ConsumerProtocolSubscription, TopicPartition as OwnedPartition,
-};
-use crate::wire::versioned;
 
 type Heard = Result<ConsumerHeard, GroupError>;
 

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_config::GroupConfig;
+use ottla_metadata::MetadataImage;
 use ottla_storage::time::WallMillis;
 
 use super::*;
-use crate::config::GroupConfig;
-use crate::coordinator::group::request::{
+use crate::group::request::{
     Client, CommitOffsets, DeleteOffsets, FetchOffsets, FetchedOffsets, Heartbeat, Identity, Join,
     NewOffset, Protocol, TopicPartition,
 };
-use crate::metadata::MetadataImage;
 
 mod conversion;
 mod transactions;

@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_config::MinInsyncReplicas;
+use ottla_metadata::{ImageVersion, PartitionEpoch};
 use proptest::prelude::*;
 
 use super::super::effect::{Acks, FollowerFetch, LeaderState};
 use super::*;
-use crate::config::MinInsyncReplicas;
-use crate::metadata::{ImageVersion, PartitionEpoch};
-use crate::replica::isr_change::IsrAnswer;
+use crate::isr_change::IsrAnswer;
 
 const LAG_MAX: std::time::Duration = std::time::Duration::from_millis(40);
 const ME: BrokerId = BrokerId::from_wire(1).unwrap();

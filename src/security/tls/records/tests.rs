@@ -12,8 +12,8 @@ use rustls::{
 };
 
 use super::*;
-use crate::security::tls::handshake::Handshake;
-use crate::security::trust::provider;
+use crate::tls::handshake::Handshake;
+use crate::trust::provider;
 
 fn tls13() -> SupportedCipherSuite {
     suites::TLS13_AES_128_GCM_SHA256

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use super::Versioned;
-use crate::wire::{Uuid, api::Versions, reader::{DecodeError, Reader}, writer::Writer};
+use crate::{Uuid, api::Versions, reader::{DecodeError, Reader}, writer::Writer};
 
 /// What the key of such a record begins with.
 pub const TYPE: i16 = 8;

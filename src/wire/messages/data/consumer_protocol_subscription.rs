@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use super::Versioned;
-use crate::wire::{api::Versions, reader::{DecodeError, Reader}, writer::Writer};
+use crate::{api::Versions, reader::{DecodeError, Reader}, writer::Writer};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerProtocolSubscription<'a> {

@@ -4,7 +4,7 @@
 //! Bare bodies: the type in front of a record's key is `wire::consumer_offsets`', the version in
 //! front of everything else `wire::versioned`'s.
 
-use crate::wire::versioned::Versioned;
+use crate::versioned::Versioned;
 
 #[rustfmt::skip]
 pub mod consumer_group_current_member_assignment;

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_jepsen::disk::SimDisk;
+use ottla_sim_disk::SimDisk;
 use ottla_storage::LogId;
 use ottla_storage::journal::LogKey;
 use ottla_storage::log::PartitionLog;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use ottla_jepsen::disk::SimDisk;
+use ottla_sim_disk::SimDisk;
 use ottla_storage::Clock;
 use ottla_storage::compact::{CleanError, CleanerConfig, CleanerCounters, LogCleaner, Waiting};
 use ottla_storage::log::{LogConfig, PartitionLog, SegmentConfig};

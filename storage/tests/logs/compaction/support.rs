@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_jepsen::disk::SimDisk;
+use ottla_sim_disk::SimDisk;
 use ottla_storage::batch::{BatchBuilder, BatchHeader, BatchView, Batches, NewRecord};
 use ottla_storage::compact::{
     CleanError, CleanReport, CleanTools, CleanerCounters, CompactedLog, Waiting,

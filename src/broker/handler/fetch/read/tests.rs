@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use ottla_metadata::{PartitionIndex, TopicId};
+
 use super::*;
-use crate::broker::handler::tests::with_world;
-use crate::metadata::{PartitionIndex, TopicId};
+use crate::handler::tests::with_world;
 
 /// KAFKA-9807 and KAFKA-9835: the last stable offset was looked at before the high watermark and the records, and what had
 /// come in between went to consumers that must not see it.
@@ -42,6 +43,6 @@ fn what_an_answer_says_and_the_records_in_it_come_from_one_view() {
     });
 }
 
-fn topic_id(image: &Arc<crate::metadata::MetadataImage>) -> TopicId {
+fn topic_id(image: &Arc<ottla_metadata::MetadataImage>) -> TopicId {
     image.topics().by_name("t").unwrap().id()
 }

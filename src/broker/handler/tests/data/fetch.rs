@@ -2,14 +2,15 @@
 
 use std::pin::pin;
 
-use super::produce::produce;
-use super::*;
-use crate::controller::command::{DeleteTopics, TopicRef};
-use crate::wire::messages::fetch::{
+use ottla_controller::command::{DeleteTopics, TopicRef};
+use ottla_wire::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, PartitionData,
 };
-use crate::wire::messages::produce::ProduceRequest;
-use crate::wire::records::Records;
+use ottla_wire::messages::produce::ProduceRequest;
+use ottla_wire::records::Records;
+
+use super::produce::produce;
+use super::*;
 
 fn partition(partition: i32, fetch_offset: i64) -> FetchPartition {
     FetchPartition {
@@ -365,10 +366,10 @@ fn a_deleted_topic_ends_the_wait() {
         is_waiting(&mut waiting).await;
         let image = world.broker.metadata.image();
         let topic = image.topics().by_name("t").unwrap().id();
-        let partition = crate::metadata::PartitionIndex::ZERO;
+        let partition = ottla_metadata::PartitionIndex::ZERO;
         world.broker.replicas.delete(
-            &[crate::replica::ReplicaKey { topic, partition }],
-            crate::replica::request::Refusal::Gone,
+            &[ottla_replica::ReplicaKey { topic, partition }],
+            ottla_replica::request::Refusal::Gone,
         );
         let bytes = waiting.await.unwrap().unwrap();
         let response = decoded::<FetchRequest<'_>>(&bytes, 11);
@@ -492,10 +493,10 @@ fn a_fetch_of_an_older_process_of_a_broker_is_refused() {
         let client = world.client();
         produce(&world, &client, 9, &batch_of(1, 10)).await;
         let dirs = world.broker.replicas.directories().iter();
-        let again = crate::controller::command::RegisterBroker {
-            incarnation: crate::metadata::Incarnation(Uuid::from_u128(9)),
+        let again = ottla_controller::command::RegisterBroker {
+            incarnation: ottla_metadata::Incarnation(Uuid::from_u128(9)),
             directories: dirs.map(|dir| dir.id()).collect(),
-            ..crate::controller::decide::tests::registration(1)
+            ..testing::registration(1)
         };
         let old = world
             .broker
@@ -505,7 +506,7 @@ fn a_fetch_of_an_older_process_of_a_broker_is_refused() {
             .find(id(1))
             .unwrap()
             .epoch;
-        let now = fake::join(&world.broker.admin.controller, again).await;
+        let now = testing::join(&world.broker.admin.controller, again).await;
         assert!(now > old);
         for (epoch, code) in [
             (old, ErrorCode::NotLeaderOrFollower),

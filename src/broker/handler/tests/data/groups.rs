@@ -1,16 +1,17 @@
 //! Groups over a real log: the way to the coordinator, and offsets in every version.
 
-use super::*;
-use crate::wire::api::ApiKey;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
-use crate::wire::messages::list_groups::ListGroupsRequest;
-use crate::wire::messages::offset_commit::{
+use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
+use ottla_wire::messages::list_groups::ListGroupsRequest;
+use ottla_wire::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use crate::wire::messages::offset_fetch::{
+use ottla_wire::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
+
+use super::*;
 
 /// Asks until there is a coordinator that serves: its log has to be opened and read.
 async fn serving(client: &Client) {

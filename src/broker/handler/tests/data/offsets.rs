@@ -1,21 +1,22 @@
 //! `ListOffsets`, `OffsetForLeaderEpoch`, `DeleteRecords` and `DescribeLogDirs` in every version.
 
-use super::produce::produce;
-use super::*;
-use crate::broker::partitions::{self, Named, open_view};
-use crate::controller::command::{Assignment, CreateTopics};
-use crate::controller::decide::tests::registration;
-use crate::metadata::PartitionIndex;
-use crate::wire::messages::delete_records::{
+use ottla_controller::command::{Assignment, CreateTopics};
+use ottla_controller::testing::registration;
+use ottla_metadata::PartitionIndex;
+use ottla_wire::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
 };
-use crate::wire::messages::describe_log_dirs::DescribeLogDirsRequest;
-use crate::wire::messages::list_offsets::{
+use ottla_wire::messages::describe_log_dirs::DescribeLogDirsRequest;
+use ottla_wire::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
-use crate::wire::messages::offset_for_leader_epoch::{
+use ottla_wire::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
+
+use super::produce::produce;
+use super::*;
+use crate::partitions::{self, Named, open_view};
 
 async fn list(client: &Client, version: i16, timestamp: i64) -> (ErrorCode, i64, i32) {
     let request = ListOffsetsRequest {
@@ -230,7 +231,7 @@ fn log_directories_tell_their_bytes() {
 fn a_new_leader_tells_no_end_before_what_it_took_over_is_committed() {
     with_world(&[("min.insync.replicas", "2")], |world| async move {
         let controller = &world.broker.admin.controller;
-        fake::join(controller, registration(2)).await;
+        testing::join(controller, registration(2)).await;
         let mut command = CreateTopics::with_defaults("t");
         command.topics[0].assignments = vec![Assignment {
             partition: 0,

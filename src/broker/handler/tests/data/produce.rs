@@ -2,17 +2,17 @@
 
 use std::task::Poll;
 
+use ottla_metadata::{PartitionIndex, TopicId};
+use ottla_replica::view::View;
 use ottla_storage::batch::{Attributes, BatchMut, ProducerStamp};
 use ottla_storage::{ProducerEpoch, ProducerId, Sequence};
-
-use super::*;
-use crate::broker::partitions;
-use crate::metadata::{PartitionIndex, TopicId};
-use crate::replica::view::View;
-use crate::wire::messages::produce::{
+use ottla_wire::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData,
 };
-use crate::wire::records::Records;
+use ottla_wire::records::Records;
+
+use super::*;
+use crate::partitions;
 
 /// A request with one batch for partition 0 of a topic.
 pub(super) fn request<'a>(

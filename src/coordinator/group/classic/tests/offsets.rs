@@ -1,9 +1,10 @@
 //! What the group has to say to offsets, and what it tells of itself.
 
+use ottla_wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use ottla_wire::versioned;
+
 use super::*;
-use crate::coordinator::group::offsets::Expiry;
-use crate::wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
-use crate::wire::versioned;
+use crate::group::offsets::Expiry;
 
 fn subscription(topics: &[&'static str], version: i16) -> Bytes {
     let topics = topics.iter().map(|topic| (*topic).into());

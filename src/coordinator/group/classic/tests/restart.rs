@@ -1,7 +1,7 @@
 //! From the log, and from and to the consumer protocol.
 
 use super::*;
-use crate::coordinator::group::record::ClassicMemberValue;
+use crate::group::record::ClassicMemberValue;
 
 impl World {
     /// The group as another coordinator finds it in the log.

@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_metadata::{PartitionIndex, TopicId};
+
 use super::{Assignment, Subscribers, count};
-use crate::coordinator::group::names::MemberId;
-use crate::coordinator::group::request::Partitions;
-use crate::metadata::{PartitionIndex, TopicId};
+use crate::group::names::MemberId;
+use crate::group::request::Partitions;
 
 /// How often all topics are gone through. Where subscriptions overlap but differ, a topic may become uneven again
 /// while another one is made even. Each round makes the whole more even, so that it ends; this bounds what it may take.

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use ottla_metadata::{PartitionIndex, TopicId};
+
 use super::{Assignment, Subscriber, Subscribers};
-use crate::coordinator::group::names::MemberId;
-use crate::metadata::{PartitionIndex, TopicId};
+use crate::group::names::MemberId;
 
 /// Cuts each topic into ranges.
 pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {

@@ -3,9 +3,10 @@
 //! - Two members differ by one partition at most.
 //! - A partition moves only if its member has more than its share, or is gone.
 
+use ottla_metadata::{PartitionIndex, TopicId};
+
 use super::{Assignment, Subscribers, count, pop};
-use crate::coordinator::group::names::MemberId;
-use crate::metadata::{PartitionIndex, TopicId};
+use crate::group::names::MemberId;
 
 /// Shares evenly.
 pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {

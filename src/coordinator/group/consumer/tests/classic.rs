@@ -1,11 +1,12 @@
 //! Members of the classic protocol in a consumer group.
 
-use super::*;
-use crate::config::group::MigrationPolicy;
 use GroupError::{
     FencedInstanceId, GroupMaxSizeReached, IllegalGeneration, InconsistentGroupProtocol,
     MemberIdRequired, RebalanceInProgress, UnknownMemberId,
 };
+use ottla_config::group::MigrationPolicy;
+
+use super::*;
 
 fn nothing() -> Partitions {
     Partitions::new()

@@ -1,8 +1,8 @@
 //! Who may commit and fetch offsets.
 
 use super::*;
-use crate::coordinator::group::consumer::reconcile::{Goal, step};
-use crate::coordinator::group::record::ConsumerCurrentValue;
+use crate::group::consumer::reconcile::{Goal, step};
+use crate::group::record::ConsumerCurrentValue;
 use GroupError::{StaleMemberEpoch, UnknownMemberId, UnsupportedVersion};
 
 #[test]

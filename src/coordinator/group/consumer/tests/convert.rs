@@ -1,9 +1,10 @@
 //! Upgrade and downgrade while the members go on.
 
+use ottla_config::group::MigrationPolicy;
+
 use super::*;
-use crate::config::group::MigrationPolicy;
-use crate::coordinator::group::classic::ClassicGroup;
-use crate::coordinator::group::record::{ClassicMemberValue, ClassicValue};
+use crate::group::classic::ClassicGroup;
+use crate::group::record::{ClassicMemberValue, ClassicValue};
 
 /// A stable classic group at generation 5, whose members have these partitions of `t`.
 fn classic_value(world: &World, members: &[(&str, &[i32])]) -> ClassicValue {

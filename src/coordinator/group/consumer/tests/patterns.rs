@@ -1,7 +1,7 @@
 //! Subscriptions by regular expression.
 
 use super::*;
-use crate::coordinator::group::request::Sight;
+use crate::group::request::Sight;
 
 fn by_pattern(member: &str, pattern: &str) -> ConsumerHeartbeat {
     ConsumerHeartbeat {

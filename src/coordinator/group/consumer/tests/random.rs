@@ -1,9 +1,9 @@
 //! Random members: whatever they do and whatever is lost, no partition is read twice and everybody gets there (C1).
 
+use ottla_config::group::MigrationPolicy;
 use proptest::prelude::*;
 
 use super::*;
-use crate::config::group::MigrationPolicy;
 
 /// What a member says of what it has.
 #[derive(Clone, Copy, Debug)]

@@ -1,11 +1,12 @@
 //! Groups between the two protocols, as their clients see them.
 
+use ottla_config::group::MigrationPolicy;
+use ottla_wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use ottla_wire::versioned;
+
 use super::*;
-use crate::config::group::MigrationPolicy;
-use crate::coordinator::group::record::{ClassicMemberValue, ClassicValue, Fact};
-use crate::coordinator::group::request::ConsumerHeartbeat;
-use crate::wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
-use crate::wire::versioned;
+use crate::group::record::{ClassicMemberValue, ClassicValue, Fact};
+use crate::group::request::ConsumerHeartbeat;
 
 fn client() -> Client {
     Client {

@@ -5,7 +5,7 @@ use ottla_storage::producer_state::{MarkerAppend, ProducerError, TxnContext, Txn
 use ottla_storage::{ProducerEpoch, ProducerId};
 
 use super::*;
-use crate::coordinator::group::request::InTransaction;
+use crate::group::request::InTransaction;
 
 fn pid(id: i64) -> ProducerId {
     ProducerId::from_wire(id).unwrap()

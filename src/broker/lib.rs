@@ -1,0 +1,212 @@
+//! What this node answers to its clients.
+//!
+//! A frame comes in from `net`, `dispatch` finds its handler, and a handler asks a replica or the
+//! controller. What a request waits for is bounded, and it waits on the core that it came to.
+//!
+//! The public items of this crate exist for ottla's own parts and tests.
+
+pub mod activity;
+pub mod admin;
+mod admin_error;
+pub mod alter_partition;
+pub mod apply;
+mod aside;
+pub mod assign_replicas;
+mod audit;
+pub mod authorize;
+pub mod backlog;
+pub mod client_metrics;
+pub mod contact;
+pub mod context;
+pub mod controller_channel;
+pub mod controller_service;
+pub mod core;
+pub mod dispatch;
+mod error_code;
+pub mod fetch_session;
+pub mod handler;
+mod housekeeping;
+pub mod lifecycle;
+pub mod metrics;
+mod partitions;
+pub mod pauses;
+pub mod peers;
+pub mod purgatory;
+pub mod quota;
+mod recently_live;
+pub mod relay;
+mod timer;
+pub mod transactions;
+pub mod vouch;
+mod wait;
+mod workers;
+
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+
+use ottla_config::{LiveConfig, NodeConfig};
+use ottla_coordinator::{Coordinators, GroupMachine, TransactionMachine};
+use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, Publisher};
+use ottla_replica::Replicas;
+use ottla_replica::throttle::Throttle;
+use ottla_security::Security;
+use ottla_telemetry::callers::Callers;
+use tokio::sync::{Semaphore, watch};
+
+use activity::Activity;
+use admin::Admin;
+use aside::Aside;
+use client_metrics::ClientMetrics;
+use contact::Contact;
+use fetch_session::SessionCache;
+use metrics::Metrics;
+use pauses::Pauses;
+use peers::Peers;
+use purgatory::Purgatory;
+use quota::Quotas;
+use recently_live::RecentlyLive;
+use vouch::Pulses;
+use workers::Workers;
+
+pub use error_code::ToErrorCode;
+pub use ottla_net::reply;
+
+/// Fetches that may wait at once.
+const PARKED_FETCHES_MAX: usize = 100_000;
+
+/// The handles that every request may need: one per node, shared by its cores.
+#[derive(Debug)]
+pub struct Broker {
+    /// This node.
+    pub id: BrokerId,
+    /// What it was told at start.
+    pub config: NodeConfig,
+    /// Its settings that change while it runs.
+    pub live: watch::Sender<LiveConfig>,
+    /// What the cluster has agreed on.
+    pub metadata: Publisher,
+    /// The way to the controller, for requests that change metadata.
+    pub admin: Admin,
+    /// The partitions that this broker holds.
+    pub replicas: Arc<Replicas>,
+    /// The coordinators of the groups whose partitions of `__consumer_offsets` this broker leads.
+    pub coordinators: Coordinators<GroupMachine>,
+    /// The coordinators of the transactional ids whose partitions of `__transaction_state` this broker leads.
+    pub transactions: Coordinators<TransactionMachine>,
+    /// The way to other brokers, once the node has one.
+    pub peers: OnceLock<Box<dyn Peers>>,
+    /// What followers that are not in sync get from here.
+    pub leader_throttle: Arc<Throttle>,
+    /// What this broker fetches for replicas that are not in sync.
+    pub follower_throttle: Arc<Throttle>,
+    /// Where fetches wait.
+    pub purgatory: Arc<Purgatory>,
+    /// Whether the cores that serve clients still answer: see `vouch`.
+    pub pulses: Pulses,
+    /// Pauses of this process, after which it may lead no more.
+    pub pauses: Pauses,
+    /// When the controller last said that this broker is alive.
+    pub contact: Contact,
+    /// Who may connect, and who may do what.
+    pub security: Arc<Security>,
+    /// Counts and times of requests.
+    pub metrics: Metrics,
+    /// Requests and bytes by client.
+    pub callers: Arc<Callers>,
+    /// Who computes rates and lag for `ottla top`.
+    pub activity: OnceLock<Weak<dyn Activity>>,
+    /// The version of the metadata that this broker's replicas have taken in.
+    pub applied: watch::Sender<ImageVersion>,
+    /// The registration of this process, once it has one.
+    pub registration: watch::Sender<Option<BrokerEpoch>>,
+    /// What clients have used of their quotas.
+    pub quotas: Quotas,
+    /// The metrics that clients push.
+    pub client_metrics: ClientMetrics,
+    sessions: Mutex<SessionCache>,
+    workers: Workers,
+    aside: Aside,
+    backlog_lookups: Arc<Semaphore>,
+    recently_live: RecentlyLive,
+    all_topics: handler::metadata::AllTopics,
+}
+
+impl Broker {
+    /// The handles of a node whose replicas follow `metadata` once [`apply::run`] does.
+    pub fn new(
+        config: NodeConfig,
+        metadata: Publisher,
+        admin: Admin,
+        replicas: Arc<Replicas>,
+        security: Arc<Security>,
+    ) -> Self {
+        let registration = admin.registration();
+        let pauses = Pauses::new(config.controller.session_timeout);
+        let contact = Contact::new(config.controller.session_timeout);
+        let coordinators =
+            Coordinators::new(config.node_id, config.group.clone(), replicas.clone());
+        let transactions =
+            Coordinators::new(config.node_id, config.transaction.clone(), replicas.clone());
+        let session_count = usize::try_from(config.broker.fetch_sessions_max).unwrap_or(0);
+        let throttle = |rate| {
+            let throttle = Throttle::default();
+            throttle.set(rate);
+            throttle.cover_all_moves(config.live.is_balanced);
+            Arc::new(throttle)
+        };
+        let moves = replicas.directory_moves();
+        moves.set_rate(config.live.directory_rate);
+        Self {
+            leader_throttle: throttle(config.live.leader_rate),
+            follower_throttle: throttle(config.live.follower_rate),
+            id: config.node_id,
+            security,
+            quotas: Quotas::new(config.quota),
+            client_metrics: ClientMetrics::new(config.broker.telemetry_size_max),
+            metrics: Metrics::new(config.live.slow_request_ms),
+            live: watch::Sender::new(config.live.clone()),
+            config,
+            metadata,
+            admin,
+            replicas,
+            coordinators,
+            transactions,
+            peers: OnceLock::new(),
+            callers: Arc::default(),
+            activity: OnceLock::new(),
+            purgatory: Purgatory::new(PARKED_FETCHES_MAX),
+            pulses: Pulses::default(),
+            pauses,
+            contact,
+
+            applied: watch::Sender::new(ImageVersion::default()),
+            registration,
+            sessions: Mutex::new(SessionCache::new(session_count)),
+            workers: Workers::default(),
+            aside: Aside::default(),
+            backlog_lookups: Arc::new(Semaphore::new(backlog::LOOKUPS_MAX)),
+            recently_live: RecentlyLive::default(),
+            all_topics: handler::metadata::AllTopics::default(),
+        }
+    }
+
+    /// The incremental fetch sessions that are cached.
+    pub fn fetch_session_count(&self) -> usize {
+        self.sessions
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .len()
+    }
+
+    /// Whether the controller has answered within the last session.
+    pub fn has_controller(&self) -> bool {
+        self.contact
+            .last()
+            .is_recent(ottla_telemetry::clock::mono())
+    }
+
+    /// The epoch of this process's registration, once it has one. It may change: a controller that lost it gives
+    /// another one.
+    pub fn epoch(&self) -> Option<BrokerEpoch> {
+        *self.registration.borrow()
+    }
+}

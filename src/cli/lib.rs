@@ -1,0 +1,346 @@
+//! The command line: `ottla NOUN VERB`.
+//!
+//! - Exit codes: 0 done, 1 it failed (one message on the standard error says what and the way out),
+//!   2 the command line is wrong, 10 the cluster is not healthy.
+//! - The standard output carries results only; messages and progress go to the standard error.
+//! - Only the command line uses `anyhow`.
+//!
+//! The public items of this crate exist for ottla's own parts and tests.
+
+mod access;
+mod acl;
+mod bench;
+mod broker;
+mod cluster;
+mod completions;
+mod configs;
+mod confirm;
+mod consume;
+mod credentials;
+mod debug;
+mod dev;
+mod embedded;
+mod group;
+mod log;
+mod log_dirs;
+mod node;
+mod output;
+mod produce;
+mod producer;
+mod quorum;
+mod quota;
+mod reassign;
+mod stops;
+mod top;
+mod topic;
+mod txn;
+mod user;
+mod value;
+
+use std::ffi::OsString;
+use std::future::Future;
+use std::process::ExitCode;
+
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use ottla_client::{Client, HostPort, if_denied};
+use ottla_config::NodeConfig;
+
+use self::acl::Denied;
+use self::cluster::Unhealthy;
+use self::credentials::Credentials;
+use self::output::{OutputFormat, PipeClosed};
+
+pub use self::embedded::{Outcome, run_embedded};
+
+/// The exit code that says that the cluster is not healthy, as rpk's.
+const UNHEALTHY: u8 = 10;
+
+/// A log store that speaks the Apache Kafka protocol
+#[derive(Debug, Parser)]
+#[command(
+    name = "ottla",
+    version,
+    arg_required_else_help = true,
+    max_term_width = 100
+)]
+struct Cli {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Start a node, check its configuration, or change its log levels
+    #[command(subcommand)]
+    Node(node::Command),
+    /// Run a cluster on this machine for development and experiments
+    Dev(dev::Options),
+    /// Create, list, describe, change and delete topics
+    #[command(subcommand)]
+    Topic(topic::Command),
+    /// Write lines from standard input or from files to a topic
+    Produce(produce::Options),
+    /// Read records from topics and print them
+    Consume(consume::Options),
+    /// Search a topic by key, text or JSON field, newest records first
+    Find(consume::find::Options),
+    /// Show the live activity of topics, partitions, clients and groups
+    Top(top::Options),
+    /// List, describe and delete consumer groups, and reset their offsets
+    #[command(subcommand)]
+    Group(group::Command),
+    /// List, describe and abort transactions
+    #[command(subcommand)]
+    Txn(txn::Command),
+    /// List the idempotent and transactional producers of a topic
+    #[command(subcommand)]
+    Producer(producer::Command),
+    /// Manage users and their passwords
+    #[command(subcommand)]
+    User(user::Command),
+    /// Manage and check access control lists (ACLs)
+    #[command(subcommand)]
+    Acl(acl::Command),
+    /// Manage the quotas of users, client ids and IP addresses
+    #[command(subcommand)]
+    Quota(quota::Command),
+    /// List, describe, drain and decommission brokers
+    #[command(subcommand)]
+    Broker(broker::Command),
+    /// Move partitions to other brokers, or change their replication factor
+    #[command(subcommand)]
+    Reassign(reassign::Command),
+    /// Show the cluster's status, check its health, or upgrade its feature level
+    #[command(subcommand)]
+    Cluster(cluster::Command),
+    /// Show the status of the metadata quorum
+    #[command(subcommand)]
+    Quorum(quorum::Command),
+    /// Measure throughput and latency
+    #[command(subcommand)]
+    Bench(bench::Command),
+    /// Inspect the files in a data directory, without a running node
+    #[command(subcommand)]
+    Log(log::Command),
+    /// Collect diagnostics for a bug report
+    #[command(subcommand)]
+    Debug(debug::Command),
+    /// Print a completion script for a shell
+    Completions(completions::Options),
+}
+
+/// How to reach the cluster: every client command takes these.
+#[derive(Args, Clone, Debug)]
+struct Connect {
+    /// The brokers to contact first; only one of them has to respond
+    #[arg(
+        short = 'b',
+        long,
+        visible_alias = "bootstrap-server",
+        alias = "brokers",
+        value_name = "HOST:PORT,...",
+        env = "OTTLA_BOOTSTRAP",
+        value_delimiter = ',',
+        default_value = "127.0.0.1:9092"
+    )]
+    bootstrap: Vec<HostPort>,
+    /// How long to wait for a response
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = value::duration)]
+    timeout: std::time::Duration,
+    #[command(flatten)]
+    credentials: Box<Credentials>,
+}
+
+impl Connect {
+    fn client(&self) -> anyhow::Result<Client> {
+        if let Some(relay) = embedded::relay() {
+            return Ok(Client::relayed(relay, self.timeout));
+        }
+        let security = self.credentials.security()?;
+        Ok(Client::new(self.bootstrap.clone(), self.timeout, security))
+    }
+}
+
+/// What every command with a report takes.
+#[derive(Args, Clone, Debug)]
+struct Reporting {
+    #[command(flatten)]
+    connect: Connect,
+    /// Print a table or JSON
+    #[arg(long, value_name = "FORMAT", default_value = "table")]
+    output: OutputFormat,
+    /// The same as --output json
+    #[arg(long, conflicts_with = "output")]
+    json: bool,
+}
+
+impl Reporting {
+    fn format(&self) -> OutputFormat {
+        if self.json {
+            OutputFormat::Json
+        } else {
+            self.output
+        }
+    }
+}
+
+/// What the command line needs from the server, which it does not link against.
+pub struct Server<'a> {
+    /// The text that `--version` prints.
+    pub version: &'static str,
+    /// The names of the dumps that a node serves below `/debug/`.
+    pub dumps: &'a [&'static str],
+    /// Runs a node until it stops.
+    pub run_node: &'a dyn Fn(NodeConfig) -> anyhow::Result<()>,
+}
+
+/// All commands and flags, as clap describes them.
+pub fn definition() -> clap::Command {
+    Cli::command()
+}
+
+/// Runs a command line and returns the exit code of the process.
+pub fn run(arguments: Vec<OsString>, server: &Server<'_>) -> ExitCode {
+    let mut matches = definition()
+        .version(server.version)
+        .get_matches_from(arguments);
+    let cli = Cli::from_arg_matches_mut(&mut matches)
+        .unwrap_or_else(|error| error.format(&mut definition()).exit());
+    let outcome = match cli.command {
+        Command::Node(command) => node::run(command, server),
+        Command::Debug(command) => block_on(debug::run(command, server)),
+        Command::Dev(options) => block_on(dev::run(options)),
+        Command::Log(command) => log::run(&command),
+        Command::Completions(options) => completions::run(&options),
+        command => block_on(ask_cluster(command)),
+    };
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) if error.downcast_ref::<PipeClosed>().is_some() => ExitCode::SUCCESS,
+        Err(error) if error.downcast_ref::<Unhealthy>().is_some() => ExitCode::from(UNHEALTHY),
+        Err(error) if error.downcast_ref::<Denied>().is_some() => ExitCode::FAILURE,
+        Err(error) => {
+            let message = message(&error);
+            say(&format!("error: {message}{}", if_denied(&message)));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Runs a command that is a client of a cluster.
+async fn ask_cluster(command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::Topic(command) => topic::run(command).await,
+        Command::Produce(options) => produce::run(options).await,
+        Command::Consume(options) => consume::run(options).await,
+        Command::Find(options) => consume::find::run(options).await,
+        Command::Top(options) => top::run(options).await,
+        Command::Group(command) => group::run(command).await,
+        Command::Txn(command) => txn::run(command).await,
+        Command::Producer(command) => producer::run(command).await,
+        Command::User(command) => user::run(command).await,
+        Command::Acl(command) => acl::run(command).await,
+        Command::Quota(command) => quota::run(command).await,
+        Command::Broker(command) => broker::run(command).await,
+        Command::Reassign(command) => reassign::run(command).await,
+        Command::Cluster(command) => cluster::run(command).await,
+        Command::Quorum(command) => quorum::run(command).await,
+        Command::Bench(command) => bench::run(command).await,
+        Command::Node(_)
+        | Command::Debug(_)
+        | Command::Dev(_)
+        | Command::Log(_)
+        | Command::Completions(_) => {
+            anyhow::bail!("this command needs a process of its own")
+        }
+    }
+}
+
+/// The error and its causes. A cause that the text before names already is not said twice.
+fn message(error: &anyhow::Error) -> String {
+    let mut message = error.to_string();
+    for cause in error.chain().skip(1).map(ToString::to_string) {
+        if !message.contains(&cause) {
+            message.push_str(": ");
+            message.push_str(&cause);
+        }
+    }
+    message
+}
+
+/// Client commands run on one thread: they wait for the network and for the terminal.
+fn block_on(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?
+        .block_on(work)
+}
+
+/// A message for people. A closed standard error is no reason to fail.
+fn say(message: &str) {
+    use std::io::Write;
+    if embedded::say(message).is_none() {
+        let _ = writeln!(std::io::stderr().lock(), "{message}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_definitions_are_consistent() {
+        Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn a_cause_is_said_once() {
+        let error = anyhow::anyhow!("no such file").context("read a.toml");
+        assert_eq!(message(&error), "read a.toml: no such file");
+        let error = anyhow::anyhow!("no such file").context("read a.toml: no such file");
+        assert_eq!(message(&error), "read a.toml: no such file");
+    }
+
+    #[test]
+    fn every_client_command_takes_the_bootstrap_flag_and_its_aliases() {
+        for command in [
+            "topic create t",
+            "topic list",
+            "topic describe t",
+            "topic delete t",
+            "topic alter t --set a=b",
+            "topic offsets t",
+            "produce t",
+            "consume t",
+            "find t",
+            "top",
+            "group list",
+            "group describe g",
+            "group delete g",
+            "group reset-offsets g --all-topics --to-latest",
+            "group delete-offsets g --topic t",
+            "txn list",
+            "txn describe t",
+            "txn abort t",
+            "producer list t",
+            "user list",
+            "user create u",
+            "acl list",
+            "acl check u read topic:t",
+            "quota set user:u --off",
+            "broker list",
+            "cluster status",
+            "cluster health",
+            "quorum status",
+            "bench produce t",
+            "bench consume t",
+            "bench e2e t",
+        ] {
+            for flag in ["-b", "--bootstrap", "--bootstrap-server"] {
+                let words = ["ottla"].into_iter().chain(command.split(' '));
+                let parsed = Cli::try_parse_from(words.chain([flag, "h1:9092,h2:9093"]));
+                assert!(parsed.is_ok(), "{command} {flag}: {:?}", parsed.err());
+            }
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! A small Kafka client: what the commands need and no more.
+//!
+//! - One connection per broker, opened when first used.
+//! - Any bootstrap broker that answers will do; admin requests go to it, as every broker forwards
+//!   them to the controller.
+//! - Metadata is asked again when a broker says that ours is stale; nothing is refreshed by a timer.
+//!
+//! The public items of this crate exist for ottla's own parts and tests.
+
+#![allow(
+    clippy::missing_errors_doc,
+    reason = "every call fails with a ClientError, which lists the causes"
+)]
+
+mod address;
+mod call;
+mod cluster;
+mod committed;
+mod connection;
+mod coordinator;
+mod error;
+mod link;
+mod metadata;
+mod offsets;
+mod relay;
+mod security;
+mod versions;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
+use tokio::time::{Instant, sleep};
+
+pub use self::address::HostPort;
+pub use self::call::{Answer, Call};
+pub use self::cluster::Cluster;
+pub use self::cluster::Member;
+pub use self::committed::Committed;
+pub use self::committed::{
+    CommitOutcomes, CommittedOffsets, GroupPartition, GroupTopic, Speaker, commit_request,
+    fetch_request, read_committed, read_fetched,
+};
+pub use self::coordinator::{Coordinator, CoordinatorCall, is_elsewhere};
+pub use self::error::{ClientError, Said, if_denied, printable, told};
+pub use self::link::Link;
+pub use self::metadata::Broker;
+pub use self::metadata::{Metadata, Partition, Topic};
+pub use self::offsets::{Asked, At, Found, Isolation, ListedOffsets};
+pub use self::relay::{Relay, RelayError, Relayed};
+pub use self::security::{Security, tls_way_out};
+
+/// Between two tries of something that may soon succeed.
+pub const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Debug)]
+pub struct Client {
+    timeout: Duration,
+    security: Arc<Security>,
+    /// In the order the user named them; the one that answered last stands first.
+    bootstrap: Vec<Arc<Link>>,
+    brokers: BTreeMap<i32, Arc<Link>>,
+}
+
+/// Which topics to ask for.
+#[derive(Clone, Copy, Debug)]
+pub enum Topics<'a> {
+    All,
+    Named {
+        names: &'a [String],
+        may_create: bool,
+    },
+}
+
+impl Topics<'_> {
+    /// For who needs only the brokers.
+    pub const NONE: Self = Self::Named {
+        names: &[],
+        may_create: false,
+    };
+}
+
+impl Client {
+    pub fn new(bootstrap: Vec<HostPort>, timeout: Duration, security: Arc<Security>) -> Self {
+        let link = |address| Arc::new(Link::new(address, timeout, Arc::clone(&security)));
+        Self {
+            timeout,
+            bootstrap: bootstrap.into_iter().map(link).collect(),
+            brokers: BTreeMap::new(),
+            security,
+        }
+    }
+
+    /// A client inside a node, whose requests take `relay`.
+    pub fn relayed(relay: Arc<dyn Relay>, timeout: Duration) -> Self {
+        let (host, port) = relay.own_address();
+        let own = HostPort { host, port };
+        Self::new(vec![own], timeout, Arc::new(Security::relayed(relay)))
+    }
+
+    /// A client like this one that asks one broker only.
+    #[must_use]
+    pub fn only(&self, address: HostPort) -> Self {
+        Self::new(vec![address], self.timeout, Arc::clone(&self.security))
+    }
+
+    pub fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    /// The timeout as the brokers' field wants it.
+    pub fn timeout_ms(&self) -> i32 {
+        i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX)
+    }
+
+    /// Asks any broker. Only a broker that cannot be reached is passed over: a request that was sent
+    /// may have been carried out.
+    pub async fn call_any<R: Call>(&mut self, request: &R) -> Result<Answer<R>, ClientError> {
+        let mut unreachable = None;
+        for position in 0..self.bootstrap.len() {
+            let Some(link) = self.bootstrap.get(position).map(Arc::clone) else {
+                break;
+            };
+            match link.call(request).await {
+                Err(error @ (ClientError::Connect { .. } | ClientError::Handshake { .. })) => {
+                    unreachable.get_or_insert(error);
+                }
+                outcome => {
+                    self.bootstrap.swap(0, position);
+                    return outcome;
+                }
+            }
+        }
+        // Clap demands one address; with none there is nobody to ask.
+        Err(unreachable.unwrap_or(ClientError::UnknownBroker { broker: -1 }))
+    }
+
+    /// Has `ask` get something from brokers by the latest metadata, again and again while its trouble may pass: a broker that has
+    /// just died is listed until the controller has noticed, and its successor has to load first.
+    pub async fn ask_brokers<T>(
+        &mut self,
+        topics: Topics<'_>,
+        ask: impl AsyncFn(&Self, &Metadata) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        let deadline = Instant::now() + self.timeout;
+        loop {
+            let metadata = self.metadata(topics).await?;
+            let outcome = ask(self, &metadata).await;
+            let may_pass = match &outcome {
+                Ok(_) => false,
+                Err(ClientError::Refused { code, .. } | ClientError::Partition { code, .. }) => {
+                    code.is_retriable()
+                }
+                Err(error) => error.is_transient(),
+            };
+            if !may_pass || Instant::now() >= deadline {
+                return outcome;
+            }
+            sleep(RETRY_BACKOFF).await;
+        }
+    }
+
+    /// The broker with this id, from the last metadata.
+    pub fn broker(&self, id: i32) -> Result<Arc<Link>, ClientError> {
+        let link = self.brokers.get(&id).map(Arc::clone);
+        link.ok_or(ClientError::UnknownBroker { broker: id })
+    }
+
+    /// Asks for brokers and topics, and remembers the brokers.
+    pub async fn metadata(&mut self, topics: Topics<'_>) -> Result<Metadata, ClientError> {
+        let named = |name: &'_ String| MetadataRequestTopic {
+            name: Some(name.clone().into()),
+            ..MetadataRequestTopic::default()
+        };
+        let (asked, may_create) = match topics {
+            Topics::All => (None, false),
+            Topics::Named { names, may_create } => {
+                (Some(names.iter().map(named).collect()), may_create)
+            }
+        };
+        let request = MetadataRequest {
+            topics: asked,
+            allow_auto_topic_creation: may_create,
+            ..MetadataRequest::default()
+        };
+        let answer = self.call_known(&request).await?;
+        let response = answer.decode()?;
+        let metadata = Metadata::of(&response);
+        self.adopt(&metadata);
+        Ok(metadata)
+    }
+
+    /// As `metadata`, for the first question of a command that is to live through a restart of the
+    /// broker: one that goes away over the answer is waited for, one that was never there is not.
+    pub async fn first_metadata(&mut self, topics: Topics<'_>) -> Result<Metadata, ClientError> {
+        let deadline = Instant::now() + self.timeout;
+        let mut was_there = false;
+        loop {
+            let error = match self.metadata(topics).await {
+                Err(error) if error.is_transient() => error,
+                outcome => return outcome,
+            };
+            was_there |= matches!(error, ClientError::Closed { .. });
+            if !was_there || Instant::now() >= deadline {
+                return Err(error);
+            }
+            sleep(RETRY_BACKOFF).await;
+        }
+    }
+
+    /// Asks a bootstrap broker, or when none answers, one that we learned of.
+    async fn call_known<R: Call>(&mut self, request: &R) -> Result<Answer<R>, ClientError> {
+        let mut outcome = self.call_any(request).await;
+        for link in self.brokers.values() {
+            match &outcome {
+                Err(error) if error.is_transient() => outcome = link.call(request).await,
+                _ => break,
+            }
+        }
+        outcome
+    }
+
+    /// Keeps the links of brokers that have not moved.
+    fn adopt(&mut self, metadata: &Metadata) {
+        let timeout = self.timeout;
+        self.brokers.retain(|id, link| {
+            let listed = metadata.brokers.get(id);
+            listed.is_some_and(|broker| broker.address == *link.address())
+        });
+        for (id, broker) in &metadata.brokers {
+            self.brokers.entry(*id).or_insert_with(|| {
+                let security = Arc::clone(&self.security);
+                Arc::new(Link::new(broker.address.clone(), timeout, security))
+            });
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! How a command secures its connections, and what to tell people when a listener wants it otherwise.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use ottla_net::peer::{PeerConnection, PeerError, PeerLimits};
+use ottla_security::ClientSecurity;
+use ottla_security::client::Login;
+use ottla_security::tls::ClientTls;
+
+use super::address::HostPort;
+use super::error::ClientError;
+use super::relay::Relay;
+
+/// How [`PeerError::Login`] begins when the mechanism is refused; the offered ones follow.
+const NOT_OFFERED: &str = "the listener does not offer";
+/// How it begins when the listener has no SASL.
+const NO_LOGINS: &str = "the listener has no";
+
+/// The default is a plain connection without a login.
+#[derive(Debug, Default)]
+pub struct Security {
+    tls: Option<Arc<ClientTls>>,
+    /// The same credentials under each mechanism that may be used, the preferred first.
+    logins: Vec<Login>,
+    /// Which of them worked last.
+    current: AtomicUsize,
+    /// Inside a node there are no connections: this takes the requests, in the name of the console's user.
+    pub(super) relay: Option<Arc<dyn Relay>>,
+}
+
+impl Security {
+    pub const fn new(tls: Option<Arc<ClientTls>>, logins: Vec<Login>) -> Self {
+        Self {
+            tls,
+            logins,
+            current: AtomicUsize::new(0),
+            relay: None,
+        }
+    }
+
+    pub(super) fn relayed(relay: Arc<dyn Relay>) -> Self {
+        Self {
+            relay: Some(relay),
+            ..Self::default()
+        }
+    }
+
+    pub fn tls(&self) -> Option<&ClientTls> {
+        self.tls.as_deref()
+    }
+
+    pub fn login(&self) -> Option<&Login> {
+        self.logins.get(self.current.load(Ordering::Relaxed))
+    }
+
+    /// Another mechanism is tried only if the listener does not offer ours: a wrong password is sent once.
+    pub(super) async fn open(
+        &self,
+        address: &HostPort,
+        limits: PeerLimits,
+    ) -> Result<PeerConnection, PeerError> {
+        let opened = self.open_with(address, limits, self.login()).await;
+        let offered = match &opened {
+            Err(PeerError::Login(reason)) if reason.starts_with(NOT_OFFERED) => {
+                reason.split_once(", but ").unwrap_or_default().1
+            }
+            _ => return opened,
+        };
+        let is_offered = |login: &Login| {
+            let name = login.mechanism().name();
+            offered.split(", ").any(|one| one == name)
+        };
+        let Some(other) = self.logins.iter().position(is_offered) else {
+            return opened;
+        };
+        self.current.store(other, Ordering::Relaxed);
+        self.open_with(address, limits, self.logins.get(other))
+            .await
+    }
+
+    async fn open_with(
+        &self,
+        address: &HostPort,
+        limits: PeerLimits,
+        login: Option<&Login>,
+    ) -> Result<PeerConnection, PeerError> {
+        let security = ClientSecurity {
+            tls: self.tls.clone(),
+            login: login.cloned(),
+            fallback: None,
+        };
+        PeerConnection::open((&address.host, address.port), limits, &security).await
+    }
+
+    /// An error of a connection's first exchanges, in terms of the flags if it is about them.
+    pub(super) fn explain(&self, error: ClientError) -> ClientError {
+        let has_tls = self.tls.is_some();
+        match error {
+            // The first bytes of a TLS alert, read as a length.
+            ClientError::Frame { address, length } if !has_tls && length >> 16 == 0x1503 => {
+                ClientError::NeedsTls { address }
+            }
+            // With TLS 1.3 a client hears only after its handshake that its certificate is refused.
+            ClientError::Closed { address, cause }
+                if has_tls && cause.kind() == io::ErrorKind::InvalidData =>
+            {
+                let reason = cause.to_string();
+                ClientError::Tls { address, reason }
+            }
+            ClientError::Closed { address, cause } if has_tls => {
+                ClientError::Handshake { address, cause }
+            }
+            other => other,
+        }
+    }
+
+    pub(super) fn refused_login(&self, address: HostPort, reason: String) -> ClientError {
+        let way_out = match self.login() {
+            Some(Login::Node(_)) => {
+                "--secret-file must hold the secret that the nodes were started with"
+            }
+            _ if reason.starts_with(NO_LOGINS) => {
+                "leave out --user and --token-file, or name a SASL listener with --bootstrap"
+            }
+            _ if reason.starts_with(NOT_OFFERED) => "choose with --mechanism",
+            Some(Login::Token(_)) => "the node's log says what is wrong with the token",
+            _ => "check --user and the password, and --mechanism if the user has only one",
+        };
+        ClientError::Login {
+            address,
+            reason,
+            way_out,
+        }
+    }
+}
+
+/// What to do about a TLS handshake that failed for this reason.
+pub fn tls_way_out(reason: &str) -> &'static str {
+    if reason.contains("does not speak TLS") {
+        "leave out --tls and --tls-ca, or name another port"
+    } else if reason.contains("alert") {
+        "if the listener asks for a certificate, give one that it trusts with --tls-cert and --tls-key"
+    } else if reason.contains("not valid for name") {
+        "connect by a name that the certificate has"
+    } else {
+        "give --tls-ca the node's certificate, or the one that has signed it"
+    }
+}

@@ -1,0 +1,57 @@
+//! The configuration of a node and of topics.
+//!
+//! - Every value has one origin: flag, then environment, then file, then what a container's image sets, then default;
+//!   the first that names a key wins, and the origin is kept for `DescribeConfigs` and for error messages.
+//! - A component gets its own small struct ([`NetworkConfig`], [`StorageConfig`], ...), checked
+//!   once in [`NodeConfig::load`]; nothing behind it parses text.
+//! - A key that Kafka knows and ottla does not use is kept and reported; any other unknown key is
+//!   refused, because a typo in a durability setting must not pass.
+//! - Values that change at run time are in the metadata image; [`TopicConfig::resolve`] puts the
+//!   layers together.
+//!
+//! The public items of this crate exist for ottla's own parts and tests.
+
+pub mod broker_keys;
+pub mod describe;
+pub mod file;
+pub mod group;
+pub mod group_keys;
+mod http;
+mod jaas;
+pub mod key;
+pub mod layers;
+mod listener;
+mod live;
+mod node;
+pub mod pattern;
+pub mod sasl;
+pub mod security;
+mod security_keys;
+mod source;
+pub mod subscription;
+mod suggest;
+pub mod tls;
+mod topic;
+pub mod topic_keys;
+pub mod transaction;
+mod units;
+mod unused_keys;
+
+pub use group::GroupConfig;
+pub use http::{ConsoleMode, DEFAULT_HTTP, HttpConfig};
+pub use layers::{ConfigSource, Layers, Overrides};
+pub use listener::Bracketed;
+pub use listener::{Endpoint, Listener, Peer, SecurityProtocol};
+pub use live::LiveConfig;
+pub use node::{
+    BrokerConfig, ControllerConfig, NetworkConfig, NodeConfig, QuotaWindows, ReplicaConfig,
+    StorageConfig,
+};
+pub use security::{Secret, SecurityConfig};
+pub use source::{ConfigError, Origin, Sources, StaticConfig, StaticValue};
+pub use topic::min_insync_replicas;
+pub use topic::{
+    Cleanup, Compression, MinInsyncReplicas, TimestampType, TopicConfig, TopicConfigError,
+    ValidateRecords,
+};
+pub use transaction::TransactionConfig;

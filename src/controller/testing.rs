@@ -1,0 +1,212 @@
+//! A quorum of one that is a state machine in memory, for tests of the driver and of handlers.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::missing_panics_doc,
+    reason = "a test ends at the first surprise"
+)]
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use ottla_metadata::image::FeatureRange;
+use ottla_metadata::record::{EndpointRecord, Entry, FEATURE_MAX, FEATURE_MIN};
+use ottla_metadata::{BrokerEpoch, BrokerId, Incarnation, Publisher};
+use ottla_raft::{LogIndex, StateMachine};
+use ottla_storage::ids::DirectoryId;
+use ottla_telemetry::counters::Counters;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use uuid::Uuid;
+
+use crate::command::{BrokerState, ChangeBroker, RegisterBroker};
+use crate::driver::{Driver, Leader, Quorum, QuorumError};
+use crate::machine::MachineError;
+use crate::{ControllerHandle, MetadataMachine, Prober, Settings, queues};
+
+/// No test is so slow that a broker is silent for a session without meaning it.
+pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_hours(1);
+
+/// The quorum and what a test does to it.
+pub struct Fake {
+    machine: RefCell<MetadataMachine>,
+    pub leader: watch::Sender<Leader>,
+    pub entries: RefCell<Vec<Entry>>,
+    pub fail_next: Cell<Option<QuorumError>>,
+    /// Fails, and still carries it out.
+    pub is_applied_anyway: Cell<bool>,
+    /// Somebody else's entry, applied before the next one.
+    pub intruder: RefCell<Option<Vec<u8>>>,
+    pub entry_size_max: Cell<usize>,
+    /// The leader reaches nobody, and does not know it yet.
+    pub is_isolated: Cell<bool>,
+    /// How long the next entry takes.
+    pub delay_next: Cell<Duration>,
+    pub counters: Arc<Counters>,
+}
+
+/// The driver's view of it.
+#[derive(Clone)]
+struct FakeQuorum {
+    fake: Rc<Fake>,
+    leadership: watch::Receiver<Leader>,
+}
+
+impl Fake {
+    fn apply(&self, entry: &[u8]) -> Vec<u8> {
+        let index = self.entries.borrow().len() as u64;
+        self.machine.borrow_mut().apply(LogIndex(index), entry)
+    }
+}
+
+impl Quorum for FakeQuorum {
+    fn entry_size_max(&self) -> usize {
+        self.fake.entry_size_max.get()
+    }
+
+    async fn propose(&self, entry: Vec<u8>) -> Result<Vec<u8>, QuorumError> {
+        tokio::task::yield_now().await;
+        let fake = &self.fake;
+        if let Some(delay) = Some(fake.delay_next.take()).filter(|delay| !delay.is_zero()) {
+            tokio::time::sleep(delay).await;
+        }
+        if fake.is_isolated.get() {
+            return Err(QuorumError::OutcomeUnknown);
+        }
+        if let Some(intruder) = fake.intruder.take() {
+            fake.apply(&intruder);
+        }
+        if entry.len() > fake.entry_size_max.get() {
+            let (size, max) = (entry.len(), fake.entry_size_max.get());
+            return Err(QuorumError::TooLarge { size, max });
+        }
+        if let Some(error) = fake.fail_next.take() {
+            if fake.is_applied_anyway.get() {
+                fake.apply(&entry);
+            }
+            return Err(error);
+        }
+        fake.entries
+            .borrow_mut()
+            .push(Entry::decode(&entry).unwrap());
+        Ok(fake.apply(&entry))
+    }
+
+    async fn barrier(&self) -> Result<(), QuorumError> {
+        match self.leader().node {
+            Some(_) if !self.fake.is_isolated.get() => Ok(()),
+            _ => Err(QuorumError::NotLeader { leader: None }),
+        }
+    }
+
+    fn leader(&self) -> Leader {
+        *self.leadership.borrow()
+    }
+
+    fn has_vote(&self, node: BrokerId) -> bool {
+        self.leader().node == Some(node)
+    }
+
+    async fn leadership_changed(&mut self) -> bool {
+        self.leadership.changed().await.is_ok()
+    }
+}
+
+/// A street in which somebody opens every door, until a test says otherwise.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Doors {
+    pub(crate) are_shut: Arc<AtomicBool>,
+    pub(crate) knocks: Arc<AtomicUsize>,
+    /// Where somebody knocked last.
+    pub(crate) last: Arc<Mutex<Option<EndpointRecord>>>,
+}
+
+impl Prober for Doors {
+    fn is_gone(&self, at: &EndpointRecord) -> impl Future<Output = bool> + Send + 'static {
+        self.knocks.fetch_add(1, Ordering::Relaxed);
+        *self.last.lock().unwrap() = Some(at.clone());
+        std::future::ready(self.are_shut.load(Ordering::Relaxed))
+    }
+}
+
+/// A controller on node 1, which leads in term 1; inside a `LocalSet`. It ends with its handles.
+pub fn spawn(
+    publisher: Publisher,
+    settings: Settings,
+) -> (ControllerHandle, Rc<Fake>, JoinHandle<()>) {
+    // Nobody sends heartbeats here.
+    let session_timeout = SESSION_TIMEOUT;
+    let settings = Settings {
+        session_timeout,
+        ..settings
+    };
+    spawn_among(publisher, settings, Doors::default())
+}
+
+/// The same, with neighbours.
+pub(crate) fn spawn_among(
+    publisher: Publisher,
+    settings: Settings,
+    doors: Doors,
+) -> (ControllerHandle, Rc<Fake>, JoinHandle<()>) {
+    let on_fatal = Box::new(|error: &MachineError| panic!("{error}"));
+    let node = BrokerId::from_wire(1).unwrap();
+    let fake = Rc::new(Fake {
+        machine: RefCell::new(MetadataMachine::new(publisher.clone(), on_fatal)),
+        leader: watch::Sender::new(Leader {
+            term: 1,
+            node: Some(node),
+        }),
+        entries: RefCell::default(),
+        fail_next: Cell::default(),
+        is_applied_anyway: Cell::default(),
+        intruder: RefCell::default(),
+        entry_size_max: Cell::new(usize::MAX),
+        is_isolated: Cell::default(),
+        delay_next: Cell::default(),
+        counters: Arc::default(),
+    });
+    let quorum = FakeQuorum {
+        leadership: fake.leader.subscribe(),
+        fake: fake.clone(),
+    };
+    let (controller, requests) = queues();
+    let driver = Driver::new(node, settings, quorum, publisher, requests, doors);
+    let driver = driver.counting(fake.counters.clone());
+    (controller, fake, tokio::task::spawn_local(driver.run()))
+}
+
+/// Registers a broker and lets it in.
+pub async fn join(controller: &ControllerHandle, registration: RegisterBroker) -> BrokerEpoch {
+    let broker = registration.broker;
+    let epoch = controller.register_broker(registration).await;
+    let epoch = epoch.unwrap().unwrap();
+    let to = BrokerState::Unfenced;
+    let change = ChangeBroker { broker, epoch, to };
+    controller.change_broker(change).await.unwrap().unwrap();
+    epoch
+}
+
+/// A first registration of a broker with one directory.
+pub fn registration(id: u8) -> RegisterBroker {
+    RegisterBroker {
+        broker: BrokerId::from_wire(i32::from(id)).unwrap(),
+        incarnation: Incarnation(Uuid::from_bytes([id; 16])),
+        previous_epoch: None,
+        endpoints: vec![EndpointRecord {
+            listener: "PLAINTEXT".to_owned(),
+            host: "localhost".to_owned(),
+            port: 9092,
+            security_protocol: 0,
+        }],
+        rack: None,
+        directories: vec![DirectoryId::new(Uuid::from_bytes([0x80 | id; 16]))],
+        feature: FeatureRange {
+            min: FEATURE_MIN,
+            max: FEATURE_MAX,
+        },
+    }
+}

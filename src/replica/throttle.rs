@@ -1,0 +1,199 @@
+//! How fast replicas that are not in sync are copied (KIP-73), so that moves leave room for clients.
+//!
+//! - Each broker has one rate for what it sends as a leader and one for what it fetches as a follower. Topics say which of
+//!   their replicas these are for. With `balance.enable` they are for every move: nobody names those of the controller.
+//! - A replica in sync is never held back: producers wait for it.
+//! - An answer is never cut for it. What it took beyond the rate is waited for afterwards, so the mean holds however large
+//!   answers are.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId};
+use ottla_storage::time::MonoMillis;
+
+/// What may have been saved up while nothing was copied.
+const SAVED_MAX: Duration = Duration::from_secs(1);
+
+/// The side of a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    /// Who sends.
+    Leader,
+    /// Who fetches.
+    Follower,
+}
+
+impl Side {
+    /// The topic's config that names replicas on this side.
+    const fn replicas_key(self) -> &'static str {
+        match self {
+            Self::Leader => "leader.replication.throttled.replicas",
+            Self::Follower => "follower.replication.throttled.replicas",
+        }
+    }
+}
+
+/// One rate, and what it leaves at this moment.
+#[derive(Debug)]
+pub struct Throttle {
+    /// Bytes a second; the largest number is no limit.
+    rate: AtomicU64,
+    covers_all_moves: AtomicBool,
+    balance: Mutex<Balance>,
+}
+
+#[derive(Debug, Default)]
+struct Balance {
+    at: MonoMillis,
+    /// Bytes that may pass, in thousandths. Below zero: they passed already.
+    left: i128,
+}
+
+impl Default for Throttle {
+    fn default() -> Self {
+        Self {
+            rate: AtomicU64::new(u64::MAX),
+            covers_all_moves: AtomicBool::new(false),
+            balance: Mutex::default(),
+        }
+    }
+}
+
+impl Throttle {
+    /// Sets the rate; `None`: there is none.
+    pub fn set(&self, bytes_per_second: Option<u64>) {
+        let rate = bytes_per_second.unwrap_or(u64::MAX);
+        self.rate.store(rate, Ordering::Relaxed);
+    }
+
+    fn rate(&self) -> Option<u64> {
+        Some(self.rate.load(Ordering::Relaxed)).filter(|rate| *rate < u64::MAX)
+    }
+
+    /// Whether there is a rate at all.
+    pub fn is_set(&self) -> bool {
+        self.rate().is_some()
+    }
+
+    /// How long nothing may pass from now on; `None`: something may.
+    pub fn closed_for(&self, now: MonoMillis) -> Option<Duration> {
+        let rate = self.rate()?;
+        let left = self.settle(now, rate, 0);
+        if left > 0 {
+            return None;
+        }
+        if rate == 0 {
+            // Somebody may raise it.
+            return Some(SAVED_MAX);
+        }
+        let millis = (1 - left) / i128::from(rate) + 1;
+        let wait = Duration::from_millis(u64::try_from(millis).unwrap_or(u64::MAX));
+        Some(wait.min(SAVED_MAX))
+    }
+
+    /// So many bytes have passed.
+    pub fn passed(&self, now: MonoMillis, bytes: u64) {
+        if let Some(rate) = self.rate() {
+            self.settle(now, rate, bytes);
+        }
+    }
+
+    fn settle(&self, now: MonoMillis, rate: u64, bytes: u64) -> i128 {
+        let mut balance = self.balance.lock().unwrap_or_else(PoisonError::into_inner);
+        let millis = now.since(balance.at).min(SAVED_MAX * 3600).as_millis();
+        let earned = i128::from(rate) * i128::try_from(millis).unwrap_or(0);
+        let saved_max = i128::from(rate) * 1000;
+        balance.at = now.max(balance.at);
+        balance.left = (balance.left + earned).min(saved_max) - i128::from(bytes) * 1000;
+        balance.left
+    }
+
+    /// Says whether the rate is also for replicas that are being added and that no topic names.
+    pub fn cover_all_moves(&self, covers: bool) {
+        self.covers_all_moves.store(covers, Ordering::Relaxed);
+    }
+
+    /// Whether the rate is for the copy to a follower, on the side of `me`.
+    pub fn covers(
+        &self,
+        image: &MetadataImage,
+        (topic, partition): (TopicId, PartitionIndex),
+        (side, me, follower): (Side, BrokerId, BrokerId),
+    ) -> bool {
+        let known = image
+            .topics()
+            .by_id(topic)
+            .and_then(|topic| topic.partition(partition));
+        let Some(known) = known.filter(|known| !known.isr.contains(&follower)) else {
+            return false;
+        };
+        if self.covers_all_moves.load(Ordering::Relaxed)
+            && known.adding_replicas.contains(&follower)
+        {
+            return true;
+        }
+        let named = image
+            .topic_overrides(topic)
+            .and_then(|set| set.get(side.replicas_key()));
+        let mine = format!("{}:{}", partition.get(), me.get());
+        named.is_some_and(|named| named.split(',').any(|item| item == "*" || item == mine))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(millis: u64) -> MonoMillis {
+        MonoMillis::ZERO.saturating_add(Duration::from_millis(millis))
+    }
+
+    #[test]
+    fn what_passes_is_the_rate_in_the_mean_however_large_each_piece_is() {
+        for piece in [100, 5_000, 70_000] {
+            let throttle = Throttle::default();
+            throttle.set(Some(10_000));
+            throttle.passed(at(0), 0);
+            let (mut now, mut bytes) = (0, 0);
+            while now < 100_000 {
+                if let Some(wait) = throttle.closed_for(at(now)) {
+                    now += u64::try_from(wait.as_millis()).unwrap();
+                } else {
+                    throttle.passed(at(now), piece);
+                    bytes += piece;
+                }
+            }
+            assert!(
+                (1_000_000..=1_000_000 + piece + 10_000).contains(&bytes),
+                "{piece}: {bytes}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_long_rest_saves_one_second() {
+        let throttle = Throttle::default();
+        throttle.set(Some(1000));
+        assert_eq!(throttle.closed_for(at(3_600_000)), None);
+        throttle.passed(at(3_600_000), 1000);
+        assert!(throttle.closed_for(at(3_600_000)).is_some());
+    }
+
+    #[test]
+    fn without_a_rate_everything_passes_and_with_none_nothing() {
+        let throttle = Throttle::default();
+        throttle.passed(at(1), u64::MAX);
+        assert_eq!(
+            (throttle.is_set(), throttle.closed_for(at(1))),
+            (false, None)
+        );
+        throttle.set(Some(0));
+        for now in [1, 5_000, 500_000] {
+            assert_eq!(throttle.closed_for(at(now)), Some(SAVED_MAX));
+        }
+        throttle.set(None);
+        assert_eq!(throttle.closed_for(at(9)), None);
+    }
+}

@@ -1,0 +1,401 @@
+//! The repository checks itself: what a reader may rely on and no compiler guards.
+//!
+//! - Pure files stay pure, and `storage/` and `raft/` stay apart.
+//! - Every source file says what it is for, and the code map names every crate and every module of the top one.
+//! - Every invariant of ARCHITECTURE.md is cited by a test.
+//! - What the manual promises is shown by tests that exist.
+//! - A setting that is called used is read somewhere, and one that is called unused is not.
+//! - Packages hold what a build needs and nothing else.
+//! - No left-over markers, no bytes outside ASCII in sources.
+
+#![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use ottla_config::key::Effect;
+
+/// Files that decide and never act: no runtime, no I/O, no clock, no randomness.
+const PURE: &[&str] = &[
+    "src/balance",
+    "src/config/pattern.rs",
+    "src/wire/",
+    "src/metadata/ids.rs",
+    "src/metadata/acl.rs",
+    "src/metadata/credential.rs",
+    "src/metadata/quota.rs",
+    "src/metadata/record.rs",
+    "src/metadata/image",
+    "src/metadata/delta.rs",
+    "src/metadata/snapshot.rs",
+    "src/controller/command",
+    "src/controller/decide",
+    "src/controller/sessions",
+    "src/broker/lifecycle.rs",
+    "src/broker/client_metrics/",
+    "src/net/bucket.rs",
+    "src/security/authorizer",
+    "src/security/messages.rs",
+    "src/security/scram",
+    "src/security/subject",
+    "src/security/tls/",
+    "src/security/token",
+    "src/replica/core",
+    "src/console/commands.rs",
+    "src/monitor/history.rs",
+    "src/monitor/rates.rs",
+    "src/coordinator/core",
+    "src/coordinator/group.rs",
+    "src/coordinator/group/",
+    "src/coordinator/transaction.rs",
+    "src/coordinator/transaction/",
+    "src/fetcher/session.rs",
+    "src/quorum/bootstrap.rs",
+    "src/quorum/hello.rs",
+    "raft/src/members.rs",
+    "storage/src/batch",
+    "storage/src/producer_state",
+    "storage/src/epoch_cache.rs",
+    "storage/src/validate",
+    "storage/src/index",
+    "storage/src/compact/group.rs",
+    "storage/src/compact/offset_map.rs",
+    "storage/src/compact/range.rs",
+    "storage/src/compact/rules.rs",
+    "storage/src/compact/throttle.rs",
+    "storage/src/compact/transactions.rs",
+];
+
+const IMPURE_WORDS: &[&str] = &[
+    "async fn",
+    "tokio::",
+    "std::fs",
+    "std::net",
+    "std::thread",
+    "Instant::now",
+    "SystemTime::now",
+    "rand::",
+];
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// All Rust sources below `dirs`, as (path relative to the root, text), in path order.
+fn sources(dirs: &[&str]) -> BTreeMap<String, String> {
+    fn walk(dir: &Path, out: &mut BTreeMap<String, String>) {
+        let entries = fs::read_dir(dir).into_iter().flatten();
+        for path in entries.map(|entry| entry.unwrap().path()) {
+            if path.is_dir() {
+                if !path.ends_with("target") && !path.ends_with(".work") {
+                    walk(&path, out);
+                }
+            } else if path.extension().is_some_and(|extension| extension == "rs") {
+                let name = path
+                    .strip_prefix(root())
+                    .unwrap()
+                    .to_string_lossy()
+                    .into_owned();
+                out.insert(name, fs::read_to_string(&path).unwrap());
+            }
+        }
+    }
+    let mut out = BTreeMap::new();
+    for dir in dirs {
+        walk(&root().join(dir), &mut out);
+    }
+    out
+}
+
+/// Pairs each line with whether it belongs to a `#[cfg(test)] mod NAME { ... }`, which rustfmt closes in the first column.
+fn lines_with_test_flag(text: &str) -> impl Iterator<Item = (&str, bool)> {
+    let (mut previous, mut is_inside) = ("", false);
+    text.lines().map(move |line| {
+        let opens = previous == "#[cfg(test)]" && line.contains("mod ") && line.ends_with('{');
+        is_inside = opens || is_inside && previous != "}";
+        previous = line;
+        (line, is_inside)
+    })
+}
+
+/// The text without its test modules. Their lines are left empty, so line numbers stay right.
+fn production_part(text: &str) -> String {
+    let lines = lines_with_test_flag(text).map(|(line, is_test)| if is_test { "" } else { line });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+fn test_part(text: &str) -> String {
+    let lines = lines_with_test_flag(text).filter_map(|(line, is_test)| is_test.then_some(line));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn code_behind_a_test_item_is_still_read() {
+    let text =
+        "a\n#[cfg(test)]\nmod fake;\nb\n#[cfg(test)]\nmod tests {\n    fn f() {\n    }\n}\nc";
+    assert_eq!(
+        production_part(text),
+        "a\n#[cfg(test)]\nmod fake;\nb\n#[cfg(test)]\n\n\n\n\nc"
+    );
+    assert_eq!(test_part(text), "mod tests {\n    fn f() {\n    }\n}");
+}
+
+fn is_test_file(path: &str) -> bool {
+    path.ends_with("/tests.rs") || path.ends_with("_test.rs") || path.contains("/tests/")
+}
+
+fn code_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    text.lines()
+        .enumerate()
+        .filter(|(_, line)| !line.trim_start().starts_with("//"))
+        .map(|(index, line)| (index + 1, line))
+}
+
+fn assert_none(rule: &str, found: &[String]) {
+    assert!(found.is_empty(), "{rule}:\n  {}", found.join("\n  "));
+}
+
+#[test]
+fn storage_and_raft_never_meet() {
+    let mut found = Vec::new();
+    for (dir, stranger) in [("storage/src", "ottla_raft"), ("raft/src", "ottla_storage")] {
+        for (path, text) in sources(&[dir]) {
+            if text.contains(stranger) {
+                found.push(format!("{path} names {stranger}"));
+            }
+        }
+    }
+    assert_none("storage/ and raft/ meet", &found);
+}
+
+#[test]
+fn pure_files_do_no_io_and_read_no_clock() {
+    let sources = sources(&["src", "storage/src", "raft/src"]);
+    let gone = PURE
+        .iter()
+        .filter(|prefix| !sources.keys().any(|path| path.starts_with(**prefix)));
+    let mut found: Vec<_> = gone
+        .map(|prefix| format!("{prefix}: no such file"))
+        .collect();
+    for (path, text) in sources {
+        if !PURE.iter().any(|prefix| path.starts_with(prefix)) || is_test_file(&path) {
+            continue;
+        }
+        for (line_number, line) in code_lines(&production_part(&text)) {
+            for word in IMPURE_WORDS.iter().filter(|word| line.contains(**word)) {
+                found.push(format!("{path}:{line_number}: {word}"));
+            }
+        }
+    }
+    assert_none("impure words in pure files", &found);
+}
+
+#[test]
+fn every_source_file_opens_with_its_purpose() {
+    let found: Vec<_> = sources(&["src", "storage", "raft", "jepsen", "tests", "benches"])
+        .into_iter()
+        .filter(|(_, text)| {
+            let first = text.lines().find(|line| !line.starts_with("// @generated"));
+            !first.is_some_and(|line| line.starts_with("//!"))
+        })
+        .map(|(path, _)| path)
+        .collect();
+    assert_none("files that do not open with `//!`", &found);
+}
+
+#[test]
+fn the_code_map_names_every_file() {
+    let map = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
+    let mut missing = Vec::new();
+    for path in sources(&["src", "storage", "raft", "jepsen"]).into_keys() {
+        // A directory that the map names speaks for the files in it, except for `src`, which holds many crates.
+        let named_by_its_directory = Path::new(&path)
+            .ancestors()
+            .skip(1)
+            .any(|dir| dir != Path::new("src") && map.contains(&format!("`{}/`", dir.display())));
+        let named_as_module = map.contains(&format!("`{}/`", path.trim_end_matches(".rs")));
+        if !is_test_file(&path)
+            && !named_by_its_directory
+            && !named_as_module
+            && !map.contains(&format!("`{path}`"))
+        {
+            missing.push(path);
+        }
+    }
+    assert_none("files that ARCHITECTURE.md does not name", &missing);
+}
+
+#[test]
+fn every_invariant_is_cited_by_a_test() {
+    let page = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
+    let stated: BTreeSet<String> = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("- **"))
+        .filter_map(|line| line.split_once("**").map(|(name, _)| name.to_owned()))
+        .filter(|name| is_invariant(name))
+        .collect();
+    assert!(
+        stated.len() >= 10,
+        "ARCHITECTURE.md states its invariants as `- **S1** ...`"
+    );
+    let mut cited = BTreeSet::new();
+    for (path, text) in sources(&["src", "storage", "raft", "jepsen", "tests", "benches"]) {
+        let tests = if is_test_file(&path) || path.contains("tests/") {
+            text
+        } else {
+            test_part(&text)
+        };
+        cited.extend(
+            tests
+                .split(|c: char| !c.is_alphanumeric())
+                .filter(|word| is_invariant(word))
+                .map(str::to_owned),
+        );
+    }
+    let missing: Vec<_> = stated.difference(&cited).cloned().collect();
+    assert_none("invariants that no test cites", &missing);
+}
+
+fn is_invariant(word: &str) -> bool {
+    let mut characters = word.chars();
+    let letter = characters.next().is_some_and(|c| "SRQMWCA".contains(c));
+    let digits = characters.as_str();
+    letter && !digits.is_empty() && digits.len() <= 2 && digits.chars().all(|c| c.is_ascii_digit())
+}
+
+/// Each promise of docs/durability.md names what shows it: a proof below tests/proofs, or a test by its file and its name.
+#[test]
+fn what_the_manual_promises_is_shown_by_tests_that_exist() {
+    let page = fs::read_to_string(root().join("docs/durability.md")).unwrap();
+    let (mut named, mut missing) = (0, Vec::new());
+    for row in page.lines().filter(|line| line.starts_with('|')) {
+        let shown_by = row.trim_end_matches(['|', ' ']).rsplit('|').next();
+        let mut tokens = shown_by.unwrap_or_default().split('`').skip(1).step_by(2);
+        while let Some(token) = tokens.next() {
+            let is_proof = token
+                .split_once('/')
+                .is_some_and(|(area, _)| root().join("tests/proofs").join(area).is_dir());
+            if is_proof && !token.contains('.') {
+                named += 1;
+                if !root().join("tests/proofs").join(token).exists() {
+                    missing.push(format!("tests/proofs/{token}"));
+                }
+            } else if Path::new(token)
+                .extension()
+                .is_some_and(|kind| kind == "rs")
+            {
+                named += 1;
+                let name = tokens.next().unwrap_or_default();
+                let text = fs::read_to_string(root().join(token)).unwrap_or_default();
+                if name.is_empty() || !text.contains(&format!("fn {name}(")) {
+                    missing.push(format!("{token}: {name}"));
+                }
+            }
+        }
+    }
+    assert!(
+        named >= 20,
+        "promises are rows that end with what shows them"
+    );
+    assert_none(
+        "tests that docs/durability.md names and nobody wrote",
+        &missing,
+    );
+}
+
+#[test]
+fn packages_hold_what_a_build_needs() {
+    let list = Command::new(env!("CARGO"))
+        .args(["package", "--workspace", "--list", "--exclude-lockfile"])
+        .args([
+            "--exclude",
+            "ottla-tidy",
+            "--allow-dirty",
+            "--offline",
+            "--quiet",
+        ])
+        .current_dir(root())
+        .output()
+        .unwrap();
+    let names = String::from_utf8(list.stdout).unwrap();
+    assert!(
+        list.status.success() && names.lines().any(|name| name == "src/main.rs"),
+        "cargo package --list: {}",
+        String::from_utf8_lossy(&list.stderr)
+    );
+    let beside_the_sources = [
+        ".cargo_vcs_info.json",
+        "Cargo.toml",
+        "Cargo.toml.orig",
+        "LICENSE",
+        "README.md",
+        "build.rs",
+    ];
+    let is_source = |name: &str| {
+        let is_rust = Path::new(name).extension().is_some_and(|kind| kind == "rs");
+        name.starts_with("src/console/web/") || is_rust && !is_test_file(&format!("/{name}"))
+    };
+    let strays: Vec<_> = names
+        .lines()
+        .filter(|name| !beside_the_sources.contains(name) && !is_source(name))
+        .map(str::to_owned)
+        .collect();
+    assert_none("files that no build needs are packaged", &strays);
+}
+
+#[test]
+fn sources_hold_no_markers_and_only_ascii() {
+    // Spelt in two halves, so that this file does not find itself.
+    let markers = [
+        concat!("FIX", "ME"),
+        concat!("dbg", "!("),
+        concat!("todo", "!("),
+    ];
+    let mut found = Vec::new();
+    for (path, text) in sources(&["src", "storage", "raft", "jepsen", "tests", "benches"]) {
+        for (index, line) in text.lines().enumerate() {
+            if markers.iter().any(|marker| line.contains(marker)) {
+                found.push(format!("{path}:{}: {}", index + 1, line.trim()));
+            }
+            if !line.is_ascii() {
+                found.push(format!("{path}:{}: not ASCII", index + 1));
+            }
+        }
+    }
+    assert_none("markers or bytes outside ASCII", &found);
+}
+
+/// A node said of `security.inter.broker.protocol` that it has no effect, and chose the listener between brokers by it.
+#[test]
+fn settings_are_called_used_if_somebody_reads_them() {
+    const TABLES: &[&str] = &[
+        "src/config/broker_keys.rs",
+        "src/config/security_keys.rs",
+        "src/config/unused_keys.rs",
+        "src/config/topic_keys.rs",
+        "src/config/source.rs",
+    ];
+    /// Reads a client's properties, some of which have the names of a broker's.
+    const CLIENT: &str = "src/cli/credentials.rs";
+    let sources = sources(&["src"]);
+    let readers = sources.iter().filter(|(path, _)| {
+        !TABLES.contains(&path.as_str()) && path.as_str() != CLIENT && !is_test_file(path)
+    });
+    let code: String = readers.map(|(_, text)| production_part(text)).collect();
+    let mut found = Vec::new();
+    for key in ottla_config::broker_keys::all() {
+        let topics = ottla_config::topic_keys::TOPIC_KEYS.iter();
+        let mut of_topics = topics.filter(|topic| {
+            let mut synonyms = topic.synonyms.iter();
+            synonyms.any(|synonym| synonym.broker == key.name)
+        });
+        let is_read = code.contains(&format!("\"{}\"", key.name))
+            || of_topics.any(|topic| topic.key.effect == Effect::Used);
+        if is_read != (key.effect == Effect::Used) {
+            found.push(format!("{}: called {:?}", key.name, key.effect));
+        }
+    }
+    assert_none("settings tell the truth", &found);
+}
