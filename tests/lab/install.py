@@ -121,8 +121,10 @@ def java() -> None:
 def go_build(program: str, source: Path | str) -> None:
     # From version 1.21 on, Go fetches the toolchain that go.mod names. Debian 12's own Go is older than that.
     need("go", "golang-go")
-    once(program.replace("/", "-"), [*files(CLIENTS / "go", "*"), source],
-         lambda: output("go", "build", "-buildvcs=false", "-o", WORK / program, source, cwd=CLIENTS / "go"))
+    # Inlining and debug information cost compile time, and a driver needs neither.
+    options = ["-buildvcs=false", "-gcflags=all=-l -dwarf=false", "-ldflags=-w"]
+    once(program.replace("/", "-"), [*files(CLIENTS / "go", "*"), source, *options],
+         lambda: output("go", "build", *options, "-o", WORK / program, source, cwd=CLIENTS / "go"))
 
 
 def python() -> None:
@@ -147,7 +149,7 @@ def rust(program: Path, *options: str, **variables: str) -> None:
     need("c++", "gcc", "g++")
     directory = program.parents[1]
     environment = {**os.environ, "CARGO_BUILD_BUILD_DIR": str(directory), "CARGO_TARGET_DIR": str(directory), **variables}
-    once(directory.name, files(CLIENTS / "rust", "Cargo.*", "src/*"),
+    once(directory.name, [*files(CLIENTS / "rust", "Cargo.*", "src/*"), *variables.values()],
          lambda: output("cargo", "build", "--quiet", "--locked", *options, cwd=CLIENTS / "rust", env=environment))
 
 
@@ -183,7 +185,7 @@ PARTS: dict[str, Callable[[], None]] = {
     "go": lambda: go_build("go/interop", "."),
     "python": python,
     "node": node,
-    "rust": lambda: rust(RUST_DRIVER),
+    "rust": lambda: rust(RUST_DRIVER, CFLAGS="-O0 -g0", CXXFLAGS="-O0 -g0", CARGO_PROFILE_DEV_DEBUG="0", CARGO_INCREMENTAL="0"),
     "rust-release": lambda: rust(RUST_RELEASE, "--release"),
     "kcat": kcat,
     "copy-loops": copy_loops,
