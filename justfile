@@ -1,39 +1,40 @@
-# Every habit of this repository has a name here; CI calls the same recipes.
+# The everyday commands of this repository. CI runs .ci/run instead, which does not need `just`.
 
 # List the recipes.
 default:
     @just --list
 
-# Everything a change must pass; never writes.
+# Check the format, the lints and the documentation, and run all Rust tests.
 check:
     cargo fmt --all --check
-    cargo clippy --workspace --features ottla-jepsen/node --all-targets -- -D warnings
+    cargo clippy --workspace --all-targets -- -D warnings
     tests/lint
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --document-private-items
     cargo test --workspace
 
-# The writing half of `check`.
+# Apply Clippy's suggestions and format the code.
 fix:
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
     cargo fmt --all
 
-# Run the tests whose name contains FILTER.
+# Run the tests whose names contain FILTER.
 test filter="":
     cargo test --workspace {{filter}}
 
-# Clusters over simulated disks, links and time, SEEDS histories.
-simulate seeds="1000":
-    cargo run --release -p ottla-jepsen --features node --bin ottla-fault -- sim --seeds {{seeds}}
+# Run the proofs of an area, or single ones, at their small size; add --full for the nightly size. Without a name, list them.
+[positional-arguments]
+prove *arguments:
+    @tests/prove "$@"
 
-# Consumer groups with their members, log and metadata, SEEDS histories.
-simulate-groups seeds="1000":
-    cargo run --release -p ottla-jepsen --features node --bin ottla-fault -- groups --seeds {{seeds}}
+# Check the licences, and run the named proofs or all of them at full size. All of them take hours.
+nightly *which="all": deny
+    tests/prove --full {{which}}
 
-# Three Raft nodes over a disk that loses what was not synced, SEEDS histories.
-sim seeds="1000":
-    OTTLA_SEEDS={{seeds}} cargo test --release -p ottla-raft --test cluster
+# Simulate SEEDS histories of an area: replication, groups, transactions or quorum.
+simulate area="replication" seeds="1000":
+    SEEDS={{seeds}} tests/prove {{ if area == "quorum" { "cluster/simulated-quorum" } else { area + "/simulated" } }}
 
-# The lock-free parts under every interleaving that loom finds.
+# Test the lock-free code under every interleaving that loom finds.
 loom:
     tests/loom/run
 
@@ -41,27 +42,14 @@ loom:
 fuzz target secs="60":
     fuzz/run {{target}} {{secs}}
 
-# Licences, bans and sources of every dependency (needs cargo-deny).
+# Check the licences, bans and sources of every dependency (needs cargo-deny).
 deny:
     cargo deny check licenses bans sources
 
-# Known vulnerabilities of every dependency (needs cargo-deny and the advisory database on GitHub).
+# Check every dependency for known vulnerabilities (needs cargo-deny and the advisory database on GitHub).
 advisories:
     cargo deny check advisories
 
-# The Debian package (installs cargo-deb).
+# Build the Debian package (installs cargo-deb).
 deb:
     docs/deploy/deb
-
-# Foreign clients against a fresh node: one table, client by operation.
-interop:
-    tests/interop/run
-
-# One line of an issue's "Must show".
-show name:
-    tests/show/{{name}}
-
-# What takes too long for CI, hours in all, with one table at the end: licences, and every show at its full size or those whose names
-# begin with WHICH.
-nightly *which: deny
-    tests/show/all {{which}}

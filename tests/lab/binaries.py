@@ -27,7 +27,7 @@ def binary() -> str:
 
 @functools.cache
 def fault_binary() -> str:
-    return named("OTTLA_FAULT_BIN") or built("ottla-fault", "-p", "ottla-jepsen", "--features", "node")
+    return named("OTTLA_FAULT_BIN") or built("ottla-fault", "--workspace")
 
 
 def released() -> Path:
