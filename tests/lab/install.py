@@ -9,6 +9,7 @@ import importlib.util
 import os
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import time
@@ -27,6 +28,7 @@ PYTHON = WORK / "venv/bin/python"
 RUST_DRIVER = WORK / "rust-driver/debug/ottla-interop"
 #: The same program with optimisation. The benchmarks link against the librdkafka of this build.
 RUST_RELEASE = WORK / "rust/release/ottla-interop"
+TOOLS_ARCHIVE = WORK / "tools.jsa"
 #: The parts that `lab.clients.drivers` needs.
 DRIVERS = ("rust", "go", "java", "python", "node")
 
@@ -118,6 +120,21 @@ def java() -> None:
     javac("java/classes", "java/libs", files(CLIENTS / "java/ottla/interop", "*.java"), "-nowarn")
 
 
+def tools() -> None:
+    """Kafka's scripts, and an archive of the classes that they load, which halves the processor time of each start."""
+    def archive() -> None:
+        classes, java = WORK / "tools.classlist", ["java", "-XX:+UseSerialGC", "-cp", f"{WORK}/tools/*"]
+        # A script that waits in vain for an answer has loaded nearly all that it needs.
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            output(*java, f"-XX:DumpLoadedClassList={classes}", "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
+                   "--bootstrap-server", f"127.0.0.1:{silent.getsockname()[1]}", "--list", "--timeout", "500")
+        output(*java, "-Xshare:dump", f"-XX:SharedClassListFile={classes}", f"-XX:SharedArchiveFile={TOOLS_ARCHIVE}")
+    jars(CLIENTS / "tools/pom.xml", "tools")
+    # An archive is valid only for the very files that it was made from.
+    sources = [Path(shutil.which("java") or "java").resolve(), *files(WORK / "tools", "*.jar")]
+    once("tools-archive", [f"{path} {path.stat().st_mtime_ns}" for path in sources], archive)
+
+
 def go_build(program: str, source: Path | str) -> None:
     # From version 1.21 on, Go fetches the toolchain that go.mod names. Debian 12's own Go is older than that.
     need("go", "golang-go")
@@ -180,7 +197,7 @@ def stepwise() -> None:
 
 PARTS: dict[str, Callable[[], None]] = {
     "java": java,
-    "tools": lambda: jars(CLIENTS / "tools/pom.xml", "tools"),
+    "tools": tools,
     "kafka": lambda: jars(CLIENTS / "kafka/pom.xml", "kafka"),
     "go": lambda: go_build("go/interop", "."),
     "python": python,

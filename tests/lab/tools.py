@@ -4,6 +4,7 @@ import subprocess
 
 from lab import WORK
 from lab.clients import Refused
+from lab.install import TOOLS_ARCHIVE
 
 CLASSES = {
     "kafka-topics": "org.apache.kafka.tools.TopicCommand",
@@ -26,7 +27,8 @@ CLASSES = {
     "kafka-transactions": "org.apache.kafka.tools.TransactionsCommand",
     "kafka-producer-perf-test": "org.apache.kafka.tools.ProducerPerformance",
 }
-JVM = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{WORK}/tools/*"]
+JVM = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", f"-XX:SharedArchiveFile={TOOLS_ARCHIVE}",
+       "-cp", f"{WORK}/tools/*"]
 
 
 def tool(name, *words, stdin=None, binary=False, aloud=False):

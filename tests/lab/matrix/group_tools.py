@@ -3,6 +3,7 @@
 import json
 import re
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from lab import records
 from lab.clients import Refused
@@ -32,8 +33,9 @@ class GroupTools:
             (CONSOLE, "group consume", lambda: self.consume("classic")),
             (CONSOLE, "group consume 848", lambda: self.consume("consumer")),
             (CONSOLE, "group resume", self.resume),
-            (CONSOLE, "group formatters", self.formatters),
         ]
+        #: These read `__consumer_offsets` until nothing more arrives, so no other group may be active.
+        self.alone = [(CONSOLE, "group formatters", self.formatters)]
 
     def run(self, *words, **more):
         """What kafka-consumer-groups prints; it says what is refused there as well, and ends with 0."""
@@ -288,13 +290,16 @@ class GroupTools:
         finally:
             end([member])
         self.suite.franz.ask("delete_group_offsets", group=group, topic=topic, partition=1)
-        last = {(key["topic"], key["partition"]): value for key, value in self.formatted("OffsetsMessageFormatter", group)}
+        with ThreadPoolExecutor() as pool:
+            offsets, metadata = pool.map(lambda formatter: list(self.formatted(formatter, group)),
+                                         ["OffsetsMessageFormatter", "GroupMetadataMessageFormatter"])
+        last = {(key["topic"], key["partition"]): value for key, value in offsets}
         same({(topic, 0), (topic, 1)}, set(last), "the keys of offsets")
         same((5, -1, ""), tuple(last[topic, 0]["data"][name] for name in ("offset", "leaderEpoch", "metadata")), "partition 0")
         age = time.time() * 1000 - last[topic, 0]["data"]["commitTimestamp"]
         check(0 <= age < 120_000, f"committed {age} ms ago")
         same(None, last[topic, 1], "the tombstone of partition 1")
-        values = [value["data"] for _, value in self.formatted("GroupMetadataMessageFormatter", group)]
+        values = [value["data"] for _, value in metadata]
         stable = next(value for value in values if value["members"])
         same(("consumer", "range", id), tuple(stable[name] for name in ("protocolType", "protocol", "leader")), "the group")
         same([(id, None, f"consumer-{group}-1", "/127.0.0.1", 6000)], [tuple(one[name] for name in (

@@ -55,7 +55,7 @@ class Run:
         self.suite = cells.Suite(self.broker, self.work, java, franz)
         self.clients = [*self.drivers, kcat.Kcat(self.broker)]
         self.tools = tool_cells.Tools(self.suite)
-        self.online = self.tools.online + group_tools.GroupTools(self.suite).online
+        self.group_tools = group_tools.GroupTools(self.suite)
         self.replica_cells = [("node", "equal replicas", self.equal_replicas)] if options.nodes > 1 else []
         self.failure = None
         self.metadata = None
@@ -66,12 +66,13 @@ class Run:
         self.start_clients()
         self.suite.prepare()
         self.tools.fill_segments()
-        jobs = [lambda c=c: self.client(c) for c in self.clients] + [lambda: self.tool_cells(self.online)]
-        # The slowest first; two at a time, as there are two cores.
-        jobs = jobs[-2:] + jobs[:-2]
-        with ThreadPoolExecutor(int(os.environ.get("JOBS", "2"))) as pool:
+        # The slowest first. The two jobs of scripts keep two cores busy starting JVMs, while the clients mostly wait.
+        jobs = [lambda: self.tool_cells(self.group_tools.online), lambda: self.tool_cells(self.tools.online),
+                *(lambda c=c: self.client(c) for c in reversed(self.clients))]
+        with ThreadPoolExecutor(int(os.environ.get("JOBS", "4"))) as pool:
             for job in [pool.submit(job) for job in jobs]:
                 job.result()
+        self.tool_cells(self.group_tools.alone)
         self.metadata = self.suite.franz.ask("metadata")
         self.stop_clients()
         code = self.broker.stop()
@@ -150,7 +151,7 @@ class Run:
             for op in client.offers:
                 yield client.name, op
             yield client.name, "after restart"
-        for name, op, _ in self.online + self.replica_cells + self.tools.offline:
+        for name, op, _ in self.tools.online + self.group_tools.online + self.group_tools.alone + self.replica_cells + self.tools.offline:
             yield name, op
         yield "node", "stop on SIGTERM"
         yield "node", "no unknown error"
