@@ -3,6 +3,7 @@
 //! An answer owns its bytes; what is decoded borrows from them, so a fetched batch is not copied.
 
 use std::marker::PhantomData;
+use std::pin::Pin;
 
 use bytes::Bytes;
 use ottla_wire::api::ApiKey;
@@ -86,7 +87,7 @@ use super::address::HostPort;
 use super::error::ClientError;
 
 /// A request of the Kafka protocol that this client sends.
-pub trait Call {
+pub trait Call: Sync {
     const API: ApiKey;
     type Response<'a>;
 
@@ -98,6 +99,46 @@ pub trait Call {
     fn decode<'a>(reader: &mut Reader<'a>, version: i16)
     -> Result<Self::Response<'a>, DecodeError>;
 }
+
+/// A request without its type. The code that sends requests takes this, so that it is compiled once and not once for each API.
+pub(crate) trait Outgoing: Sync {
+    fn api(&self) -> ApiKey;
+    fn newest_version(&self) -> i16;
+    fn write(&self, writer: &mut Writer, version: i16);
+}
+
+impl<R: Call> Outgoing for R {
+    fn api(&self) -> ApiKey {
+        R::API
+    }
+
+    fn newest_version(&self) -> i16 {
+        self.newest()
+    }
+
+    fn write(&self, writer: &mut Writer, version: i16) {
+        self.encode(writer, version);
+    }
+}
+
+/// An answer without its type.
+pub(crate) struct Incoming {
+    pub(crate) address: HostPort,
+    pub(crate) version: i16,
+    /// The answer from its header on.
+    pub(crate) frame: Bytes,
+}
+
+impl Incoming {
+    /// The caller must know that this answers a request of the type `R`.
+    pub(crate) fn typed<R: Call>(self) -> Answer<R> {
+        Answer::new(self.address, self.version, self.frame)
+    }
+}
+
+/// A call in progress. Returning it boxed keeps its code in this crate; the body of an `async fn` is compiled by each caller's crate.
+pub(crate) type Calling<'a> =
+    Pin<Box<dyn Future<Output = Result<Incoming, ClientError>> + Send + 'a>>;
 
 macro_rules! calls {
     ($($api:ident $request:ty => $response:ty $(, newest $newest:expr)?;)*) => {

@@ -12,7 +12,7 @@ use ottla_wire::header::RequestHeader;
 use ottla_wire::writer::{EncodeError, Segments};
 
 use super::address::HostPort;
-use super::call::{Answer, Call};
+use super::call::{Incoming, Outgoing};
 use super::error::ClientError;
 use super::relay::{Relay, RelayError};
 use super::security::Security;
@@ -75,9 +75,9 @@ impl Connection {
     }
 
     /// The highest version that both sides know and that can say the request.
-    pub(super) fn version_of<R: Call>(&self, request: &R) -> Result<i16, ClientError> {
-        let api = R::API;
-        let version = self.versions.common(api, request.newest());
+    pub(super) fn version_of(&self, request: &dyn Outgoing) -> Result<i16, ClientError> {
+        let api = request.api();
+        let version = self.versions.common(api, request.newest_version());
         version.ok_or_else(|| ClientError::NoCommonVersion {
             address: self.address.clone(),
             api,
@@ -85,29 +85,36 @@ impl Connection {
     }
 
     /// Sends a request and waits for its answer.
-    pub(super) async fn call<R: Call>(
+    pub(super) async fn call(
         &self,
-        request: &R,
+        request: &dyn Outgoing,
         version: i16,
         within: Duration,
-    ) -> Result<Answer<R>, ClientError> {
+    ) -> Result<Incoming, ClientError> {
         let answer = self.peer.call(|id| frame(request, version, id), within);
-        let body = answer.await.map_err(|error| self.failed(R::API, error))?;
-        if R::API != ApiKey::ApiVersions {
+        let body = answer
+            .await
+            .map_err(|error| self.failed(request.api(), error))?;
+        if request.api() != ApiKey::ApiVersions {
             self.has_served.store(true, Ordering::Relaxed);
         }
-        Ok(Answer::new(self.address.clone(), version, body))
+        Ok(Incoming {
+            address: self.address.clone(),
+            version,
+            frame: body,
+        })
     }
 
     /// Sends a request that gets no answer (`Produce` with `acks=0`).
-    pub(super) async fn tell<R: Call>(
+    pub(super) async fn tell(
         &self,
-        request: &R,
+        request: &dyn Outgoing,
         version: i16,
         within: Duration,
     ) -> Result<(), ClientError> {
         let told = self.peer.tell(|id| frame(request, version, id), within);
-        told.await.map_err(|error| self.failed(R::API, error))
+        told.await
+            .map_err(|error| self.failed(request.api(), error))
     }
 
     fn failed(&self, api: ApiKey, error: PeerError) -> ClientError {
@@ -116,14 +123,14 @@ impl Connection {
 }
 
 /// A request from inside a node. Nodes of the cluster serve the newest versions.
-pub(super) async fn call_relayed<R: Call>(
+pub(super) async fn call_relayed(
     relay: &dyn Relay,
     address: &HostPort,
-    request: &R,
+    request: &dyn Outgoing,
     within: Duration,
-) -> Result<Answer<R>, ClientError> {
-    let (api, address) = (R::API, address.clone());
-    let version = api.served().max.min(request.newest());
+) -> Result<Incoming, ClientError> {
+    let (api, address) = (request.api(), address.clone());
+    let version = api.served().max.min(request.newest_version());
     let frame = frame(request, version, 0).map_err(|cause| ClientError::Encode { api, cause })?;
     let frame = frame.into_bytes().unwrap_or_default();
     let without_size = frame.get(4..).unwrap_or_default();
@@ -131,7 +138,11 @@ pub(super) async fn call_relayed<R: Call>(
         .call((&address.host, address.port), without_size, within)
         .await
     {
-        Ok(answer) => Ok(Answer::new(address, version, answer.into())),
+        Ok(answer) => Ok(Incoming {
+            address,
+            version,
+            frame: answer.into(),
+        }),
         Err(RelayError::NotSent(why)) => Err(ClientError::Connect {
             address,
             cause: io::Error::other(why),
@@ -165,12 +176,16 @@ fn failed(address: &HostPort, security: &Security, api: ApiKey, error: PeerError
     }
 }
 
-fn frame<R: Call>(request: &R, version: i16, correlation_id: i32) -> Result<Segments, EncodeError> {
+fn frame(
+    request: &dyn Outgoing,
+    version: i16,
+    correlation_id: i32,
+) -> Result<Segments, EncodeError> {
     let header = RequestHeader {
-        api: R::API,
+        api: request.api(),
         version,
         correlation_id,
         client_id: Some(CLIENT_ID.into()),
     };
-    encode_request(&header, |writer| request.encode(writer, version))
+    encode_request(&header, |writer| request.write(writer, version))
 }

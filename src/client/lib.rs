@@ -33,6 +33,8 @@ use std::time::Duration;
 use ottla_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use tokio::time::{Instant, sleep};
 
+use self::call::{Incoming, Outgoing};
+
 pub use self::address::HostPort;
 pub use self::call::{Answer, Call};
 pub use self::cluster::Cluster;
@@ -117,12 +119,16 @@ impl Client {
     /// Asks any broker. Only a broker that cannot be reached is passed over: a request that was sent
     /// may have been carried out.
     pub async fn call_any<R: Call>(&mut self, request: &R) -> Result<Answer<R>, ClientError> {
+        self.send_to_any(request).await.map(Incoming::typed)
+    }
+
+    async fn send_to_any(&mut self, request: &dyn Outgoing) -> Result<Incoming, ClientError> {
         let mut unreachable = None;
         for position in 0..self.bootstrap.len() {
             let Some(link) = self.bootstrap.get(position).map(Arc::clone) else {
                 break;
             };
-            match link.call(request).await {
+            match link.send(request, Duration::ZERO).await {
                 Err(error @ (ClientError::Connect { .. } | ClientError::Handshake { .. })) => {
                     unreachable.get_or_insert(error);
                 }

@@ -8,7 +8,7 @@ use ottla_wire::messages::sasl_handshake::SaslHandshakeRequest;
 use tokio::sync::Mutex;
 
 use super::address::HostPort;
-use super::call::{Answer, Call};
+use super::call::{Answer, Call, Calling, Incoming, Outgoing};
 use super::connection::{self, Connection};
 use super::error::ClientError;
 use super::security::Security;
@@ -54,6 +54,18 @@ impl Link {
         request: &R,
         held: Duration,
     ) -> Result<Answer<R>, ClientError> {
+        self.send(request, held).await.map(Incoming::typed)
+    }
+
+    pub(super) fn send<'a>(&'a self, request: &'a dyn Outgoing, held: Duration) -> Calling<'a> {
+        Box::pin(self.exchange(request, held))
+    }
+
+    async fn exchange(
+        &self,
+        request: &dyn Outgoing,
+        held: Duration,
+    ) -> Result<Incoming, ClientError> {
         if let Some(relay) = &self.security.relay {
             return connection::call_relayed(&**relay, &self.address, request, self.timeout + held)
                 .await;
@@ -92,6 +104,7 @@ impl Link {
         };
         let version = connection.version_of(&request).ok()?;
         let answer = connection.call(&request, version, within).await.ok()?;
+        let answer = answer.typed::<SaslHandshakeRequest<'_>>();
         let mechanisms = answer.decode().ok()?.mechanisms;
         (!mechanisms.is_empty()).then(|| mechanisms.join(", "))
     }

@@ -27,7 +27,10 @@ impl Versions {
             ..ApiVersionsRequest::default()
         };
         let ours_max = ApiKey::ApiVersions.served().max;
-        let answer = connection.call(&request, ours_max, within).await?;
+        let answer = connection
+            .call(&request, ours_max, within)
+            .await?
+            .typed::<ApiVersionsRequest<'_>>();
         // An answer that refuses the version is in version 0, whatever was asked.
         if let Ok(refusal) = answer.decode_in(0)
             && refusal.error_code == ErrorCode::UnsupportedVersion
@@ -36,7 +39,10 @@ impl Versions {
             let version = theirs
                 .common(ApiKey::ApiVersions, ours_max)
                 .unwrap_or_default();
-            let answer = connection.call(&request, version, within).await?;
+            let answer = connection
+                .call(&request, version, within)
+                .await?
+                .typed::<ApiVersionsRequest<'_>>();
             let response = answer.decode()?;
             answer.check(response.error_code)?;
             return Ok(Self::of(&response));
