@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -101,6 +102,27 @@ impl Raft {
         transport: Arc<dyn Transport>,
         machine: impl StateMachine,
     ) -> Result<Self, StartError> {
+        Self::start_boxed(config, fs, dir, transport, Box::new(machine)).await
+    }
+
+    /// The body of an `async fn` is compiled by each crate that awaits it, and this one contains all of openraft. The box keeps it here.
+    fn start_boxed(
+        config: RaftConfig,
+        fs: Arc<dyn Fs>,
+        dir: PathBuf,
+        transport: Arc<dyn Transport>,
+        machine: Box<dyn StateMachine>,
+    ) -> Pin<Box<dyn Future<Output = Result<Self, StartError>> + Send>> {
+        Box::pin(Self::open(config, fs, dir, transport, machine))
+    }
+
+    async fn open(
+        config: RaftConfig,
+        fs: Arc<dyn Fs>,
+        dir: PathBuf,
+        transport: Arc<dyn Transport>,
+        machine: Box<dyn StateMachine>,
+    ) -> Result<Self, StartError> {
         if u64::from(config.command_size_max) + (64 << 10) > u64::from(config.segment_size) {
             return Err(StartError::Config("a command must fit into a segment"));
         }
@@ -112,7 +134,7 @@ impl Raft {
         })?;
         let snapshots = Snapshots::open(Arc::clone(&fs), dir.join("snapshots"), config.io)?;
         let coverage = snapshots.coverage();
-        let machine = Machine::open(Box::new(machine), snapshots.clone())?;
+        let machine = Machine::open(machine, snapshots.clone())?;
         let applied = machine.applied();
         let log = LogStore::open(&fs, dir.join(LOG), &config, Some(coverage))?;
         if let Some(snapshot) = machine.last_applied() {
