@@ -39,7 +39,7 @@ fn run_node(config: NodeConfig, disks: &Disks) -> Result<()> {
     match node.wait() {
         ending @ (Ending::Asked | Ending::Decommissioned) => {
             if ending == Ending::Decommissioned {
-                tracing::info!("{}", ending.reason());
+                tracing::info!(target: "ottla::cli::node", "{}", ending.reason());
             }
             node.stop();
             Ok(())

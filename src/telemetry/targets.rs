@@ -40,18 +40,26 @@ fn is_in_crate(path: &str) -> bool {
 
 /// Parses directives that name loggers.
 pub(super) fn filter(directives: &str) -> Result<EnvFilter, ParseError> {
-    // The original directive stays, because the top crate has a module `cli` of its own.
-    let both = directives.split(',').flat_map(|directive| {
-        let path = directive
-            .trim_start()
-            .strip_prefix(LOGGER_PREFIX)
-            .filter(|path| is_in_crate(path));
-        [
-            Some(directive.to_owned()),
-            path.map(|path| format!("{CRATE_PREFIX}{path}")),
-        ]
-    });
-    EnvFilter::builder().parse(both.flatten().collect::<Vec<_>>().join(","))
+    // The original directives stay, because the modules of the top crate have their loggers' names as targets.
+    let mut all: Vec<_> = directives.split(',').map(str::to_owned).collect();
+    let mut paths: Vec<_> = directives
+        .split(',')
+        .filter_map(|directive| {
+            let directive = directive.trim().strip_prefix(LOGGER_PREFIX)?;
+            Some(directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len())))
+        })
+        .collect();
+    // Of two directives for one crate the later one counts, and that must be the one that was more specific.
+    paths.sort_by_key(|(path, _)| path.len());
+    for (path, rest) in paths {
+        if path.contains("::") && is_in_crate(path) {
+            all.push(format!("{CRATE_PREFIX}{path}{rest}"));
+        }
+        // A directive applies to every target that begins with its name, so `ottla::co` covers three crates.
+        let covered = CRATES.iter().filter(|name| name.starts_with(path));
+        all.extend(covered.map(|name| format!("{CRATE_PREFIX}{name}{rest}")));
+    }
+    EnvFilter::builder().parse(all.join(","))
 }
 
 /// Makes writers that replace an event's target with the name of its logger.
@@ -147,6 +155,7 @@ mod tests {
     fn filters_and_lines_use_the_names_of_loggers() {
         let net = "DEBUG ottla::net::connection: client ottla_net::connection";
         assert_eq!(logged("info,ottla::net=debug", false), [net]);
+        assert_eq!(logged("ottla::broker=off,ottla::=debug", false), [net]);
         assert_eq!(logged("ottla::net::connection=debug", false), [net]);
         assert_eq!(
             logged("ottla=debug,ottla::broker=warn", false),
