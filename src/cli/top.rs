@@ -64,7 +64,7 @@ pub(super) struct Options {
 enum Order {
     /// Highest rate first
     Rate,
-    /// Largest topics first, and groups with the most lag first
+    /// Largest topics first, and groups with the most lag first (alias: lag)
     #[value(alias = "lag")]
     Size,
 }

@@ -45,7 +45,7 @@ struct Limits {
     /// New connections per second from an IP address to each broker, or off
     #[arg(long, visible_alias = "connection-creation-rate", value_name = "N", value_parser = number)]
     connections: Option<Limit>,
-    /// Remove all quotas of this entity, except those set by other flags
+    /// Remove all quotas of this entity, except those that this command sets
     #[arg(long)]
     off: bool,
 }

@@ -39,7 +39,7 @@ struct Description {
 /// Which parts of the table are wanted; the JSON always has all of them.
 #[derive(Clone, Copy, Debug, clap::Args)]
 struct Sections {
-    /// Show the summary (default: all sections)
+    /// Show the summary; without -s, -c or -p, all sections are shown
     #[arg(short, long)]
     summary: bool,
     /// Show the settings
