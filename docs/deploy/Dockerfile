@@ -2,10 +2,10 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --profile dist --locked --bin ottla
+RUN cargo build --release --locked --bin ottla
 
 FROM debian:bookworm-slim
-COPY --from=build /src/target/dist/ottla /usr/local/bin/ottla
+COPY --from=build /src/target/release/ottla /usr/local/bin/ottla
 RUN useradd --system --uid 10001 ottla && install -d -o ottla -g ottla /data
 # Where nobody says otherwise: any other setting, whether of the environment, of a file or of a flag, goes before these.
 ENV OTTLA_IMAGE_LISTENERS=PLAINTEXT://0.0.0.0:9092

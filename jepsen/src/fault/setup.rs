@@ -236,7 +236,7 @@ fn choose_disk(
     faults.retain(|fault| !fault.needs_a_lossy_node());
     missing.push(format!(
         "disks and calls lose nothing, because {} is not there: it is built by \
-         cargo build -p ottla-jepsen --features node",
+         cargo build -p ottla-jepsen",
         lossy.display()
     ));
     None
