@@ -56,7 +56,7 @@ pub(super) struct Shared {
     under_way: RefCell<BTreeMap<(i32, Verb), usize>>,
     /// Produce requests without an answer, by key.
     sending: RefCell<BTreeMap<Key, usize>>,
-    /// What happened how often, by the names of [`met`](super::scenario::met).
+    /// What happened how often, by the names of [`met`].
     pub(super) met: RefCell<BTreeMap<&'static str, u64>>,
     /// When clients and faults end, in the time of the process.
     pub(super) until: Cell<Duration>,
