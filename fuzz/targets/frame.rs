@@ -8,7 +8,7 @@
 mod dispatch;
 
 use bytes::BytesMut;
-use dispatch::Direction;
+use dispatch::Subject;
 use libfuzzer_sys::fuzz_target;
 use ottla_wire::{
     frame::{self, FrameError},
@@ -50,7 +50,7 @@ fn read(frame: &[u8]) {
     };
     let body = &frame[reader.position()..];
     if header.is_served()
-        && let Ok(again) = dispatch::recode(header.api, Direction::Request, header.version, body)
+        && let Ok(again) = dispatch::recode(Subject::request(header.api), header.version, body)
     {
         let segments = frame::encode_request(&header, |_| ()).expect("a header that was read");
         let mut bytes = segments.into_bytes().expect("in memory")[4..].to_vec();

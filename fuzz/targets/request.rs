@@ -7,7 +7,7 @@
 #[allow(dead_code, reason = "shared with the tests of ottla-wire")]
 mod dispatch;
 
-use dispatch::{Direction, recode};
+use dispatch::{Subject, recode};
 use libfuzzer_sys::fuzz_target;
 use ottla_wire::api::ApiKey;
 
@@ -16,17 +16,17 @@ fuzz_target!(|input: &[u8]| {
         return;
     };
     let api = ApiKey::ALL[usize::from(*api) % ApiKey::ALL.len()];
-    let direction = if direction % 2 == 0 {
-        Direction::Request
+    let subject = if direction % 2 == 0 {
+        Subject::request(api)
     } else {
-        Direction::Response
+        Subject::response(api)
     };
     let known = api.advertised();
     let version = known.min + i16::from(*version) % (known.max - known.min + 1);
-    if let Ok(bytes) = recode(api, direction, version, body) {
+    if let Ok(bytes) = recode(subject, version, body) {
         // Unknown tags, unknown error codes and long varints are gone by now.
         assert_eq!(
-            recode(api, direction, version, &bytes),
+            recode(subject, version, &bytes),
             Ok(bytes),
             "{api} v{version}"
         );
