@@ -208,6 +208,8 @@ fn is_long(cx: &Context, body: &Body) -> bool {
         // What these tell does not depend on how much they ask.
         ApiKey::DescribeConfigs
         | ApiKey::DescribeLogDirs
+        | ApiKey::DescribeLogs
+        | ApiKey::RepairLogs
         | ApiKey::DescribeTopicPartitions
         | ApiKey::DescribeGroups
         | ApiKey::ConsumerGroupDescribe
@@ -476,5 +478,8 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             handle!(waiting, cx, body, write_txn_markers::WriteTxnMarkersRequest)
         }
         ApiKey::DescribeLogDirs => handle!(cx, body, describe_log_dirs::DescribeLogDirsRequest),
+        ApiKey::DescribeLogs => handle!(cx, body, describe_logs::DescribeLogsRequest),
+        ApiKey::ReadLogRange => handle!(cx, body, read_log_range::ReadLogRangeRequest),
+        ApiKey::RepairLogs => handle!(cx, body, repair_logs::RepairLogsRequest),
     }
 }

@@ -45,6 +45,7 @@ use ottla_wire::messages::describe_cluster::{DescribeClusterRequest, DescribeClu
 use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
 use ottla_wire::messages::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
 use ottla_wire::messages::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use ottla_wire::messages::describe_logs::{DescribeLogsRequest, DescribeLogsResponse};
 use ottla_wire::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse,
 };
@@ -77,6 +78,7 @@ use ottla_wire::messages::offset_commit::{OffsetCommitRequest, OffsetCommitRespo
 use ottla_wire::messages::offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
 use ottla_wire::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 use ottla_wire::messages::produce::{ProduceRequest, ProduceResponse};
+use ottla_wire::messages::repair_logs::{RepairLogsRequest, RepairLogsResponse};
 use ottla_wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_wire::messages::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use ottla_wire::messages::write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
@@ -209,6 +211,8 @@ calls! {
     DescribeProducers DescribeProducersRequest<'_> => DescribeProducersResponse<'a>;
     DescribeTransactions DescribeTransactionsRequest<'_> => DescribeTransactionsResponse<'a>;
     ListTransactions ListTransactionsRequest<'_> => ListTransactionsResponse<'a>;
+    DescribeLogs DescribeLogsRequest => DescribeLogsResponse<'a>;
+    RepairLogs RepairLogsRequest => RepairLogsResponse<'a>;
 }
 
 /// This client has one transaction for each epoch, so it speaks version 1 of their protocol, which every broker knows. These are

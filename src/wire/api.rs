@@ -147,6 +147,9 @@ apis! {
         PushTelemetry 72 0..=0 flexible 0,
         ListConfigResources 74 0..=1 flexible 0,
         DescribeTopicPartitions 75 0..=0 flexible 0,
+        DescribeLogs 31000 0..=0 flexible 0,
+        ReadLogRange 31001 0..=0 flexible 0,
+        RepairLogs 31002 0..=0 flexible 0,
     }
 }
 
@@ -162,7 +165,15 @@ apis! {
     }
 }
 
+/// The first key of the APIs that only ottla has. It is far above Kafka's keys.
+const OWN_KEYS_FROM: i16 = 31_000;
+
 impl ApiKey {
+    /// Whether only ottla has this API. `ApiVersions` names such an API only to ottla's own client.
+    pub fn is_own(self) -> bool {
+        self.code() >= OWN_KEYS_FROM
+    }
+
     /// The versions that `ApiVersions` names.
     pub fn advertised(self) -> Versions {
         let served = self.served();

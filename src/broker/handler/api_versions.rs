@@ -14,6 +14,8 @@ use crate::transactions;
 
 /// The first version that names the client's software.
 const SOFTWARE_NAME_SINCE: i16 = 3;
+/// The software name of ottla's own client. Other clients see only the APIs that Kafka has.
+const OWN_SOFTWARE: &str = "ottla";
 /// Kafka's feature by which clients learn that each transaction may have an epoch of its own (KIP-890). It comes with transactions,
 /// and is not set apart from them.
 const TRANSACTION_FEATURE: &str = "transaction.version";
@@ -60,12 +62,9 @@ pub(crate) async fn handle<'r>(
     }
     // A client that sees these asks at once and logs the answer, even if nothing is wanted of it (decision 0027).
     let wants_metrics = cx.broker.client_metrics.has_subscriptions();
-    let is_shown = |api: &ApiKey| {
-        wants_metrics
-            || !matches!(
-                api,
-                ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry
-            )
+    let is_shown = |api: &ApiKey| match api {
+        ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry => wants_metrics,
+        _ => !api.is_own() || request.client_software_name == OWN_SOFTWARE,
     };
     let shown = ApiKey::ALL.iter().copied().filter(is_shown);
     let api_keys = shown.map(advertised).collect();

@@ -251,7 +251,8 @@ fn api_versions_sends_a_client_of_another_node_away() {
                 let level = response.finalized_features[0].max_version_level;
                 assert_eq!(level, i16::try_from(FEATURE_MAX).unwrap());
                 // Without a subscription, the two APIs of clients' metrics are left out.
-                assert_eq!(response.api_keys.len(), ApiKey::ALL.len() - 2);
+                let of_kafka = ApiKey::ALL.iter().filter(|api| !api.is_own());
+                assert_eq!(response.api_keys.len(), of_kafka.count() - 2);
             }
         }
     });

@@ -76,6 +76,8 @@ pub mod describe_groups;
 #[rustfmt::skip]
 pub mod describe_log_dirs;
 #[rustfmt::skip]
+pub mod describe_logs;
+#[rustfmt::skip]
 pub mod describe_producers;
 #[rustfmt::skip]
 pub mod describe_quorum;
@@ -129,6 +131,10 @@ pub mod offset_for_leader_epoch;
 pub mod produce;
 #[rustfmt::skip]
 pub mod push_telemetry;
+#[rustfmt::skip]
+pub mod read_log_range;
+#[rustfmt::skip]
+pub mod repair_logs;
 #[rustfmt::skip]
 pub mod sasl_authenticate;
 #[rustfmt::skip]

@@ -116,6 +116,9 @@ fn words(subject: Subject) -> String {
 fn each(mut visit: impl FnMut(Subject, &Message, i16)) {
     for api in schema::read_apis(&schema_directory()) {
         let key = Key::from_code(api.key).unwrap();
+        if !key.is_kafkas() {
+            continue;
+        }
         let min = if key == Key::Client(ApiKey::Produce) {
             3
         } else {
@@ -204,6 +207,7 @@ fn served_versions_are_kafkas() {
     let theirs = Kafka::start().table("apis");
     let of_clients = ApiKey::ALL
         .iter()
+        .filter(|api| !api.is_own())
         .map(|api| (Key::Client(*api), api.served()));
     let of_controller = ControllerApi::ALL
         .iter()

@@ -5,7 +5,8 @@ use std::{env, fs::File, io::Read, path::Path};
 use serde_json::Value;
 use zip::ZipArchive;
 
-use crate::schema::{Field, Kind, Message, Struct, Versions, read_apis, read_data, read_headers};
+use crate::dispatch::Key;
+use crate::schema::{Api, Field, Kind, Message, Struct, Versions, read_apis, read_data, read_headers};
 
 /// APIs of the reference that ottla does not serve. Whatever a new Kafka adds has to be put here or into
 /// `src/wire/schema`.
@@ -108,9 +109,16 @@ fn schema_directory() -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../src/wire/schema")
 }
 
+/// The APIs of the schema, without those that only ottla has.
+fn kafka_apis() -> Vec<Api> {
+    let mut apis = read_apis(&schema_directory());
+    apis.retain(|api| Key::from_code(api.key).is_none_or(Key::is_kafkas));
+    apis
+}
+
 #[test]
 fn every_api_of_the_jar_is_described_or_listed_as_not_served() {
-    let mut ours: Vec<_> = read_apis(&schema_directory())
+    let mut ours: Vec<_> = kafka_apis()
         .into_iter()
         .map(|api| api.name)
         .collect();
@@ -122,7 +130,7 @@ fn every_api_of_the_jar_is_described_or_listed_as_not_served() {
 #[test]
 fn every_message_is_the_jars() {
     let mut jar = Jar::open();
-    for api in read_apis(&schema_directory()) {
+    for api in kafka_apis() {
         for (message, suffix) in [(&api.request, "Request"), (&api.response, "Response")] {
             let theirs = jar.message(&format!("{}{suffix}", api.name));
             assert_eq!(theirs["apiKey"], api.key, "{}", api.name);

@@ -23,6 +23,11 @@ impl Key {
             .map(Self::Client)
             .or_else(of_controller)
     }
+
+    /// Whether Kafka has the API too, so that its classes can be compared with ours.
+    pub(crate) fn is_kafkas(self) -> bool {
+        !matches!(self, Self::Client(api) if api.is_own())
+    }
 }
 
 impl From<ApiKey> for Key {
@@ -252,6 +257,9 @@ dispatch! {
         GetTelemetrySubscriptions get_telemetry_subscriptions
             GetTelemetrySubscriptionsRequest GetTelemetrySubscriptionsResponse,
         PushTelemetry push_telemetry PushTelemetryRequest PushTelemetryResponse,
+        DescribeLogs describe_logs DescribeLogsRequest DescribeLogsResponse,
+        ReadLogRange read_log_range ReadLogRangeRequest ReadLogRangeResponse,
+        RepairLogs repair_logs RepairLogsRequest RepairLogsResponse,
     }
     Controller ControllerApi {
         AlterPartition alter_partition AlterPartitionRequest AlterPartitionResponse,

@@ -51,6 +51,10 @@ macro_rules! foreign_recode {
                 }
                 // It has no records of `__consumer_offsets`.
                 Subject::Data(_) => None,
+                Subject::Request(api) | Subject::Response(api) => {
+                    assert!(!api.is_kafkas(), "{api} has no row in this file");
+                    None
+                }
             }
         }
     };
@@ -148,7 +152,7 @@ proptest! {
 fn only_what_kafka_4_1_lacks_is_left_out() {
     let unknown = cases().filter(|case| foreign_recode(case, &case.random(&[])).is_none());
     let of_apis = unknown.filter_map(|case| case.subject.api().map(|api| (api, case.version)));
-    let unknown: BTreeSet<_> = of_apis.collect();
+    let unknown: BTreeSet<_> = of_apis.filter(|(api, _)| api.is_kafkas()).collect();
     let newer = [
         (Key::Client(ApiKey::ListOffsets), 11),
         (Key::Client(ApiKey::OffsetCommit), 10),
