@@ -200,6 +200,7 @@ mod tests {
             leader_epoch: LeaderEpoch::from_wire(epochs.0).unwrap(),
             partition_epoch: PartitionEpoch::from_wire(epochs.1).unwrap(),
             recovery_state: RecoveryState::Recovered,
+            unclean_epoch: None,
         }
     }
 

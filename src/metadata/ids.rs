@@ -171,6 +171,10 @@ pub const DIRECTORY_UNASSIGNED: DirectoryId = DirectoryId::new(Uuid::from_u128(1
 /// The directory of a replica that its broker can't use, or of which no one knows where it lies.
 pub const DIRECTORY_LOST: DirectoryId = DirectoryId::new(Uuid::from_u128(2));
 
+/// The directory of a replica whose log is damaged or conflicts with the leader's. It is never online, so the replica cannot join
+/// the ISR. Unlike a lost replica, it still serves its intact records if no other replica can lead.
+pub const DIRECTORY_DAMAGED: DirectoryId = DirectoryId::new(Uuid::from_u128(64));
+
 /// Whether an id is in the low range that means things of its own and names no directory.
 pub fn is_reserved_directory(id: DirectoryId) -> bool {
     id.uuid().as_u128() <= TopicId::RESERVED_MAX

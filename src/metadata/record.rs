@@ -25,7 +25,7 @@ pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this build works with.
 pub const FEATURE_MIN: u16 = 1;
 /// The highest: the format versions of entries and snapshots are levels of this feature.
-pub const FEATURE_MAX: u16 = 6;
+pub const FEATURE_MAX: u16 = 7;
 /// The level from which on consumer groups can have configs.
 pub const GROUP_CONFIGS_SINCE: u16 = 2;
 /// The level from which on partitions can move to other brokers: every controller and every leader counts their replicas alike.
@@ -36,6 +36,9 @@ pub const SECURITY_SINCE: u16 = 4;
 pub const TRANSACTIONS_SINCE: u16 = 5;
 /// The level from which on there are subscriptions to clients' metrics.
 pub const CLIENT_METRICS_SINCE: u16 = 6;
+/// The first level at which every broker can describe its logs, so that the controller can elect the most complete one, and at
+/// which the metadata record the unclean elections that an operator or a topic's setting chose.
+pub const REPAIR_SINCE: u16 = 7;
 
 /// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -115,6 +118,15 @@ pub enum Record {
         key: QuotaKey,
         value: Option<QuotaValue>,
     },
+    /// An operator or the topic's setting chose an unclean election of this partition. Since version 7.
+    UncleanElection {
+        /// The topic.
+        topic: [u8; 16],
+        /// The partition's index.
+        partition: i32,
+        /// The leader epoch that the election began.
+        leader_epoch: i32,
+    },
 }
 
 impl Record {
@@ -126,6 +138,10 @@ impl Record {
                 ..
             }
         )
+    }
+
+    const fn is_unclean_election(&self) -> bool {
+        matches!(self, Self::UncleanElection { .. })
     }
 
     const fn is_security(&self) -> bool {
@@ -143,8 +159,10 @@ impl Record {
 const NO_SECURITY: EncodeError = EncodeError::Unknown("users, ACLs or quotas");
 /// What versions below [`CLIENT_METRICS_SINCE`] can't hold.
 const NO_SUBSCRIPTIONS: EncodeError = EncodeError::Unknown("subscriptions to clients' metrics");
+/// Versions below [`REPAIR_SINCE`] cannot hold this record.
+const NO_UNCLEAN_ELECTIONS: EncodeError = EncodeError::Unknown("records of unclean elections");
 
-/// Refuses facts that readers of a level's format version do not know. Versions 4 and 6 only appended variants, so the others have the
+/// Refuses facts that readers of a level's format version do not know. Versions 4, 6 and 7 only appended variants, so the others have the
 /// same bytes from version 2 on.
 pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeError> {
     if level < SECURITY_SINCE && records.iter().any(Record::is_security) {
@@ -152,6 +170,9 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
     }
     if level < CLIENT_METRICS_SINCE && records.iter().any(Record::is_subscription) {
         return Err(NO_SUBSCRIPTIONS);
+    }
+    if level < REPAIR_SINCE && records.iter().any(Record::is_unclean_election) {
+        return Err(NO_UNCLEAN_ELECTIONS);
     }
     Ok(())
 }
@@ -237,7 +258,7 @@ pub struct PartitionState {
     pub isr: Vec<i32>,
     /// Eligible to lead although out of sync.
     pub elr: Vec<i32>,
-    /// The last leader, kept when ISR and ELR ran empty.
+    /// Replicas that left the last ISR or ELR uncleanly. Below version 7, only the last leader.
     pub last_known_elr: Vec<i32>,
     /// Replicas that a reassignment adds.
     pub adding: Vec<i32>,

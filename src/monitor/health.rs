@@ -220,6 +220,7 @@ mod tests {
                 leader_epoch: LeaderEpoch::ZERO,
                 partition_epoch: PartitionEpoch::ZERO,
                 recovery_state: RecoveryState::Recovered,
+                unclean_epoch: None,
             };
             (1..=6)
                 .filter(|id| is_behind(&moving, ids(&[*id])[0]))

@@ -173,6 +173,7 @@ impl World {
             leader_epoch: LeaderEpoch::from(self.leader_epoch),
             partition_epoch: PartitionEpoch::ZERO,
             recovery_state: RecoveryState::Recovered,
+            unclean_epoch: None,
         };
         self.replicas.apply(vec![PartitionChange {
             key,

@@ -54,7 +54,9 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
         (Record::Config { resource, .. }, Record::Config { resource: next, .. }) => {
             resource == next
         }
-        (Record::Administrator { .. }, Record::Credential { .. }) => true,
+        // A follower that saw the new leader without the record of its election would refuse to follow it.
+        (Record::PartitionChange(_), Record::UncleanElection { .. })
+        | (Record::Administrator { .. }, Record::Credential { .. }) => true,
         _ => false,
     }
 }
@@ -104,9 +106,10 @@ pub(super) fn estimated_size(record: &Record) -> usize {
             .filter_map(|(_, name)| name.to_wire())
             .map(str::len)
             .sum(),
-        Record::BrokerRemoval { .. } | Record::TopicRemoval { .. } | Record::ProducerIds { .. } => {
-            0
-        }
+        Record::BrokerRemoval { .. }
+        | Record::TopicRemoval { .. }
+        | Record::ProducerIds { .. }
+        | Record::UncleanElection { .. } => 0,
     };
     FIXED + variable
 }

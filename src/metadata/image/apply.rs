@@ -4,7 +4,7 @@
 //! counted; every node rejects the same ones, because it has the same image (M1).
 
 use crate::image::{ConfigResource, MetadataImage};
-use crate::record::{Entry, FEATURE, FEATURE_MAX, Record, Resource};
+use crate::record::{Entry, FEATURE, FEATURE_MAX, REPAIR_SINCE, Record, Resource};
 use crate::{ImageVersion, TopicId};
 
 /// Why a fact doesn't fit the image: a bug of the controller that wrote it.
@@ -122,6 +122,13 @@ impl MetadataImage {
                 .topics
                 .create_partition(topic_id(topic)?, *partition, state),
             Record::PartitionChange(change) => self.topics.change_partition(change),
+            Record::UncleanElection {
+                topic,
+                partition,
+                leader_epoch,
+            } => self
+                .topics
+                .set_unclean_epoch(*topic, *partition, *leader_epoch),
             Record::TopicRemoval { id } => {
                 let id = topic_id(id)?;
                 self.topics.remove(id)?;
@@ -170,6 +177,9 @@ impl MetadataImage {
     fn set_feature(&mut self, name: &str, level: u16) -> Result<(), RecordError> {
         if name == FEATURE && level > FEATURE_MAX {
             return Err(RecordError::Upgrade(level));
+        }
+        if name == FEATURE && level < REPAIR_SINCE && self.feature_level() >= REPAIR_SINCE {
+            self.topics.forget_unclean_epochs()?;
         }
         self.features.insert(name.to_owned(), level);
         Ok(())

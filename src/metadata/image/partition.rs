@@ -29,7 +29,8 @@ pub struct PartitionImage {
     pub isr: Vec<BrokerId>,
     /// Out of sync and still sure to have every acknowledged record (KIP-966).
     pub elr: Vec<BrokerId>,
-    /// The last leader, kept when ISR and ELR ran empty.
+    /// Replicas that left the last ISR or ELR uncleanly. One of them has the most complete log if ISR and ELR are empty.
+    /// Below feature level 7, the controller keeps only the last leader here.
     pub last_known_elr: Vec<BrokerId>,
     /// Replicas that a reassignment adds.
     pub adding_replicas: Vec<BrokerId>,
@@ -43,6 +44,9 @@ pub struct PartitionImage {
     pub partition_epoch: PartitionEpoch,
     /// Whether the leader may lack acknowledged records.
     pub recovery_state: RecoveryState,
+    /// The leader epoch that began with the last unclean election that an operator or the topic's setting chose. A follower may cut
+    /// committed records only if its log ends in an earlier epoch. It is always `None` below feature level 7.
+    pub unclean_epoch: Option<LeaderEpoch>,
 }
 
 impl PartitionImage {
@@ -93,6 +97,7 @@ impl PartitionImage {
             partition_epoch: PartitionEpoch::from_wire(state.partition_epoch)
                 .ok_or(RecordError::Field("partition epoch"))?,
             recovery_state: recovery_state(state.recovering),
+            unclean_epoch: None,
         };
         partition.check()?;
         Ok(partition)
@@ -138,6 +143,17 @@ impl PartitionImage {
             .ok_or(RecordError::Field("partition epoch"))?;
         next.check()?;
         Ok(next)
+    }
+
+    /// The partition after an unclean election that began `leader_epoch`, which the partition must have reached.
+    pub(super) fn with_unclean_epoch(&self, leader_epoch: i32) -> Result<Self, RecordError> {
+        let epoch = LeaderEpoch::from_wire(leader_epoch)
+            .filter(|epoch| *epoch <= self.leader_epoch && Some(*epoch) > self.unclean_epoch)
+            .ok_or(RecordError::Field("epoch of an unclean election"))?;
+        Ok(Self {
+            unclean_epoch: Some(epoch),
+            ..self.clone()
+        })
     }
 
     /// M3, and that lists of replicas have no repetitions.
@@ -193,10 +209,14 @@ impl PartitionImage {
         digest.signed(self.leader_epoch.get());
         digest.signed(self.partition_epoch.get());
         digest.flag(self.recovery_state == RecoveryState::Recovering);
+        // Without an unclean epoch the digest is the one that older releases compute and stored snapshots contain.
+        if let Some(epoch) = self.unclean_epoch {
+            digest.signed(epoch.get());
+        }
         digest.finish()
     }
 
-    /// The fact that makes this partition.
+    /// The fact that makes this partition, apart from its unclean epoch.
     pub fn to_record(&self) -> PartitionState {
         let is_unassigned = self
             .directories

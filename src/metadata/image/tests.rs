@@ -4,10 +4,10 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::delta::MetadataDelta;
-use crate::record::FEATURE_MAX;
 use crate::record::{
     BrokerChange, BrokerRegistration, Entry, PartitionChange, PartitionState, Resource,
 };
+use crate::record::{FEATURE_MAX, REPAIR_SINCE};
 use crate::{PartitionIndex, snapshot};
 
 /// Facts over few names, so that most of them fit and many don't.
@@ -437,4 +437,42 @@ fn a_snapshot_has_the_form_of_the_feature_level() {
     let loaded = snapshot::decode(&bytes).unwrap();
     assert_eq!(loaded.digest(), image.digest());
     assert_eq!(loaded.group_overrides("g"), image.group_overrides("g"));
+}
+
+/// M1: a snapshot keeps the epoch of an unclean election, and a lower level leaves the image that an older release would have.
+#[test]
+fn an_unclean_epoch_survives_a_snapshot_and_ends_with_a_downgrade() {
+    let level = |level| Record::FeatureLevel {
+        name: FEATURE.to_owned(),
+        level,
+    };
+    let election = |leader_epoch| Record::UncleanElection {
+        topic: [5; 16],
+        partition: 0,
+        leader_epoch,
+    };
+    let is_creation =
+        |record: &Record| matches!(record, Record::Topic { .. } | Record::Partition { .. });
+    let mut records = crate::testing::every_record();
+    records.retain(is_creation);
+    records.push(level(REPAIR_SINCE));
+    let mut plain = MetadataImage::default();
+    plain.apply_records(&records).unwrap();
+    let is_refused =
+        |image: &MetadataImage, record| image.clone().apply_records(&[record]).is_err();
+    assert!(is_refused(&plain, election(5)), "the leader epoch is 4");
+
+    let mut image = plain.clone();
+    image.apply_records(&[election(3)]).unwrap();
+    assert!(is_refused(&image, election(2)), "the epoch only rises");
+    assert_ne!(image.digest(), plain.digest());
+    let loaded = snapshot::decode(&snapshot::encode(&image).unwrap()).unwrap();
+    let topic = loaded.topics().by_name("orders").unwrap();
+    let epoch = topic.partition(PartitionIndex::ZERO).unwrap().unclean_epoch;
+    assert_eq!(epoch.unwrap().get(), 3);
+
+    for each in [&mut image, &mut plain] {
+        each.apply_records(&[level(REPAIR_SINCE - 1)]).unwrap();
+    }
+    assert_eq!(snapshot::encode(&image), snapshot::encode(&plain));
 }

@@ -189,15 +189,49 @@ impl TopicsImage {
     }
 
     pub(super) fn change_partition(&mut self, change: &PartitionChange) -> Result<(), RecordError> {
-        let id = TopicId::from_wire(change.topic).ok_or(RecordError::UnknownTopic)?;
-        let index = PartitionIndex::from_wire(change.partition);
-        let index = index.ok_or(RecordError::UnknownPartition)?;
+        self.replace_partition(change.topic, change.partition, |old| old.changed(change))
+    }
+
+    pub(super) fn set_unclean_epoch(
+        &mut self,
+        topic: [u8; 16],
+        partition: i32,
+        leader_epoch: i32,
+    ) -> Result<(), RecordError> {
+        self.replace_partition(topic, partition, |old| old.with_unclean_epoch(leader_epoch))
+    }
+
+    /// Removes every unclean epoch, because the feature level no longer has a form for it.
+    pub(super) fn forget_unclean_epochs(&mut self) -> Result<(), RecordError> {
+        let before = self.clone();
+        for topic in before.iter() {
+            let partitions = topic.partitions();
+            for (index, _) in partitions.filter(|(_, old)| old.unclean_epoch.is_some()) {
+                self.replace_partition(topic.id.to_bytes(), index.get(), |old| {
+                    Ok(PartitionImage {
+                        unclean_epoch: None,
+                        ..old.clone()
+                    })
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn replace_partition(
+        &mut self,
+        topic: [u8; 16],
+        partition: i32,
+        change: impl FnOnce(&PartitionImage) -> Result<PartitionImage, RecordError>,
+    ) -> Result<(), RecordError> {
+        let id = TopicId::from_wire(topic).ok_or(RecordError::UnknownTopic)?;
+        let index = PartitionIndex::from_wire(partition).ok_or(RecordError::UnknownPartition)?;
         let topic = self.topic_mut(id)?;
         let old = topic
             .partitions
             .find(&index)
             .ok_or(RecordError::UnknownPartition)?;
-        let new = old.changed(change)?;
+        let new = change(old)?;
         let (was, is) = (old.digest(id, index), new.digest(id, index));
         topic.partitions.insert(index, Arc::new(new));
         self.digest = self.digest.wrapping_sub(was).wrapping_add(is);
@@ -211,15 +245,22 @@ impl TopicsImage {
                 id,
                 name: topic.name.to_string(),
             });
-            records.extend(
-                topic
-                    .partitions()
-                    .map(|(index, partition)| Record::Partition {
-                        topic: id,
-                        partition: index.get(),
-                        state: partition.to_record(),
-                    }),
-            );
+            for (index, partition) in topic.partitions() {
+                records.push(Record::Partition {
+                    topic: id,
+                    partition: index.get(),
+                    state: partition.to_record(),
+                });
+                records.extend(
+                    partition
+                        .unclean_epoch
+                        .map(|epoch| Record::UncleanElection {
+                            topic: id,
+                            partition: index.get(),
+                            leader_epoch: epoch.get(),
+                        }),
+                );
+            }
         }
     }
 

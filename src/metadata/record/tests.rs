@@ -12,6 +12,7 @@ const GOLDEN_V3: &[u8] = include_bytes!("golden-v3.bin");
 const GOLDEN_V4: &[u8] = include_bytes!("golden-v4.bin");
 const GOLDEN_V5: &[u8] = include_bytes!("golden-v5.bin");
 const GOLDEN_V6: &[u8] = include_bytes!("golden-v6.bin");
+const GOLDEN_V7: &[u8] = include_bytes!("golden-v7.bin");
 
 #[test]
 fn version_4_has_users_acls_and_quotas_and_no_older_one_takes_them() {
@@ -49,6 +50,26 @@ fn version_6_has_subscriptions_and_no_older_one_takes_them() {
     for level in 0..CLIENT_METRICS_SINCE {
         let encoded = entry(vec![subscription.clone()]).encode(level);
         assert_eq!(encoded, Err(NO_SUBSCRIPTIONS));
+    }
+}
+
+#[test]
+fn version_7_has_unclean_elections_and_no_older_one_takes_them() {
+    let election = Record::UncleanElection {
+        topic: [5; 16],
+        partition: 2,
+        leader_epoch: 9,
+    };
+    let mut newest = Entry::decode(GOLDEN_V6).unwrap();
+    newest.records.push(election.clone());
+    assert_eq!(Entry::decode(GOLDEN_V7).unwrap(), newest);
+    assert_eq!(newest.encode(7).unwrap(), GOLDEN_V7);
+    for level in 0..REPAIR_SINCE {
+        let entry = Entry {
+            decided_on: 3,
+            records: vec![election.clone()],
+        };
+        assert_eq!(entry.encode(level), Err(NO_UNCLEAN_ELECTIONS));
     }
 }
 

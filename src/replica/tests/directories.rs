@@ -73,6 +73,7 @@ impl Pair {
             leader_epoch: LeaderEpoch::from(0_u16),
             partition_epoch: PartitionEpoch::ZERO,
             recovery_state: RecoveryState::Recovered,
+            unclean_epoch: None,
         };
         let config = NodeConfig::load(&Sources::default()).unwrap();
         self.replicas.apply(vec![PartitionChange {

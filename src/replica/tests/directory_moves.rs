@@ -79,6 +79,7 @@ impl Pair {
             leader_epoch: LeaderEpoch::ZERO,
             partition_epoch: PartitionEpoch::ZERO,
             recovery_state: RecoveryState::Recovered,
+            unclean_epoch: None,
         };
         let config = NodeConfig::load(&Sources::default()).unwrap();
         self.replicas.apply(vec![PartitionChange {
