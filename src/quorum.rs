@@ -9,6 +9,7 @@ mod bootstrap;
 mod hello;
 mod keeper;
 mod listener;
+mod majority;
 mod transport;
 
 use std::collections::BTreeSet;
@@ -177,6 +178,7 @@ pub struct QuorumMember {
     pub door: BrokerDoor,
     server: Option<Server>,
     keeper: JoinHandle<()>,
+    majority: JoinHandle<()>,
 }
 
 impl QuorumMember {
@@ -223,6 +225,7 @@ impl QuorumMember {
             search.config.leaving,
         ));
         Ok(Self {
+            majority: tokio::spawn(majority::watch(raft.clone())),
             raft,
             cluster,
             door,
@@ -234,6 +237,7 @@ impl QuorumMember {
     /// Ends the quorum's work on this node; what it knows is durable afterwards.
     pub async fn stop(self) {
         self.keeper.abort();
+        self.majority.abort();
         self.raft.shutdown().await;
         if let Some(server) = self.server {
             // The server's threads end on their own; waiting for them must not hold up the runtime.

@@ -26,6 +26,7 @@ mod handler;
 pub mod inspect;
 mod log;
 mod machine;
+pub mod majority;
 pub mod members;
 mod metrics;
 mod network;

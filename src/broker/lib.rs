@@ -204,6 +204,22 @@ impl Broker {
             .is_recent(ottla_telemetry::clock::mono())
     }
 
+    /// The leader of the quorum, if a majority of the voters has confirmed it recently. The readiness check and the metrics
+    /// rely on this, and not on the leader that the node remembers.
+    ///
+    /// The leader counts the answers of the voters. Every other node relies on its heartbeats, which the controller answers
+    /// only after a majority has confirmed it.
+    pub fn confirmed_quorum_leader(&self) -> Option<ottla_raft::NodeId> {
+        let quorum = self.admin.quorum.metrics();
+        quorum.leader.filter(|leader| {
+            if *leader == quorum.node {
+                quorum.lost_majority().is_none()
+            } else {
+                self.has_controller()
+            }
+        })
+    }
+
     /// The epoch of this process's registration, once it has one. It may change: a controller that lost it gives
     /// another one.
     pub fn epoch(&self) -> Option<BrokerEpoch> {

@@ -21,6 +21,7 @@ mod debug;
 mod dev;
 mod embedded;
 mod group;
+mod leaderless;
 mod log;
 mod log_dirs;
 mod node;

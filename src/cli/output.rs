@@ -16,6 +16,9 @@ pub(crate) use ottla_client::printable;
 /// To the top left corner of a terminal, and nothing below it.
 pub(crate) const CLEAR: &str = "\x1b[H\x1b[2J";
 
+/// The most names that one line lists.
+const NAMED_COUNT_MAX: usize = 5;
+
 /// How a command prints its report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum OutputFormat {
@@ -161,6 +164,15 @@ pub(crate) fn joined<T: fmt::Display>(items: &[T]) -> String {
         .map(ToString::to_string)
         .collect::<Vec<_>>()
         .join(",")
+}
+
+/// The first few names, and how many more there are.
+pub(crate) fn named(names: &[String]) -> String {
+    let (shown, more) = names.split_at(names.len().min(NAMED_COUNT_MAX));
+    match more.len() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
 }
 
 /// A value that may be absent; absent prints as `-`.

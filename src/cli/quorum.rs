@@ -1,9 +1,11 @@
 //! `ottla quorum status`: who leads the metadata quorum and how far its members are.
 
 use std::io::{self, Write};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use ottla_client::Client;
+use ottla_raft::majority;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, PartitionData, ReplicaState,
@@ -12,7 +14,7 @@ use ottla_wire::messages::describe_quorum::{
 use serde::Serialize;
 
 use super::Reporting;
-use super::output::{Report, Table, optional, print};
+use super::output::{Report, Table, optional, print, printable};
 use super::topic::topic_id;
 use super::value::rfc3339;
 
@@ -22,6 +24,16 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 const LEADER: &str = "leader";
 const VOTER: &str = "voter";
 const OBSERVER: &str = "observer";
+
+/// The node that was asked knows of no leader that a majority of the voters confirms.
+#[derive(Debug, thiserror::Error)]
+#[error("the metadata quorum has no leader now: {}", .reason.as_deref().unwrap_or(USUAL_REASON))]
+pub(super) struct NoLeader {
+    /// Which voters are missing, if the former leader has answered.
+    pub(super) reason: Option<String>,
+}
+
+const USUAL_REASON: &str = "more than half of its voters must run and reach each other; `ottla cluster status` shows who does";
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
@@ -74,10 +86,11 @@ pub(super) async fn ask(client: &mut Client) -> Result<Quorum> {
     let answer = client.call_any(&request).await?;
     let quorum = answer.decode()?;
     if quorum.error_code == ErrorCode::NotLeaderOrFollower {
-        bail!(
-            "the metadata quorum has no leader now: more than half of its voters must run and reach each other; \
-             `ottla cluster status` shows who does"
-        );
+        let told = quorum.error_message.as_deref();
+        let reason = told.filter(|text| !text.is_empty() && *text != quorum.error_code.message());
+        bail!(NoLeader {
+            reason: reason.map(printable)
+        });
     }
     answer.check(quorum.error_code)?;
     let partitions = quorum.topics.first().map(|topic| &topic.partitions);
@@ -85,7 +98,11 @@ pub(super) async fn ask(client: &mut Client) -> Result<Quorum> {
         bail!("the broker says nothing of the metadata quorum");
     };
     answer.check(partition.error_code)?;
-    Ok(Quorum::of(&quorum, partition))
+    let quorum = Quorum::of(&quorum, partition);
+    if let reason @ Some(_) = quorum.lost_majority() {
+        bail!(NoLeader { reason });
+    }
+    Ok(quorum)
 }
 
 impl Quorum {
@@ -106,6 +123,18 @@ impl Quorum {
     pub(super) fn lag_max(&self) -> Option<i64> {
         let voters = self.members.iter().filter(|one| one.role != OBSERVER);
         voters.filter_map(|one| one.lag).max()
+    }
+
+    /// Says which voters are missing, if the leader has lost its majority. A node of an older release still answers as the
+    /// leader then. Its own entry gives the time on its clock.
+    fn lost_majority(&self) -> Option<String> {
+        let leader = self.members.iter().find(|one| one.role == LEADER)?;
+        let now = leader.last_fetch_ms?;
+        let since =
+            |then: i64| Duration::from_millis(now.saturating_sub(then).try_into().unwrap_or(0));
+        let voters = self.members.iter().filter(|one| one.role != OBSERVER);
+        let silent = majority::missing(voters.map(|one| (one.id, one.last_fetch_ms.map(since))))?;
+        Some(majority::describe(leader.id, &silent))
     }
 
     fn of(quorum: &DescribeQuorumResponse<'_>, partition: &PartitionData<'_>) -> Self {
@@ -220,6 +249,30 @@ mod tests {
             log_end_offset: end,
             ..ReplicaState::default()
         }
+    }
+
+    /// A node of an older release answers as the leader although two of three voters are dead.
+    #[test]
+    fn a_leader_whose_voters_have_been_silent_has_lost_its_majority() {
+        let heard_at = |times: [i64; 3]| {
+            let voters = (1..)
+                .zip(times)
+                .map(|(id, last_fetch_timestamp)| ReplicaState {
+                    last_fetch_timestamp,
+                    ..state(id, 0)
+                });
+            let partition = PartitionData {
+                leader_id: 1,
+                current_voters: voters.collect(),
+                ..PartitionData::default()
+            };
+            Quorum::of(&DescribeQuorumResponse::default(), &partition).lost_majority()
+        };
+        assert_eq!(heard_at([60_000, 59_900, -1]), None);
+        let reason = heard_at([60_000, 45_000, -1]).unwrap();
+        assert!(reason.contains("from node 2 and node 3."), "{reason}");
+        // Version 0 of the response has no times.
+        assert_eq!(heard_at([-1; 3]), None);
     }
 
     #[test]

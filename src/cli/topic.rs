@@ -16,6 +16,7 @@ use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 pub(super) use self::describe::topic_id;
+pub(super) use self::eligible::{Eligible, eligible_leaders};
 pub(super) use self::settings::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
 use super::output::{OutputFormat, Report, Table, print};
 use ottla_client::if_denied;

@@ -175,7 +175,7 @@ metrics! {
     }
     "Controller and quorum" {
         Controller: gauge [] ottla_controller_active kafka_controller_kafkacontroller_activecontrollercount
-            = "1 on the active controller, which is the leader of the metadata quorum.";
+            = "1 on the active controller, which is the leader of the metadata quorum while a majority of the voters answers it.";
         ActiveBrokers: gauge [] ottla_cluster_active_brokers kafka_controller_kafkacontroller_activebrokercount
             = "Brokers that are not fenced. Nodes other than the controller report 0.";
         FencedBrokers: gauge [] ottla_cluster_fenced_brokers kafka_controller_kafkacontroller_fencedbrokercount
@@ -195,7 +195,7 @@ metrics! {
         FeatureLevel: gauge [] ottla_feature_level
             = "The cluster's current feature level (ottla.version).";
         QuorumLeader: gauge [] ottla_quorum_leader kafka_server_raft_metrics_current_leader kafka_server_raftmetrics_current_leader
-            = "The id of the quorum's leader, or -1 if this node knows of none.";
+            = "The id of the quorum's leader, or -1 if this node knows of no leader that a majority has recently confirmed.";
         QuorumTerm: gauge [] ottla_quorum_term kafka_server_raft_metrics_current_epoch kafka_server_raftmetrics_current_epoch
             = "The quorum's latest term, which increases with each election.";
         QuorumVoters: gauge [] ottla_quorum_voters kafka_server_raft_metrics_number_of_voters kafka_server_raftmetrics_number_of_voters

@@ -6,20 +6,11 @@ use super::catalog::Metric;
 use super::page::Page;
 use crate::broker::Broker;
 use crate::config::Bracketed;
+use crate::quorum::node_id;
 
-/// Whether this node leads the quorum and hears a majority: a leader that is cut off still reports itself as leader.
+/// Whether this node leads the quorum and a majority confirms it.
 pub(super) fn is_controller(broker: &Broker) -> bool {
-    let quorum = broker.admin.quorum.metrics();
-    let is_heard = |voter: &&_| {
-        let since = quorum
-            .replicas
-            .get(*voter)
-            .and_then(|replica| replica.since_answer);
-        **voter == quorum.node
-            || since.is_some_and(|since| since < broker.config.controller.session_timeout)
-    };
-    quorum.leader == Some(quorum.node)
-        && 2 * quorum.voters.keys().filter(is_heard).count() > quorum.voters.len()
+    broker.confirmed_quorum_leader() == Some(node_id(broker.id))
 }
 
 pub(super) fn of_node(page: &mut Page, broker: &Broker) {
@@ -27,7 +18,9 @@ pub(super) fn of_node(page: &mut Page, broker: &Broker) {
     page.set(Metric::FeatureLevel, image.feature_level());
     page.set(
         Metric::QuorumLeader,
-        quorum.leader.map_or(-1, |leader| leader.0.cast_signed()),
+        broker
+            .confirmed_quorum_leader()
+            .map_or(-1, |leader| leader.0.cast_signed()),
     );
     page.set(Metric::QuorumTerm, quorum.term.0);
     page.set(Metric::QuorumVoters, quorum.voters.len());

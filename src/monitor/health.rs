@@ -5,6 +5,7 @@
 
 use std::sync::atomic::Ordering;
 
+use ottla_raft::majority;
 use ottla_raft::members::is_vote_due;
 use serde::Serialize;
 
@@ -139,6 +140,11 @@ fn check(broker: &Broker) -> Result<(), String> {
     if !own.is_some_and(|own| own.is_active() && Some(own.epoch) == broker.epoch()) {
         return Err("fenced by the controller".to_owned());
     }
+    if let Some(silent) = broker.admin.quorum.metrics().lost_majority() {
+        let reason = majority::describe(broker.id, &silent);
+        return Err(format!("no contact with the controller: {reason}"));
+    }
+    // An election is too short to count, so a node without a leader stays ready for as long as its session lasts.
     if !broker.has_controller() {
         return Err("no contact with the controller".to_owned());
     }

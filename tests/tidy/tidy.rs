@@ -54,6 +54,7 @@ const PURE: &[&str] = &[
     "src/fetcher/session.rs",
     "src/quorum/bootstrap.rs",
     "src/quorum/hello.rs",
+    "raft/src/majority.rs",
     "raft/src/members.rs",
     "storage/src/batch",
     "storage/src/producer_state",

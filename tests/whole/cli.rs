@@ -9,6 +9,7 @@ mod cluster;
 mod dev;
 mod fake;
 mod group;
+mod health;
 mod login;
 mod look;
 mod member;

@@ -1,6 +1,6 @@
 //! `DescribeQuorum`: the metadata quorum in the words of Kafka's own, offsets being log indexes.
 
-use ottla_raft::{Member, Metrics, NodeId, Replica};
+use ottla_raft::{Member, Metrics, NodeId, Replica, majority};
 use ottla_telemetry::clock;
 use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
@@ -37,6 +37,13 @@ pub(crate) async fn handle<'r>(
     }
     if metrics.leader != Some(metrics.node) {
         return refused(ErrorCode::NotLeaderOrFollower);
+    }
+    // Kafka's leader resigns when it loses its majority, and then answers with the same code.
+    if let Some(silent) = metrics.lost_majority() {
+        return DescribeQuorumResponse {
+            error_message: Some(majority::describe(metrics.node, &silent).into()),
+            ..refused(ErrorCode::NotLeaderOrFollower)
+        };
     }
     DescribeQuorumResponse {
         error_code: ErrorCode::None,

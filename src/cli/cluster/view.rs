@@ -7,17 +7,15 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
-use ottla_client::{Client, ClientError, Cluster, Metadata, Partition, Topics};
+use ottla_client::{Client, ClientError, Cluster, Metadata, Topics};
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use super::disks::{self, BadDirectory};
+use crate::leaderless::{self, Leaderless};
 use crate::output::{Report, Table, joined, optional};
-use crate::quorum::{self, Quorum};
+use crate::quorum::{self, NoLeader, Quorum};
 use crate::topic::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
-
-/// Partitions that are named in a line.
-const NAMED_COUNT_MAX: usize = 5;
 
 #[derive(Debug, Serialize)]
 pub(super) struct View {
@@ -32,9 +30,11 @@ pub(super) struct View {
     bad_directories: Vec<BadDirectory>,
     /// What `ottla cluster health` would say.
     missing: Vec<String>,
-    /// Partitions without a leader although all their brokers run.
     #[serde(skip)]
-    abandoned: Vec<String>,
+    leaderless: Vec<Leaderless>,
+    /// Which voters are missing, if a former leader of the quorum has said so.
+    #[serde(skip)]
+    lost_majority: Option<String>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
@@ -59,21 +59,24 @@ struct BrokerView {
 
 impl View {
     pub(super) async fn ask(client: &mut Client) -> Result<Self> {
-        let cluster = client.cluster().await?;
+        let mut cluster = client.cluster().await?;
         let metadata = client.metadata(Topics::All).await?;
+        let mut lost_majority = None;
         let quorum = match quorum::ask(client).await {
-            Err(error)
-                if matches!(
-                    error.downcast_ref(),
+            Ok(quorum) => Some(quorum),
+            Err(error) => {
+                match error.downcast_ref() {
                     Some(ClientError::Refused {
                         code: ErrorCode::ClusterAuthorizationFailed,
                         ..
-                    })
-                ) =>
-            {
-                return Err(error);
+                    }) => return Err(error),
+                    // A Kafka cluster with ZooKeeper has a controller but no quorum.
+                    Some(ClientError::NoCommonVersion { .. }) => {}
+                    _ => cluster.controller = None,
+                }
+                lost_majority = error.downcast().ok().and_then(|it: NoLeader| it.reason);
+                None
             }
-            quorum => quorum.ok(),
         };
         let mut counts = Counts::of(&metadata);
         counts.under_min_isr_partitions = under_min_isr(client, &metadata).await?;
@@ -85,7 +88,8 @@ impl View {
             .collect();
         let view = Self {
             bad_directories: disks::ask(client, &live).await,
-            abandoned: abandoned(&metadata, &live),
+            leaderless: leaderless::ask(client, &metadata).await?,
+            lost_majority,
             ..Self::of(cluster, quorum, counts)
         };
         Ok(Self {
@@ -116,7 +120,8 @@ impl View {
             brokers,
             bad_directories: Vec::new(),
             missing: Vec::new(),
-            abandoned: Vec::new(),
+            leaderless: Vec::new(),
+            lost_majority: None,
         }
     }
 
@@ -153,7 +158,10 @@ impl View {
                     ));
                 }
             }
-            None => missing.push("the metadata quorum has no leader".to_owned()),
+            None => missing.push(match &self.lost_majority {
+                Some(reason) => format!("the metadata quorum has no leader: {reason}"),
+                None => "the metadata quorum has no leader".to_owned(),
+            }),
         }
         let Counts {
             leaderless_partitions: leaderless,
@@ -163,13 +171,7 @@ impl View {
         if leaderless > 0 {
             missing.push(format!("partitions without a leader: {leaderless}"));
         }
-        if !self.abandoned.is_empty() {
-            missing.push(format!(
-                "{} won't get a leader while their brokers run without the data that was in sync: put that disk back, or, \
-                 if it is lost, delete the topic",
-                named(&self.abandoned)
-            ));
-        }
+        missing.extend(leaderless::advice(&self.leaderless));
         if under_replicated > 0 {
             missing.push(format!("under-replicated partitions: {under_replicated}"));
         }
@@ -229,29 +231,6 @@ impl Counts {
             leaderless_partitions: partitions().filter(|one| one.leader.is_none()).count(),
             offline_replicas: partitions().map(|one| one.offline.len()).sum(),
         }
-    }
-}
-
-/// Partitions that nobody leads although nobody who could is away.
-fn abandoned(metadata: &Metadata, live: &[i32]) -> Vec<String> {
-    let is_abandoned = |partition: &Partition| {
-        let mut replicas = partition.replicas.iter();
-        partition.leader.is_none() && replicas.all(|replica| live.contains(replica))
-    };
-    let partitions = metadata.topics.iter().flat_map(|(name, topic)| {
-        let all = topic.partitions.iter();
-        let abandoned = all.filter(|(_, partition)| is_abandoned(partition));
-        abandoned.map(move |(index, _)| format!("{name}-{index}"))
-    });
-    partitions.collect()
-}
-
-/// The first few names, and how many more there are.
-fn named(partitions: &[String]) -> String {
-    let (shown, more) = partitions.split_at(partitions.len().min(NAMED_COUNT_MAX));
-    match more.len() {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
     }
 }
 
@@ -386,20 +365,16 @@ mod tests {
         );
     }
 
-    /// Health said "healthy" while every produce was refused; and after a node was replaced it was waited for in vain, and
-    /// nothing said what for.
+    /// Health said "healthy" while every produce was refused.
     #[test]
-    fn what_takes_no_writes_and_what_waits_for_a_lost_disk_is_named() {
+    fn a_directory_that_takes_no_writes_is_named() {
         let mut view = view(false, Some(1), Counts::default());
         view.bad_directories = vec![BadDirectory {
             broker: 2,
             path: "/data".to_owned(),
             state: disks::State::Full,
         }];
-        view.abandoned = (0..7).map(|index| format!("t-{index}")).collect();
-        let missing = view.missing(None);
-        assert!(missing[0].starts_with("t-0, t-1, t-2, t-3, t-4 and 2 more won't get a leader"));
-        assert!(missing[1].starts_with("the disk of /data on broker 2 is full"));
+        assert!(view.missing(None)[0].starts_with("the disk of /data on broker 2 is full"));
     }
 
     /// Health said "healthy" when a replaced node served, and before it had its vote: who replaced the next one then lost the

@@ -9,17 +9,17 @@ use ottla_wire::messages::describe_topic_partitions::{
 
 /// Who may lead a partition besides its ISR; `None` where the broker can't say.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Eligible {
+pub(crate) struct Eligible {
     /// Out of the ISR, with everything committed.
-    pub(super) elr: Option<Vec<i32>>,
+    pub(crate) elr: Option<Vec<i32>>,
     /// Was eligible once, and may lack something.
-    pub(super) last_known_elr: Option<Vec<i32>>,
+    pub(crate) last_known_elr: Option<Vec<i32>>,
 }
 
-pub(super) type EligibleLeaders = BTreeMap<(String, i32), Eligible>;
+pub(crate) type EligibleLeaders = BTreeMap<(String, i32), Eligible>;
 
 /// Asks until the broker has no further page. A broker that does not know the question says nothing.
-pub(super) async fn eligible_leaders(
+pub(crate) async fn eligible_leaders(
     client: &mut Client,
     topics: &[String],
 ) -> Result<EligibleLeaders, ClientError> {

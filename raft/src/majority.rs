@@ -1,0 +1,69 @@
+//! Whether a leader still has its majority. Pure.
+//!
+//! A leader that is cut off goes on calling itself the leader, because only another node can tell it of a newer term. Reports of
+//! health therefore count a leader only while a majority of the voters keeps answering it.
+
+use std::time::Duration;
+
+use crate::metrics::Metrics;
+use crate::types::NodeId;
+
+/// A voter counts for this long after its last answer. It is longer than the pause of a leader that steps aside.
+const ANSWER_COUNTS_FOR: Duration = Duration::from_secs(3);
+
+/// The voters that have not answered recently, if the others are not a majority.
+///
+/// Each voter comes with the time since its last answer to the leader, which is zero for the leader itself.
+pub fn missing<Id>(voters: impl IntoIterator<Item = (Id, Option<Duration>)>) -> Option<Vec<Id>> {
+    let (heard, silent): (Vec<_>, Vec<_>) = voters
+        .into_iter()
+        .partition(|(_, since)| since.is_some_and(|since| since < ANSWER_COUNTS_FOR));
+    (heard.len() <= silent.len()).then(|| silent.into_iter().map(|(id, _)| id).collect())
+}
+
+/// Says that the quorum has no leader, because these voters do not answer the node that led it.
+pub fn describe(leader: impl std::fmt::Display, silent: &[impl ToString]) -> String {
+    let silent: Vec<_> = silent.iter().map(ToString::to_string).collect();
+    format!(
+        "node {leader} has lost its majority, because it gets no answer from node {}. Start the nodes that are down, or \
+         restore the network between them",
+        silent.join(" and node ")
+    )
+}
+
+impl Metrics {
+    /// On a node that calls itself the leader but has lost its majority, the voters that do not answer it.
+    ///
+    /// While the voters change, the leader needs a majority of both the old and the new ones.
+    pub fn lost_majority(&self) -> Option<Vec<NodeId>> {
+        if self.leader != Some(self.node) {
+            return None;
+        }
+        let since_answer = |voter: &NodeId| {
+            if *voter == self.node {
+                Some(Duration::ZERO)
+            } else {
+                self.replicas.get(voter)?.since_answer
+            }
+        };
+        let mut sets = self.voter_sets.iter();
+        sets.find_map(|set| missing(set.iter().map(|voter| (*voter, since_answer(voter)))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(seconds: &[Option<u64>]) -> Option<Vec<i32>> {
+        missing((1..).zip(seconds.iter().map(|since| since.map(Duration::from_secs))))
+    }
+
+    #[test]
+    fn more_than_half_of_the_voters_must_have_answered_recently() {
+        assert_eq!(after(&[Some(0)]), None);
+        assert_eq!(after(&[Some(0), Some(2), None]), None);
+        assert_eq!(after(&[Some(0), Some(3), None]), Some(vec![2, 3]));
+        assert_eq!(after(&[Some(0), Some(60)]), Some(vec![2]));
+    }
+}

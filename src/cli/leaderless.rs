@@ -1,0 +1,173 @@
+//! Partitions without a leader, and the brokers that their elections wait for.
+//!
+//! The advice never suggests deleting a topic. The metadata cannot show that no copy of a partition is left: a broker that is
+//! down, or a disk that is not mounted, may hold one.
+
+use std::collections::BTreeMap;
+
+use ottla_client::{Client, ClientError, Metadata, Partition};
+
+use crate::output::{joined, named};
+use crate::topic::{Eligible, eligible_leaders};
+
+/// The most lines of advice. Partitions that wait for the same brokers share a line.
+const LINE_COUNT_MAX: usize = 5;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Leaderless {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) wait: Wait,
+}
+
+/// The replicas that an election waits for.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Wait {
+    /// Their brokers are fenced.
+    pub(crate) down: Vec<i32>,
+    /// Their brokers run, but the controller has not been able to use their logs.
+    pub(crate) running: Vec<i32>,
+    /// Each of them has all committed records, so the first one that returns is elected.
+    is_one_enough: bool,
+}
+
+/// Finds the partitions of `metadata` that have no leader.
+pub(crate) async fn ask(
+    client: &mut Client,
+    metadata: &Metadata,
+) -> Result<Vec<Leaderless>, ClientError> {
+    let affected = || {
+        let topics = metadata.topics.iter();
+        topics.filter(|(_, topic)| topic.partitions.values().any(|one| one.leader.is_none()))
+    };
+    let names: Vec<_> = affected().map(|(name, _)| name.clone()).collect();
+    let mut eligible = eligible_leaders(client, &names).await?;
+    let mut found = Vec::new();
+    for (name, topic) in affected() {
+        let partitions = topic.partitions.iter();
+        for (index, partition) in partitions.filter(|(_, one)| one.leader.is_none()) {
+            let eligible = eligible.remove(&(name.clone(), *index)).unwrap_or_default();
+            found.push(Leaderless {
+                topic: name.clone(),
+                partition: *index,
+                wait: Wait::of(partition, eligible, |id| metadata.brokers.contains_key(&id)),
+            });
+        }
+    }
+    Ok(found)
+}
+
+/// Says what the partitions wait for, and what the operator can do.
+pub(crate) fn advice(partitions: &[Leaderless]) -> Vec<String> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for one in partitions {
+        let name = format!("{}-{}", one.topic, one.partition);
+        groups.entry(&one.wait).or_default().push(name);
+    }
+    let lines = groups.iter().take(LINE_COUNT_MAX).map(|(wait, names)| {
+        format!(
+            "the election for {} waits for {}, or compare the replicas and choose one with `ottla partition elect`",
+            named(names),
+            wait.explain()
+        )
+    });
+    lines.collect()
+}
+
+impl Wait {
+    fn of(partition: &Partition, eligible: Eligible, is_live: impl Fn(i32) -> bool) -> Self {
+        let mut complete = partition.isr.clone();
+        complete.extend(eligible.elr.unwrap_or_default());
+        let is_one_enough = !complete.is_empty();
+        let last_known = eligible.last_known_elr.unwrap_or_default();
+        let mut awaited = [complete, last_known]
+            .into_iter()
+            .find(|ids| !ids.is_empty())
+            .unwrap_or_else(|| partition.replicas.clone());
+        awaited.sort_unstable();
+        // Replicas that are online have been asked already, unless the controller is asking them right now.
+        let is_absent = |id: &i32| !is_live(*id) || partition.offline.contains(id);
+        if awaited.iter().any(is_absent) {
+            awaited.retain(is_absent);
+        }
+        let (running, down) = awaited.into_iter().partition(|id| is_live(*id));
+        Self {
+            down,
+            running,
+            is_one_enough,
+        }
+    }
+
+    /// The brokers, and what ends the wait without a loss.
+    pub(crate) fn explain(&self) -> String {
+        let brokers = |ids: &[i32]| match ids {
+            [one] => format!("broker {one}"),
+            _ if self.is_one_enough => format!("one of the brokers {}", joined(ids)),
+            _ => format!("brokers {}", joined(ids)),
+        };
+        let (down, running) = (brokers(&self.down), brokers(&self.running));
+        match (self.down.is_empty(), self.running.is_empty()) {
+            (false, true) => format!("{down} (down): start what is down"),
+            (true, _) => format!(
+                "{running} (running, but without a usable log so far): put the disk with the log back if it is missing"
+            ),
+            (false, false) => format!(
+                "{down} (down) {} {running} (running, but without a usable log so far): start what is down",
+                if self.is_one_enough { "or" } else { "and" }
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_wire::error_code::ErrorCode;
+
+    use super::*;
+
+    fn wait(elr: &[i32], last_known: &[i32], offline: &[i32], live: &[i32]) -> Wait {
+        let partition = Partition {
+            error: ErrorCode::LeaderNotAvailable,
+            leader: None,
+            leader_epoch: 1,
+            replicas: vec![1, 2, 3],
+            isr: Vec::new(),
+            offline: offline.to_vec(),
+        };
+        let eligible = Eligible {
+            elr: Some(elr.to_vec()),
+            last_known_elr: Some(last_known.to_vec()),
+        };
+        Wait::of(&partition, eligible, |id| live.contains(&id))
+    }
+
+    #[test]
+    fn an_election_waits_for_one_eligible_replica_or_for_all_that_stopped_uncleanly() {
+        let eligible = wait(&[3, 2], &[1], &[2, 3], &[1]).explain();
+        assert!(
+            eligible.starts_with("one of the brokers 2,3 (down)"),
+            "{eligible}"
+        );
+        let unclean = wait(&[], &[1, 2, 3], &[2, 3], &[1]).explain();
+        assert!(unclean.starts_with("brokers 2,3 (down)"), "{unclean}");
+    }
+
+    /// Health advised deleting a topic of which two whole copies existed, because its last leader came back with an empty disk.
+    #[test]
+    fn a_lost_disk_leads_to_an_election_and_not_to_a_deletion() {
+        let partitions: Vec<_> = (0..7)
+            .map(|partition| Leaderless {
+                topic: "t".to_owned(),
+                partition,
+                wait: wait(&[], &[3], &[3], &[1, 2, 3]),
+            })
+            .collect();
+        let [line] = &advice(&partitions)[..] else {
+            panic!("partitions that wait for the same broker share a line");
+        };
+        let start =
+            "the election for t-0, t-1, t-2, t-3, t-4 and 2 more waits for broker 3 (running";
+        assert!(line.starts_with(start), "{line}");
+        assert!(line.ends_with("`ottla partition elect`") && !line.contains("delete"));
+    }
+}

@@ -1,0 +1,30 @@
+//! Logs when this node leads the quorum without a majority, and when the majority is back.
+
+use std::time::Duration;
+
+use ottla_raft::{Raft, majority};
+
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// The warning is repeated after this many looks.
+const LOOK_COUNT_SAID: u32 = 20;
+
+/// Runs for as long as the node does.
+pub(super) async fn watch(raft: Raft) {
+    let mut looks = 0_u32;
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let metrics = raft.metrics();
+        let Some(silent) = metrics.lost_majority() else {
+            if std::mem::take(&mut looks) > 1 && metrics.leader == Some(metrics.node) {
+                tracing::info!("a majority of the quorum's voters answers again");
+            }
+            continue;
+        };
+        // The first look is not reported: a process that was suspended has not had the time to hear anybody yet.
+        if looks % LOOK_COUNT_SAID == 1 {
+            let reason = majority::describe(metrics.node, &silent);
+            tracing::warn!("the quorum has no leader: {reason}");
+        }
+        looks = looks.saturating_add(1);
+    }
+}

@@ -1,0 +1,61 @@
+//! The command line, `/readyz` and the metrics agree about a cluster that is in trouble.
+
+use rustix::process::Signal;
+
+use crate::lab::http::{http_address, shows};
+use crate::lab::run::{run_against, signal};
+use crate::lab::{IDS, Lab, assert_says, until_answer};
+
+/// The leader of the quorum outlived both other nodes. It still answered as the leader, so `cluster health` said "healthy".
+#[test]
+fn a_leader_that_has_lost_its_majority_says_so_everywhere() {
+    let mut lab = Lab::start_three();
+    lab.run("cluster health --wait --brokers 3", "");
+    let leader = lab.json("quorum status")["leader"].as_i64().unwrap();
+    let leader = i32::try_from(leader).unwrap();
+    let http = http_address(lab.node(leader), "http://");
+    shows(
+        &http,
+        "/metrics",
+        &[&format!("\nottla_quorum_leader {leader}\n")],
+    );
+
+    // Both stop before either is killed. Otherwise the survivors would fence the first one.
+    let others: Vec<_> = IDS.into_iter().filter(|id| *id != leader).collect();
+    for id in &others {
+        signal(lab.node(*id).id(), Signal::STOP);
+    }
+    for id in &others {
+        lab.take(*id).kill().unwrap();
+    }
+    let missing = format!("no answer from node {} and node {}", others[0], others[1]);
+    let survivor = lab.address(leader).to_string();
+    let ask = |line| run_against(&survivor, line, "");
+    let health = || {
+        let done = ask("cluster health");
+        (done.code(), done.stdout())
+    };
+    until_answer(health, |(code, said)| {
+        *code == 10 && said.contains(&missing)
+    });
+    ask("quorum status").assert_failed(&["has no leader", &missing]);
+    let status = lab.json("cluster status");
+    assert!(
+        status["controller"].is_null() && status["quorum"].is_null(),
+        "{status}"
+    );
+    shows(&http, "/readyz", &["503", &missing]);
+    let gauges = [
+        "\nottla_quorum_leader -1\n",
+        "\nottla_controller_active 0\n",
+    ];
+    shows(&http, "/metrics", &gauges);
+    assert_says(
+        lab.node(leader),
+        &["WARN", "the quorum has no leader", &missing],
+    );
+
+    lab.start_all();
+    lab.run("cluster health --wait --brokers 3", "");
+    shows(&http, "/readyz", &["200 OK"]);
+}
