@@ -53,6 +53,11 @@ def left_out(reason: str) -> NoReturn:
     sys.exit(LEFT_OUT)
 
 
+def has_shared(name: str, variable: str) -> bool:
+    """Whether a proof can call `shared` without being left out."""
+    return bool(os.environ.get(variable)) or (SHARED / name).exists()
+
+
 def shared(name: str, variable: str) -> Path:
     """The directory that `variable` names, or else ../shared/NAME. If the latter does not exist, the proof is left out."""
     if given := os.environ.get(variable):
