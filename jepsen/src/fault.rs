@@ -10,6 +10,7 @@ mod admin;
 mod audit;
 pub(crate) mod client;
 mod cluster;
+mod damage;
 pub mod guard;
 mod keyed;
 mod leaders;

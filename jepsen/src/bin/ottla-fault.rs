@@ -102,7 +102,7 @@ struct RunArguments {
     /// Operations a second, all clients together
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
-    /// What may happen in random: kill, pause, cut, loss, delay, calls, power, disk, clock, maintenance, move, upgrade [default: all]
+    /// What may happen in random: kill, pause, cut, loss, delay, calls, power, disk, clock, maintenance, move, upgrade, damage [default: all]
     #[arg(long, value_delimiter = ',')]
     faults: Option<Vec<Fault>>,
     /// Repeats the choices of a run, not what comes of them [default: a new one, which is printed]

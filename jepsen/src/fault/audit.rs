@@ -157,7 +157,12 @@ impl Audit {
                 .brokers()
                 .find(node)
                 .map(|one| one.epoch);
-            if metadata.is_some() && metadata == self.cluster.borrow().epoch_of(node.get()) {
+            // A damaged replica stays eligible until it has found the damage and has told the controller.
+            let is_intact = self.cluster.borrow().damaged != Some(node.get());
+            if is_intact
+                && metadata.is_some()
+                && metadata == self.cluster.borrow().epoch_of(node.get())
+            {
                 self.check_log_ends(node, &mut connection).await?;
             }
             self.check_epochs(node, &mut connection).await?;

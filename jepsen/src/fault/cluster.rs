@@ -19,10 +19,12 @@ use anyhow::{Context as _, Result, ensure};
 use ottla::metadata::BrokerEpoch;
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::damage;
 use super::guard::{Guard, Made};
 use super::network::{Network, NetworkKind};
 use super::node_log::NodeLog;
 use super::plan::{Build, Disk};
+use crate::rng::Rng;
 use crate::{lossy, relay};
 
 /// What the nodes log: leaders' requests to the controller are aimed at.
@@ -65,6 +67,8 @@ pub(super) struct Cluster {
     pub(super) is_grown: bool,
     /// The node that is being decommissioned.
     pub(super) leaving: Option<i32>,
+    /// The node whose files were damaged, until a scrub has found them repaired.
+    pub(super) damaged: Option<i32>,
     network: Network,
     guard: Guard,
 }
@@ -113,6 +117,7 @@ impl Cluster {
             crashed: BTreeSet::new(),
             is_grown: false,
             leaving: None,
+            damaged: None,
             network,
             guard,
         };
@@ -306,6 +311,28 @@ impl Cluster {
         remove_dir(&data_dir(&self.options.dir, id))
     }
 
+    /// Damages some files of a node that is down, and returns what was done. A lossy disk adopts the damage at the next start.
+    pub(super) fn damage(&mut self, id: i32, rng: &mut Rng) -> Result<Vec<String>> {
+        ensure!(self.has_ended(id)?, "node {id} still runs");
+        self.read_log(id)?;
+        self.damaged = Some(id);
+        Ok(damage::damage(&node_data(&self.options.dir, id), rng)?)
+    }
+
+    /// Copies the data of a node that is down.
+    pub(super) fn back_up(&self, id: i32) -> Result<()> {
+        let backup = backup_dir(&self.options.dir, id);
+        remove_dir(&backup)?;
+        Ok(damage::copy(&data_dir(&self.options.dir, id), &backup)?)
+    }
+
+    /// Replaces the data of a node that is down with its last copy.
+    pub(super) fn restore(&mut self, id: i32) -> Result<()> {
+        self.wipe(id)?;
+        let dir = &self.options.dir;
+        Ok(fs::rename(backup_dir(dir, id), data_dir(dir, id))?)
+    }
+
     /// Gives a node's disk a fault; none: it works again.
     pub(super) fn torment_disk(&mut self, id: i32, how: Option<Disk>) -> Result<()> {
         ensure!(self.options.lossy.is_some(), "this disk can't be tormented");
@@ -476,7 +503,10 @@ impl Cluster {
 
     fn read_log(&mut self, id: i32) -> Result<()> {
         let node = self.nodes.get_mut(&id).context("no such node")?;
-        let bugs = node.log.read().context("read a node's log")?;
+        let bugs = node
+            .log
+            .read(self.damaged.is_some())
+            .context("read a node's log")?;
         self.findings
             .extend(bugs.iter().map(|line| format!("node {id} wrote: {line}")));
         Ok(())
@@ -489,6 +519,7 @@ impl Cluster {
         }
         for &id in self.nodes.keys() {
             remove_dir(&data_dir(&self.options.dir, id))?;
+            remove_dir(&backup_dir(&self.options.dir, id))?;
             // Only nodes whose clocks may jump have one.
             let _ = fs::remove_file(clock_file(&self.options.dir, id));
         }
@@ -527,6 +558,11 @@ fn clock_file(dir: &Path, id: i32) -> PathBuf {
 /// What a node's disk holds.
 fn data_dir(dir: &Path, id: i32) -> PathBuf {
     dir.join(format!("node-{id}"))
+}
+
+/// The older copy of a node's disk.
+fn backup_dir(dir: &Path, id: i32) -> PathBuf {
+    dir.join(format!("node-{id}.backup"))
 }
 
 /// What a node's lossy disk has synced.

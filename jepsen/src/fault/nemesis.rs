@@ -3,6 +3,7 @@
 //! What is waited for (a request under way, a line of a log) has a limit. Every kill hits work under way: if its node gets
 //! none, as when no partition of it has a leader, the scenario ends there.
 
+mod disks;
 mod operator;
 
 use std::cell::RefCell;
@@ -142,6 +143,14 @@ impl Nemesis {
                 this.shared.meet(met::NEW_DISK);
                 this.cluster.borrow_mut().wipe(id)
             })?,
+            Step::Damage(who) => self.damage(*who)?,
+            Step::BackUp(who) => self.each(*who, "back-up", |this, id| {
+                this.cluster.borrow().back_up(id)
+            })?,
+            Step::Restore(who) => self.each(*who, "restore", |this, id| {
+                this.shared.meet(met::OLDER_DIRECTORY);
+                this.cluster.borrow_mut().restore(id)
+            })?,
             Step::Start(who) => self.each(*who, "start", |this, id| {
                 this.cluster.borrow_mut().start_node(id)
             })?,
@@ -218,6 +227,7 @@ impl Nemesis {
             Step::Mend => {
                 self.record("mend", Datum::Nil);
                 self.cluster.borrow_mut().mend()?;
+                self.finish_repairs().await?;
                 self.finish_upgrade().await?;
                 self.shrink().await?;
                 self.move_back().await;

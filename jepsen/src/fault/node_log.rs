@@ -24,17 +24,19 @@ const EVENTS: [(&str, &str); 10] = [
     (lossy::NO_SPACE, met::NO_SPACE),
 ];
 /// What no line of a healthy node holds.
-const BUGS: [&str; 9] = [
+const BUGS: [&str; 6] = [
     "panicked at",
-    // Disks lose what was not synced, and damage nothing.
-    "was on stable storage",
-    "is damaged",
-    "how far logs were cleaned is not known",
     "the log is offline",
     "UNKNOWN_SERVER_ERROR",
     "metadata differ from the controller's",
     "a decision does not apply",
     "an entry of the metadata log was rejected",
+];
+/// What a line may hold only after files were damaged on purpose. The loss of unsynced writes is no damage.
+const DAMAGE: [&str; 3] = [
+    "was on stable storage",
+    "is damaged",
+    "how far logs were cleaned is not known",
 ];
 
 /// The log of one node, over all its restarts.
@@ -66,7 +68,7 @@ impl NodeLog {
     }
 
     /// Reads the new lines; returns those that tell of a bug.
-    pub(super) fn read(&mut self) -> io::Result<Vec<String>> {
+    pub(super) fn read(&mut self, expects_damage: bool) -> io::Result<Vec<String>> {
         self.file.read_to_end(&mut self.partial)?;
         let last = self.partial.iter().rposition(|byte| *byte == b'\n');
         let whole: Vec<_> = self.partial.drain(..last.map_or(0, |at| at + 1)).collect();
@@ -76,7 +78,8 @@ impl NodeLog {
                 *self.met.entry(event).or_default() += 1;
             }
             self.epoch = epoch_in(line).or(self.epoch);
-            if BUGS.iter().any(|bug| line.contains(bug)) {
+            let holds_any = |texts: &[&str]| texts.iter().any(|text| line.contains(text));
+            if holds_any(&BUGS) || !expects_damage && holds_any(&DAMAGE) {
                 bugs.push(line.to_owned());
             }
         }
@@ -104,10 +107,13 @@ mod tests {
                      thread 'x' panicked at src/a.rs:1\n\
                      INFO ottla::broker: registered with the controller epoch=1";
         node.write_all(lines.as_bytes()).unwrap();
-        assert_eq!(log.read().unwrap(), ["thread 'x' panicked at src/a.rs:1"]);
+        assert_eq!(
+            log.read(false).unwrap(),
+            ["thread 'x' panicked at src/a.rs:1"]
+        );
         assert_eq!(log.epoch, None);
         node.write_all(b"7\n").unwrap();
-        assert!(log.read().unwrap().is_empty());
+        assert!(log.read(false).unwrap().is_empty());
         assert_eq!(log.epoch, BrokerEpoch::from_wire(17));
         assert_eq!(log.met, [(met::TRUNCATION, 1)].into());
     }

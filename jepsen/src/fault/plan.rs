@@ -41,11 +41,13 @@ pub enum Fault {
     Move,
     /// Nodes run an older release for a while.
     Upgrade,
+    /// A disk returns something other than what was written, or a node returns from a backup.
+    Damage,
 }
 
 impl Fault {
     /// All kinds.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Kill,
         Self::Pause,
         Self::Cut,
@@ -58,6 +60,7 @@ impl Fault {
         Self::Maintenance,
         Self::Move,
         Self::Upgrade,
+        Self::Damage,
     ];
 
     /// Whether nodes must be run by `ottla-fault lossy-node`, which has the lossy disk and the relay.
@@ -81,6 +84,7 @@ impl fmt::Display for Fault {
             Self::Maintenance => "maintenance",
             Self::Move => "move",
             Self::Upgrade => "upgrade",
+            Self::Damage => "damage",
         })
     }
 }
@@ -179,6 +183,12 @@ pub(super) enum Step {
     Stop(Who),
     /// Removes the data of nodes that are down.
     Wipe(Who),
+    /// Damages some files of a node that is down. `Mend` waits until the node has repaired them.
+    Damage(Who),
+    /// Copies the data of nodes that are down.
+    BackUp(Who),
+    /// Replaces the data of nodes that are down with that copy.
+    Restore(Who),
     Start(Who),
     Pause(Who),
     Resume(Who),

@@ -39,6 +39,12 @@ pub mod met {
     pub const POWER_CUT: &str = "power cuts";
     /// A node came back without its data.
     pub const NEW_DISK: &str = "new disks";
+    /// A file got a flipped bit or a zeroed sector, or was shortened or removed.
+    pub const DAMAGED_FILE: &str = "damaged files";
+    /// A scrub found all logs of a node intact after its files had been damaged.
+    pub const CLEAN_SCRUB: &str = "clean scrubs after damage";
+    /// A node came back with an older copy of its data.
+    pub const OLDER_DIRECTORY: &str = "older directories";
     /// Partitions were told to move.
     pub const MOVE: &str = "moves";
     /// A wall clock was set wrong.
@@ -356,6 +362,22 @@ pub const ALL: &[Scenario] = &[
         faults: &[Fault::Maintenance, Fault::Kill],
         must_meet: &[met::NEW_DISK],
         draw: replaced_node,
+        ..DEFAULT
+    },
+    Scenario {
+        name: "damaged-files",
+        about: "a node comes back with flipped bits, zeroed sectors, and shortened or lost files",
+        faults: &[Fault::Damage, Fault::Kill],
+        must_meet: &[met::DAMAGED_FILE, met::CLEAN_SCRUB],
+        draw: damaged_files,
+        ..DEFAULT
+    },
+    Scenario {
+        name: "older-directory",
+        about: "a node comes back with an older copy of its data, as after a restored snapshot",
+        faults: &[Fault::Damage, Fault::Kill],
+        must_meet: &[met::OLDER_DIRECTORY],
+        draw: older_directory,
         ..DEFAULT
     },
     Scenario {
@@ -839,6 +861,36 @@ fn replaced_node(draft: &mut Draft<'_>) {
     draft.step(Step::AwaitWhole);
     draft.step(Step::Order([role, Role::Any]));
     draft.step(Step::Kill(A)).step(Step::Wipe(A)).wait(0, 3000);
+    draft.step(Step::Start(A)).step(Step::AwaitWhole);
+}
+
+fn damaged_files(draft: &mut Draft<'_>) {
+    let role = important(draft);
+    draft.step(Step::AwaitWhole);
+    draft.step(Step::Order([role, Role::Any]));
+    // After a clean stop a node trusts its files. After a kill it has to tell damage from a torn tail.
+    let ending = if draft.rng.chance(50) {
+        Step::Stop(A)
+    } else {
+        Step::Kill(A)
+    };
+    draft.step(ending).step(Step::Damage(A)).wait(0, 1000);
+    draft.step(Step::Start(A)).step(Step::AwaitWhole);
+    // As a leader the node serves clients from files that nobody may have checked yet.
+    draft.step(Step::SpreadLeaders).wait(200, 1500);
+    draft.step(Step::Mend).step(Step::AwaitWhole);
+}
+
+fn older_directory(draft: &mut Draft<'_>) {
+    let role = important(draft);
+    draft.step(Step::AwaitWhole);
+    draft.step(Step::Order([role, Role::Any]));
+    // The copy has the marker of a clean stop, which claims that nothing is missing.
+    draft.step(Step::Stop(A)).step(Step::BackUp(A));
+    draft.step(Step::Start(A)).step(Step::AwaitWhole);
+    draft.step(Step::SpreadLeaders).wait(200, 1500);
+    draft.step(Step::AwaitWhole).step(Step::Kill(A));
+    draft.step(Step::Restore(A)).wait(0, 1000);
     draft.step(Step::Start(A)).step(Step::AwaitWhole);
 }
 

@@ -1,0 +1,94 @@
+//! The steps that damage a node's files, and the scrub that shows that the node has repaired them.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use ottla::clock;
+use ottla::wire::messages::describe_logs::DescribeLogsRequest;
+use ottla::wire::messages::repair_logs::RepairLogsRequest;
+use tokio::time::sleep;
+
+use super::{LOOK_EVERY, Nemesis, look_after, numbers};
+use crate::fault::outcome::Trouble;
+use crate::fault::plan::Who;
+use crate::fault::run::{not_whole, patience};
+use crate::fault::scenario::met;
+use crate::fault::topic::{ANSWER_WITHIN, accepted};
+use crate::history::Datum;
+
+impl Nemesis {
+    pub(super) fn damage(&mut self, who: Who) -> Result<()> {
+        let ids = self.nodes(who);
+        self.record("damage", numbers(&ids));
+        for id in ids {
+            let damaged = self.cluster.borrow_mut().damage(id, &mut self.rng);
+            for what in damaged.with_context(|| format!("damage node {id}"))? {
+                self.shared.meet(met::DAMAGED_FILE);
+                self.record("damaged-file", Datum::Text(what));
+            }
+        }
+        Ok(())
+    }
+
+    /// Scrubs the damaged node until it finds nothing. Damage that nobody has read yet could otherwise combine with the next fault
+    /// to destroy every copy of a record.
+    pub(super) async fn finish_repairs(&self) -> Result<()> {
+        let Some(id) = self.cluster.borrow().damaged else {
+            return Ok(());
+        };
+        self.record("scrub", numbers(&[id]));
+        let until = clock::uptime() + patience(&self.shared);
+        loop {
+            let left = until.saturating_sub(clock::uptime());
+            let whole = self.shared.become_whole(self.replication, left).await;
+            if whole.is_none() {
+                self.shared.problem(not_whole());
+                break;
+            }
+            let outcome = self.scrub(id, until).await;
+            if matches!(outcome, Ok(true)) {
+                self.shared.meet(met::CLEAN_SCRUB);
+                break;
+            }
+            if clock::uptime() > until {
+                let why = outcome.map_or_else(
+                    |trouble| trouble.to_string(),
+                    |_| "no scrub finds all its logs intact".to_owned(),
+                );
+                self.shared
+                    .problem(format!("node {id} does not repair its files: {why}"));
+                break;
+            }
+        }
+        // The log lines about this damage have to be read while they are still expected.
+        look_after(&self.shared, &self.cluster)?;
+        self.cluster.borrow_mut().damaged = None;
+        Ok(())
+    }
+
+    /// Runs one scrub. Returns whether it has read every log of the node in time and has found them all intact.
+    async fn scrub(&self, id: i32, until: Duration) -> Result<bool, Trouble> {
+        let start = RepairLogsRequest {
+            topics: None,
+            ..RepairLogsRequest::default()
+        };
+        let answer = self.shared.ask(id, &start, ANSWER_WITHIN).await?;
+        accepted(Some(answer.decode().map_err(Trouble::Call)?.error_code))?;
+        let troubled = DescribeLogsRequest {
+            topics: None,
+            open: false,
+        };
+        while clock::uptime() <= until {
+            sleep(LOOK_EVERY).await;
+            let answer = self.shared.ask(id, &troubled, ANSWER_WITHIN).await?;
+            let response = answer.decode().map_err(Trouble::Call)?;
+            accepted(Some(response.error_code))?;
+            let pass = &response.requested_scrub;
+            if !pass.is_running {
+                let is_complete = pass.finished_ms >= 0 && pass.logs_unread == 0;
+                return Ok(is_complete && pass.logs_damaged == 0 && response.topics.is_empty());
+            }
+        }
+        Ok(false)
+    }
+}
