@@ -3,7 +3,7 @@
 //! Pure, for simulated nodes and for real ones. A wrong decision loses records only if the right nodes fail right after it;
 //! here it is found when it is made.
 
-use ottla::metadata::record::Entry;
+use ottla::metadata::record::{Entry, Record};
 use ottla::metadata::{
     BrokerEpoch, BrokerId, BrokerImage, MetadataDelta, MetadataImage, PartitionImage,
     RecoveryState, TopicId,
@@ -22,7 +22,9 @@ pub(crate) fn check(
         both.is_some_and(|(old, new)| old.epoch == new.epoch && old.directories == new.directories)
     };
     let mut image = before.clone();
-    for record in &entry.records {
+    for (at, record) in entry.records.iter().enumerate() {
+        let is_election = |record: &Record| matches!(record, Record::UncleanElection { .. });
+        let is_chosen = entry.records.get(at + 1).is_some_and(is_election);
         let single = Entry {
             decided_on: image.version().0,
             records: vec![record.clone()],
@@ -30,9 +32,12 @@ pub(crate) fn check(
         let next = image.apply(&single).image;
         let delta = MetadataDelta::between(&image, &next);
         for ((topic, index), change) in &delta.partitions {
-            let Some(old) = &change.old else { continue };
+            let Some(old) = change.old.as_ref().filter(|_| !is_election(record)) else {
+                continue;
+            };
             let new = &change.new;
-            check_epochs(old, new)
+            check_epochs(old, new, is_chosen)
+                .and_then(|()| check_damaged(new))
                 .and_then(|()| check_replicas(old, new, |id| is_active(&image, id)))
                 .and_then(|()| check_elr(old, new, minimum(&image, *topic), keeps_its_data))
                 .map_err(|what| {
@@ -62,9 +67,24 @@ fn minimum(image: &MetadataImage, topic: TopicId) -> usize {
     set.unwrap_or(1)
 }
 
-/// M2.
-fn check_epochs(old: &PartitionImage, new: &PartitionImage) -> Result<(), &'static str> {
-    let must_rise = new.leader != old.leader
+/// While another replica leads, a damaged one is neither in the ISR nor in the ELR.
+fn check_damaged(new: &PartitionImage) -> Result<(), &'static str> {
+    let mut members = new.isr.iter().chain(&new.elr);
+    let is_led_by_another = |id: &BrokerId| new.leader.is_some_and(|leader| leader != *id);
+    if members.any(|id| new.is_damaged(*id) && is_led_by_another(id)) {
+        return Err("a damaged replica stays eligible although another one leads");
+    }
+    Ok(())
+}
+
+/// M2. `is_chosen` marks an unclean election, in which an operator may elect the current leader again.
+fn check_epochs(
+    old: &PartitionImage,
+    new: &PartitionImage,
+    is_chosen: bool,
+) -> Result<(), &'static str> {
+    let must_rise = is_chosen
+        || new.leader != old.leader
         || old.replicas.iter().any(|id| !new.has_replica(*id))
         || old.adding_replicas.iter().any(|id| new.is_settled(*id));
     if new.partition_epoch <= old.partition_epoch {
@@ -107,6 +127,7 @@ fn check_elr(
         !new.isr.contains(id)
             && !new.elr.contains(id)
             && new.directory_of(*id) == old.directory_of(*id)
+            && !new.is_damaged(*id)
             && keeps_its_data(*id)
     };
     let is_clean = new.recovery_state == RecoveryState::Recovered;
@@ -207,7 +228,8 @@ mod tests {
     #[test]
     fn the_leader_epoch_rises_with_the_leader_and_not_with_the_isr() {
         let old = partition(&[1, 2], &[1, 2], (0, 0));
-        let is_right = |isr, epochs| check_epochs(&old, &partition(&[1, 2], isr, epochs)).is_ok();
+        let is_right =
+            |isr, epochs| check_epochs(&old, &partition(&[1, 2], isr, epochs), false).is_ok();
         assert!(is_right(&[1], (0, 1)) && is_right(&[2], (1, 1)));
         assert!(!is_right(&[1], (1, 1)) && !is_right(&[2], (0, 1)) && !is_right(&[1], (0, 0)));
     }

@@ -32,6 +32,7 @@ mod network;
 mod node;
 mod plan;
 mod quorum;
+mod recovery;
 mod rules;
 mod run;
 mod shrink;

@@ -4,8 +4,8 @@
 use ottla_config::subscription::SubscriptionError;
 use ottla_controller::command::{
     AllocateError, AlterConfigsError, AlterPartitionError, AssignReplicaError, ChangeBrokerError,
-    CreatePartitionsError, CreateTopicError, DeleteTopicError, ElectionError, ReassignError,
-    RegisterError,
+    CreatePartitionsError, CreateTopicError, DeleteTopicError, ElectReplicaError, ElectionError,
+    ReassignError, RegisterError,
 };
 use ottla_wire::error_code::ErrorCode;
 
@@ -64,8 +64,21 @@ impl ToErrorCode for ElectionError {
             Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
             Self::NotNeeded => ErrorCode::ElectionNotNeeded,
             Self::PreferredNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
-            Self::NobodyAvailable => ErrorCode::EligibleLeadersNotAvailable,
+            Self::NobodyAvailable | Self::NotAnswered => ErrorCode::EligibleLeadersNotAvailable,
             Self::TooLarge(_) => ErrorCode::PolicyViolation,
+        }
+    }
+}
+
+impl ToErrorCode for ElectReplicaError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Level(_) => ErrorCode::UnsupportedVersion,
+            Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+            Self::NotReplica(_) => ErrorCode::InvalidReplicaAssignment,
+            Self::NotAvailable(_) => ErrorCode::EligibleLeadersNotAvailable,
+            Self::OtherEpoch { .. } => ErrorCode::FencedLeaderEpoch,
+            Self::NoEpochLeft => ErrorCode::InvalidRequest,
         }
     }
 }

@@ -245,6 +245,7 @@ pub fn is_for_controller(api: ApiKey) -> bool {
             | ApiKey::DeleteTopics
             | ApiKey::CreatePartitions
             | ApiKey::ElectLeaders
+            | ApiKey::ElectReplica
             | ApiKey::AlterPartitionReassignments
             | ApiKey::ListPartitionReassignments
             | ApiKey::AlterConfigs
@@ -267,6 +268,7 @@ fn is_answered_here(cx: &Context, body: &Body) -> bool {
         }
         ApiKey::UpdateFeatures => handler::update_features::is_refused_here(cx, body),
         // A controller of an older release could not say why it can't be.
+        ApiKey::ElectReplica => handler::elect_replica::is_level_too_low(cx),
         ApiKey::CreateAcls
         | ApiKey::DeleteAcls
         | ApiKey::AlterClientQuotas
@@ -360,6 +362,7 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             )
         }
         ApiKey::ElectLeaders => handle!(cx, body, elect_leaders::ElectLeadersRequest),
+        ApiKey::ElectReplica => handle!(cx, body, elect_replica::ElectReplicaRequest),
         ApiKey::AlterPartitionReassignments => {
             handle!(
                 cx,

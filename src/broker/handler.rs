@@ -35,6 +35,7 @@ pub(crate) mod describe_topic_partitions;
 pub(crate) mod describe_transactions;
 pub(crate) mod describe_user_scram_credentials;
 pub(crate) mod elect_leaders;
+pub(crate) mod elect_replica;
 pub(crate) mod end_txn;
 pub mod fetch;
 pub(crate) mod find_coordinator;

@@ -37,6 +37,7 @@ mod recently_live;
 pub mod relay;
 mod timer;
 pub mod transactions;
+pub mod unclean_recovery;
 pub mod vouch;
 mod wait;
 mod workers;

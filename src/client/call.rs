@@ -60,6 +60,7 @@ use ottla_wire::messages::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
 use ottla_wire::messages::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
+use ottla_wire::messages::elect_replica::{ElectReplicaRequest, ElectReplicaResponse};
 use ottla_wire::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 use ottla_wire::messages::fetch::{FetchRequest, FetchResponse};
 use ottla_wire::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -182,6 +183,7 @@ calls! {
     AlterPartitionReassignments AlterPartitionReassignmentsRequest<'_> => AlterPartitionReassignmentsResponse<'a>;
     ListPartitionReassignments ListPartitionReassignmentsRequest<'_> => ListPartitionReassignmentsResponse<'a>;
     ElectLeaders ElectLeadersRequest<'_> => ElectLeadersResponse<'a>;
+    ElectReplica ElectReplicaRequest<'_> => ElectReplicaResponse<'a>;
     AlterReplicaLogDirs AlterReplicaLogDirsRequest<'_> => AlterReplicaLogDirsResponse<'a>;
     DescribeLogDirs DescribeLogDirsRequest<'_> => DescribeLogDirsResponse<'a>;
     DescribeQuorum DescribeQuorumRequest<'_> => DescribeQuorumResponse<'a>;

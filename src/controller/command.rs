@@ -7,6 +7,7 @@ mod directories;
 mod elections;
 mod features;
 mod reassignments;
+mod recovery;
 mod replication;
 mod security;
 
@@ -20,7 +21,7 @@ use ottla_metadata::acl::{Acl, AclFilter};
 use ottla_metadata::image::FeatureRange;
 use ottla_metadata::record::EndpointRecord;
 use ottla_metadata::{BrokerEpoch, BrokerId, Incarnation, Overrides, TopicId};
-use ottla_storage::ids::DirectoryId;
+use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 
 pub use directories::{
     AssignReplicaError, AssignReplicas, AssignedReplica, AssignedReplicas, ByDirectory,
@@ -28,6 +29,7 @@ pub use directories::{
 pub use elections::{ElectLeaders, ElectionError, ElectionKind, TopicElections};
 pub use features::{FeatureChange, FeatureError, FeatureErrorKind, FeatureUpdate, UpdateFeatures};
 pub use reassignments::{AlterReassignments, LogSizes, ReassignError, Reassignment};
+pub use recovery::{ElectReplica, ElectReplicaError, LogReport, PartitionLogs, RecoverPartitions};
 pub use replication::{
     AlterPartition, AlterPartitionError, AlterPartitionOne, AlteredPartition, AlteredPartitions,
     Heartbeat, HeartbeatAnswer,
@@ -57,6 +59,10 @@ pub enum Command {
     Heartbeat(Heartbeat),
     /// Elect leaders.
     ElectLeaders(ElectLeaders),
+    /// Elect the replicas with the most complete logs for partitions that have no eligible replica.
+    RecoverPartitions(RecoverPartitions),
+    /// Elect the replica that an operator names.
+    ElectReplica(ElectReplica),
     /// Move partitions to other brokers.
     AlterReassignments(AlterReassignments),
     /// Raise or lower the levels of features.
@@ -90,11 +96,13 @@ impl Command {
             | Self::AlterPartition(_)
             | Self::AssignReplicas(_)
             | Self::Heartbeat(_)
+            | Self::RecoverPartitions(_)
             | Self::AllocateProducerIds { .. } => true,
             Self::CreateTopics(_)
             | Self::DeleteTopics(_)
             | Self::CreatePartitions(_)
             | Self::ElectLeaders(_)
+            | Self::ElectReplica(_)
             | Self::AlterReassignments(_)
             | Self::Balance(_)
             | Self::UpdateFeatures(_)
@@ -130,6 +138,10 @@ pub enum Outcome {
     Heartbeat(Result<HeartbeatAnswer, ChangeBrokerError>),
     /// Of [`Command::ElectLeaders`].
     ElectLeaders(Vec<TopicElections>),
+    /// Of [`Command::RecoverPartitions`]. The image shows which partitions got a leader.
+    RecoverPartitions,
+    /// Of [`Command::ElectReplica`]: the new leader epoch.
+    ElectReplica(Result<LeaderEpoch, ElectReplicaError>),
     /// Of [`Command::AlterReassignments`].
     AlterReassignments(Vec<Result<(), ReassignError>>),
     /// Of [`Command::UpdateFeatures`].

@@ -16,6 +16,7 @@ mod partitions;
 mod placement;
 mod producer_ids;
 mod reassignments;
+pub(crate) mod recovery;
 mod security;
 mod spread;
 mod topics;
@@ -154,6 +155,12 @@ pub fn decide(
         }
         Command::ElectLeaders(command) => {
             elections::elect(settings, image, command).map(Outcome::ElectLeaders)
+        }
+        Command::RecoverPartitions(command) => {
+            recovery::recover(settings, image, command).map(|()| Outcome::RecoverPartitions)
+        }
+        Command::ElectReplica(command) => {
+            recovery::elect_replica(settings, image, command).map(Outcome::ElectReplica)
         }
         Command::AlterReassignments(command) => {
             reassignments::alter(settings, image, command).map(Outcome::AlterReassignments)

@@ -2,15 +2,16 @@
 
 use ottla_metadata::acl::{Acl, AclFilter};
 use ottla_metadata::{BrokerEpoch, BrokerId};
+use ottla_storage::ids::LeaderEpoch;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::command::{
     AllocateError, AlterConfigs, AlterConfigsError, AlterCredentials, AlterPartition, AlterQuotas,
     AlterReassignments, AlteredPartitions, AssignReplicas, AssignedReplicas, ChangeBroker,
     ChangeBrokerError, CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics,
-    CreatedTopic, DeleteTopicError, DeleteTopics, DeletedTopic, ElectLeaders, FeatureError,
-    Heartbeat, HeartbeatAnswer, ProducerIdBlock, ReassignError, RegisterBroker, RegisterError,
-    SecurityError, TopicElections, UpdateFeatures,
+    CreatedTopic, DeleteTopicError, DeleteTopics, DeletedTopic, ElectLeaders, ElectReplica,
+    ElectReplicaError, FeatureError, Heartbeat, HeartbeatAnswer, ProducerIdBlock, ReassignError,
+    RegisterBroker, RegisterError, SecurityError, TopicElections, UpdateFeatures,
 };
 use crate::{Command, Outcome};
 
@@ -182,6 +183,10 @@ typed! {
 typed! {
     /// Elects leaders.
     elect_leaders, ElectLeaders(ElectLeaders) -> Vec<TopicElections>
+}
+typed! {
+    /// Elects the replica that an operator names.
+    elect_replica, ElectReplica(ElectReplica) -> Result<LeaderEpoch, ElectReplicaError>
 }
 typed! {
     /// Moves partitions to other brokers.

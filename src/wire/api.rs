@@ -150,6 +150,7 @@ apis! {
         DescribeLogs 31000 0..=0 flexible 0,
         ReadLogRange 31001 0..=0 flexible 0,
         RepairLogs 31002 0..=0 flexible 0,
+        ElectReplica 31003 0..=0 flexible 0,
     }
 }
 

@@ -32,6 +32,7 @@ const PURE: &[&str] = &[
     "src/metadata/snapshot.rs",
     "src/controller/command",
     "src/controller/decide",
+    "src/controller/inquiry",
     "src/controller/sessions",
     "src/broker/lifecycle.rs",
     "src/broker/client_metrics/",

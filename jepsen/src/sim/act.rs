@@ -147,6 +147,7 @@ impl World<'_> {
             kind: ElectionKind::Unclean,
             partitions: None,
         }));
+        self.inquire_for_operator();
     }
 
     /// A client's command to whoever is the controller.

@@ -14,8 +14,8 @@
 //!
 //! - Per partition there is one committed history: what any leader's high watermark has passed. Nobody may ever show another
 //!   one, every clean leader begins with all of it, and whoever is in sync has it (R4).
-//! - Only an election that the metadata call unclean may cut it, and only if the leader has lost what it had, or somebody has
-//!   allowed anybody to lead: what was acknowledged is excused from there on.
+//! - Only an unclean election that the topic's setting or an operator chose may cut it: what was acknowledged is excused from
+//!   there on. An election by the most complete log must lose nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -602,7 +602,7 @@ impl Oracle {
         before: &MetadataImage,
         scene: &Scene<'_>,
         (entry, fenced): (&Entry, &BTreeSet<BrokerId>),
-        may_lack: impl Fn(BrokerId) -> bool,
+        may_lose: bool,
         counts: &mut Counts,
     ) -> Result<(), Violation> {
         let after = scene.truth;
@@ -640,7 +640,7 @@ impl Oracle {
                 self.check_change(
                     key,
                     (old, &change.new),
-                    &may_lack,
+                    may_lose,
                     |both| alive(key, both),
                     counts,
                 )?;
@@ -670,7 +670,7 @@ impl Oracle {
         &mut self,
         key: ReplicaKey,
         (old, new): (&PartitionImage, &PartitionImage),
-        may_lack: impl Fn(BrokerId) -> bool,
+        may_lose: bool,
         alive: impl Fn((&PartitionImage, &PartitionImage)) -> Option<BrokerId>,
         counts: &mut Counts,
     ) -> Result<(), Violation> {
@@ -702,12 +702,13 @@ impl Oracle {
         // Of several changes in one entry only the last is seen: the winner may have come into a set in between.
         let winner = winner.filter(|_| is_one || new.recovery_state == RecoveryState::Recovering);
         let is_unclean = winner.is_some();
-        // One that was elected and fell in the same entry is seen by what it left.
-        let fell = new.last_known_elr.first().copied();
-        let fell = fell.filter(|_| !is_one && new.leader.is_none());
-        if new.recovery_state == RecoveryState::Recovering && fell.is_some_and(&may_lack) {
+        if new.unclean_epoch != old.unclean_epoch {
+            if !may_lose {
+                return Err(bad("an unclean election is recorded that nobody chose"));
+            }
             let history = self.histories.entry(key).or_default();
-            history.unclean.insert(new.leader_epoch);
+            history.unclean.extend(new.unclean_epoch);
+            counts.add("election, unclean by choice");
         }
         if let Some(winner) = winner {
             counts.add("election, unclean");
@@ -718,11 +719,6 @@ impl Oracle {
                 return Err(bad(&format!(
                     "{winner} was elected although {better} lives"
                 )));
-            }
-            // The last leader that is known leads again where nobody is sure to have everything; whose data were not lost has.
-            if may_lack(winner) {
-                let history = self.histories.entry(key).or_default();
-                history.unclean.insert(new.leader_epoch);
             }
         }
         match new.leader.filter(|_| new.leader != old.leader) {

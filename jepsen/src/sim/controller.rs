@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla::controller::decide::Draw;
 use ottla::controller::driver::group::{Decided, Group, queue_up};
-use ottla::controller::{Command, Sessions, Settings};
+use ottla::controller::{Command, Inquiry, Sessions, Settings};
 use ottla::metadata::record::Record;
 use ottla::metadata::{BrokerEpoch, BrokerId, MetadataImage};
 use ottla_storage::time::MonoMillis;
@@ -21,6 +21,8 @@ pub(super) struct Controller {
     pub(super) waiting: VecDeque<Asked>,
     pub(super) in_flight: Option<InFlight>,
     pub(super) balance_at: MonoMillis,
+    /// The controller's own unclean recovery, and the latest one that an operator asked for.
+    pub(super) inquiries: [Inquiry; 2],
 }
 
 /// A group that was proposed, or whose answers wait for a barrier.
@@ -49,6 +51,7 @@ impl Controller {
             waiting: VecDeque::new(),
             in_flight: None,
             balance_at: MonoMillis::ZERO,
+            inquiries: [Inquiry::default(), Inquiry::chosen([].into())],
         }
     }
 

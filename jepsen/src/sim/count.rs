@@ -22,6 +22,8 @@ pub(super) const KINDS: &[&str] = &[
     "election from the ELR",
     "election of the preferred",
     "election, unclean",
+    "election, unclean by choice",
+    "logs described for an election",
     "partition without a leader",
     "ISR shrink",
     "ISR expansion",

@@ -124,6 +124,8 @@ impl World<'_> {
                     self.answered(message.to, call, outcome.map(|outcome| *outcome));
                 }
             }
+            Body::Describe(keys) => self.describe_logs(message.to, message.from, &keys),
+            Body::Described(reports) => self.hear_reports(message.to, &reports),
             Body::Fetch { .. } => self.serve_fetch(message.to, message, true),
             Body::Fetched {
                 boot,

@@ -42,6 +42,7 @@ impl World<'_> {
                 }
             }
         }
+        self.recover_partitions(node);
         self.tell_homes(node);
         self.lead_on(node);
         // A log that the leader of the quorum has, and this node has not heard of.

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use ottla::broker::fetch_session::PartitionAsk;
 use ottla::broker::handler::fetch::Follower;
+use ottla::controller::PartitionKey;
+use ottla::controller::command::LogReport;
 use ottla::replica::ReplicaKey;
 
 use super::call::{Asked, Outcome};
@@ -29,6 +31,10 @@ pub(super) enum Body {
         call: u64,
         outcome: Option<Box<Outcome>>,
     },
+    /// The controller asks a broker to describe these logs.
+    Describe(Vec<PartitionKey>),
+    /// The broker describes those that are open.
+    Described(Vec<(PartitionKey, LogReport)>),
     /// A follower fetches.
     Fetch {
         boot: u64,

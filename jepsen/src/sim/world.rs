@@ -17,7 +17,7 @@ use super::check::{Oracle, Scene, Violation};
 use super::client::{Answer, Ears};
 use super::count::Counts;
 use super::network::{Links, Message};
-use super::node::{Node, Process, SimClock, position};
+use super::node::{Node, Process, SimClock};
 use super::plan::{Plan, Shape};
 use super::quorum::{Proposal, Quorum};
 use super::simulated::Outcome;
@@ -534,13 +534,6 @@ impl<'p> World<'p> {
         decisions::check(&before, &entry, |_| false)
             .map_err(|text| Violation::new("decision", text))?;
         let is_anybody_allowed = self.plan.shape.is_unclean_allowed || self.is_operator_here;
-        let (degraded, wiped) = (&self.degraded, &self.wiped);
-        let is_flushed = self.plan.shape.flush_on_ack;
-        let may_lack = |id: BrokerId| {
-            let node = position(id);
-            let has_lost = wiped.contains(&node) || (degraded.contains(&node) && !is_flushed);
-            is_anybody_allowed || has_lost
-        };
         let scene = Scene {
             nodes: &self.nodes,
             truth: &after,
@@ -550,7 +543,7 @@ impl<'p> World<'p> {
             &before,
             &scene,
             (&entry, &fenced),
-            may_lack,
+            is_anybody_allowed,
             &mut self.counts,
         )?;
         self.forget_degraded();

@@ -186,6 +186,15 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                 or_whole(partitions.collect(), cluster(), told.error_code)
             }
         ),
+        ApiKey::ElectReplica => read!(
+            elect_replica::ElectReplicaRequest,
+            ElectReplicaResponse,
+            |asked, told| {
+                let (index, replica) = (asked.partition_index, asked.replica_id);
+                let detail = format!("partition {index} replica {replica}");
+                vec![target(topic(&asked.topic), detail, told.error_code)]
+            }
+        ),
         ApiKey::AlterPartitionReassignments => {
             read!(
                 alter_partition_reassignments::AlterPartitionReassignmentsRequest,

@@ -1,4 +1,4 @@
-//! `ElectLeaders`: the preferred replicas, or any for partitions without a leader.
+//! `ElectLeaders`: the preferred replicas, or the most complete ones for partitions without a leader.
 
 use ottla_controller::command::{ElectLeaders, ElectionKind, TopicElections};
 use ottla_wire::error_code::ErrorCode;
@@ -9,6 +9,7 @@ use ottla_wire::messages::elect_leaders::{
 use crate::ToErrorCode;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
+use crate::unclean_recovery;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -32,11 +33,13 @@ pub(crate) async fn handle<'r>(
             .map(|topic| (topic.topic.to_string(), topic.partitions.clone()))
             .collect()
     });
-    let elected = cx
-        .broker
-        .admin
-        .controller
-        .elect_leaders(ElectLeaders { kind, partitions });
+    let elected = async {
+        let controller = &cx.broker.admin.controller;
+        let command = ElectLeaders { kind, partitions };
+        let mut outcome = controller.elect_leaders(command).await?;
+        unclean_recovery::complete(&cx.broker, &mut outcome).await?;
+        Ok(outcome)
+    };
     match cx.ask(request.timeout_ms, elected).await {
         Ok(outcome) => {
             cx.broker.caught_up().await;

@@ -7,7 +7,7 @@ use super::OperationTooLarge;
 pub enum ElectionKind {
     /// The first of the replicas, if it is in sync.
     Preferred,
-    /// Any that is there, for a partition that nobody leads: what the others had and it lacks is lost.
+    /// The most complete one that is there, for a partition that nobody leads. Records that only absent replicas have are lost.
     Unclean,
 }
 
@@ -44,6 +44,11 @@ pub enum ElectionError {
     /// No replica's broker is there.
     #[error("the brokers of all replicas are away")]
     NobodyAvailable,
+    /// The election compares the replicas' logs, and they have not been described yet.
+    #[error(
+        "the replicas have not described their logs yet, perhaps because they are still recovering them: try again"
+    )]
+    NotAnswered,
     /// More facts than one operation may make.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),

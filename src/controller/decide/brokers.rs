@@ -10,7 +10,9 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-use ottla_metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED, is_reserved_directory};
+use ottla_metadata::ids::{
+    DIRECTORY_DAMAGED, DIRECTORY_LOST, DIRECTORY_UNASSIGNED, is_reserved_directory,
+};
 use ottla_metadata::image::{Assignments, BrokerImage};
 use ottla_metadata::record::{BrokerChange, Record};
 use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionImage};
@@ -107,11 +109,14 @@ fn restart(
     let Some(old) = old else {
         return Departure::Unclean;
     };
-    if directory == DIRECTORY_UNASSIGNED && !old.directories.iter().all(is_there) {
+    let has_all = old.directories.iter().all(is_there);
+    if directory == DIRECTORY_UNASSIGNED && !has_all {
         return Departure::Lost;
     }
     let is_proved = command.previous_epoch == Some(old.epoch);
-    if is_proved && (directory == DIRECTORY_UNASSIGNED || is_there(&directory)) {
+    // The metadata do not say in which of the broker's directories such a replica lies.
+    let is_unplaced = directory == DIRECTORY_UNASSIGNED || directory == DIRECTORY_DAMAGED;
+    if is_proved && ((is_unplaced && has_all) || is_there(&directory)) {
         Departure::Clean
     } else {
         Departure::Unclean
@@ -202,7 +207,7 @@ pub(super) fn fence(
     (records, is_last)
 }
 
-/// Lets a broker in, then elects for the partitions that nobody leads.
+/// Lets a broker in, then elects for the partitions that nobody leads or that a damaged replica leads in its place.
 pub(super) fn unfence(
     settings: &Settings,
     image: &MetadataImage,
@@ -216,8 +221,10 @@ pub(super) fn unfence(
         }));
     }
     let candidates = Candidates::new(image).with_entering(broker.id);
-    let is_concerned =
-        |partition: &PartitionImage| partition.leader.is_none() && partition.has_replica(broker.id);
+    let is_concerned = |partition: &PartitionImage| match partition.leader {
+        None => partition.has_replica(broker.id),
+        Some(leader) => partition.elr.contains(&broker.id) && partition.is_damaged(leader),
+    };
     let is_last = update_partitions(
         settings,
         image,

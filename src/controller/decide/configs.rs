@@ -83,8 +83,11 @@ fn changes_elections(record: &Record) -> bool {
 fn elect_anew(settings: &Settings, image: &MetadataImage) -> (Vec<Record>, bool) {
     let candidates = Candidates::new(image);
     let mut changes = Vec::new();
-    let is_concerned =
-        |partition: &PartitionImage| partition.leader.is_none() || !partition.elr.is_empty();
+    let is_concerned = |partition: &PartitionImage| {
+        partition.leader.is_none()
+            || !partition.elr.is_empty()
+            || !partition.last_known_elr.is_empty()
+    };
     let is_all = update_partitions(
         settings,
         image,

@@ -1,13 +1,14 @@
 //! A broker says in which of its directories its replicas lie.
 //!
 //! - Each partition is judged by itself; what the metadata say already is no fact, so a broker may ask again.
-//! - A replica in a directory that is not online is out of the ISR by the same fact, and leads no more.
+//! - A replica in a directory that is not online is out of the ISR by the same fact, and leads no more. A damaged one is the
+//!   exception: it stays if no intact replica can lead.
 //! - A replica whose known directory is gone, and that is not in sync, is another replica: what the old one was eligible for the
 //!   new one is not. If that directory is still online, the log has moved with all its records.
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::ids::{DIRECTORY_LOST, is_reserved_directory};
+use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST, is_reserved_directory};
 use ottla_metadata::image::BrokerImage;
 use ottla_metadata::record::Record;
 use ottla_metadata::{MetadataImage, PartitionImage, PartitionIndex, TopicId};
@@ -69,7 +70,7 @@ impl Assignment<'_> {
         if !self.seen.insert((id, partition)) {
             return Err(AssignReplicaError::Duplicate);
         }
-        if is_reserved_directory(directory) && directory != DIRECTORY_LOST {
+        if is_reserved_directory(directory) && !is_trouble(directory) {
             return Err(AssignReplicaError::NotADirectory);
         }
         let topic = self.image.topics().by_id(id);
@@ -102,9 +103,17 @@ impl Assignment<'_> {
         if was_elsewhere && directory != DIRECTORY_LOST && !partition.isr.contains(&id) {
             update.replace(id);
         }
+        if is_trouble(known) && !is_trouble(directory) {
+            update.restore(id);
+        }
         update.set_directory(id, directory);
-        if !self.broker.is_online(directory) {
+        if !self.broker.is_online(directory) && directory != DIRECTORY_DAMAGED {
             update.leave_isr(id);
         }
     }
+}
+
+/// Whether a broker names this id in place of a directory to report that something is wrong with a replica.
+fn is_trouble(directory: DirectoryId) -> bool {
+    directory == DIRECTORY_LOST || directory == DIRECTORY_DAMAGED
 }

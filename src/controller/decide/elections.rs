@@ -2,7 +2,8 @@
 //!
 //! - The preferred replica of a partition is the first one: placement spreads these evenly, and every failure takes
 //!   leaderships away from them.
-//! - An unclean election that is asked for is held even where the topic allows none: an operator has decided.
+//! - An unclean election that is asked for is held even where the topic allows none: an operator has decided. From feature
+//!   level 7 on it needs the replicas' answers, so the caller asks for them and `recovery` holds it.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +16,7 @@ use crate::command::{
 };
 use crate::decide::brokers::update_partitions;
 use crate::decide::partitions::{Candidates, PartitionUpdate};
+use crate::decide::recovery::available;
 use crate::decide::{Decision, Settings, spread};
 
 /// Holds the elections of a command.
@@ -154,7 +156,14 @@ impl Elections<'_> {
         if self.kind == ElectionKind::Preferred {
             update.prefer_first();
         }
-        let change = update.build(topic.id(), index).ok_or(impossible)?;
+        let needs_answers = self.kind == ElectionKind::Unclean
+            && update.is_recovered_by_logs()
+            && available(self.image, partition).next().is_some();
+        let change = update.build(topic.id(), index);
+        if needs_answers && change.as_ref().is_none_or(|change| change.leader.is_none()) {
+            return Err(ElectionError::NotAnswered);
+        }
+        let change = change.ok_or(impossible)?;
         let max = self.settings.operation_records_max;
         if self.records.len() >= max {
             return Err(OperationTooLarge { max }.into());

@@ -6,13 +6,15 @@
 //!   what fewer have.
 //! - The ELR holds who left the ISR below the minimum with everything acknowledged (KIP-966): as the
 //!   high watermark stands still there, it can lead without loss. ottla always works so.
+//! - A damaged replica leads only if no intact member of the ISR or the ELR can. While another replica leads, it is in neither.
+//! - From feature level 7 on, `recovery` chooses the leader of a partition that has several replicas and no eligible one.
 
 use ottla_config::MinInsyncReplicas;
-use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
+use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_UNASSIGNED};
 use ottla_metadata::image::{Assignments, RecoveryState};
-use ottla_metadata::record::PartitionChange;
+use ottla_metadata::record::{PartitionChange, REPAIR_SINCE};
 use ottla_metadata::{
-    BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicId, TopicImage,
+    BrokerId, BrokerImage, MetadataImage, PartitionImage, PartitionIndex, TopicId, TopicImage,
 };
 use ottla_storage::ids::DirectoryId;
 
@@ -52,17 +54,30 @@ impl<'a> Candidates<'a> {
     }
 
     /// Whether a broker is given leaderships that others could have.
-    fn is_wanted(self, broker: BrokerId) -> bool {
+    pub(super) fn is_wanted(self, broker: BrokerId) -> bool {
         self.image.assignments(broker) == Assignments::All
     }
 
     fn is_acceptable(self, broker: BrokerId, directory: Option<DirectoryId>) -> bool {
-        let Some(registration) = self.image.brokers().find(broker) else {
-            return false;
-        };
+        let found = self.active(broker).zip(directory);
+        found.is_some_and(|(registration, directory)| registration.is_online(directory))
+    }
+
+    /// Whether a replica can lead if no better one can: its broker is active, and its log is online or only damaged.
+    pub(super) fn is_available(self, broker: BrokerId, directory: Option<DirectoryId>) -> bool {
+        self.is_acceptable(broker, directory)
+            || (directory == Some(DIRECTORY_DAMAGED) && self.active(broker).is_some())
+    }
+
+    fn active(self, broker: BrokerId) -> Option<&'a BrokerImage> {
+        let registration = self.image.brokers().find(broker)?;
         let is_active = (registration.is_active() || self.entering == Some(broker))
             && self.leaving != Some(broker);
-        is_active && directory.is_some_and(|directory| registration.is_online(directory))
+        is_active.then_some(registration)
+    }
+
+    fn can_describe_logs(self) -> bool {
+        self.image.feature_level() >= REPAIR_SINCE
     }
 }
 
@@ -79,7 +94,12 @@ pub(super) struct PartitionUpdate<'a> {
     removing: Vec<BrokerId>,
     leader: Option<BrokerId>,
     recovery_state: RecoveryState,
-    unclean: Option<BrokerId>,
+    /// Replicas that may lack acknowledged records from this change on.
+    unclean: Vec<BrokerId>,
+    /// A replica that leaves the last known ELR, because its log is no longer the one that was in sync.
+    forgotten: Option<BrokerId>,
+    /// The leader that an unclean recovery or an operator has chosen.
+    appointed: Option<BrokerId>,
     /// Replicas that lie elsewhere than the old state says.
     moved: Vec<(BrokerId, DirectoryId)>,
     min_insync_replicas: MinInsyncReplicas,
@@ -122,7 +142,9 @@ impl<'a> PartitionUpdate<'a> {
             removing: old.removing_replicas.clone(),
             leader: old.leader,
             recovery_state: old.recovery_state,
-            unclean: None,
+            unclean: Vec::new(),
+            forgotten: None,
+            appointed: None,
             moved: Vec::new(),
             min_insync_replicas,
             is_unclean_election_allowed,
@@ -142,14 +164,33 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Takes a broker out of ISR and ELR: it may have lost acknowledged records.
     pub(super) fn lose(&mut self, broker: BrokerId) {
-        self.unclean = Some(broker);
+        self.unclean.push(broker);
         self.leave_isr(broker);
     }
 
     /// Takes away all that a replica had a claim to: another one has taken its place.
     pub(super) fn replace(&mut self, broker: BrokerId) {
         self.lose(broker);
+        self.forgotten = Some(broker);
         self.last_known_elr.retain(|member| *member != broker);
+    }
+
+    /// Notes that a damaged or lost replica is online again. It may have cut or recreated its log, so an unclean recovery must not
+    /// rely on it to hold every acknowledged record.
+    pub(super) fn restore(&mut self, broker: BrokerId) {
+        if self.is_recovered_by_logs() && !self.elr.contains(&broker) {
+            self.forgotten = Some(broker);
+        }
+    }
+
+    /// Makes a replica the leader in a new leader epoch, whether or not it is eligible.
+    pub(super) const fn appoint(&mut self, broker: BrokerId) {
+        self.appointed = Some(broker);
+    }
+
+    /// Whether only `recovery` may elect a replica from outside the ISR and the ELR.
+    pub(super) fn is_recovered_by_logs(&self) -> bool {
+        self.candidates.can_describe_logs() && self.replicas.len() > 1
     }
 
     /// Says in which directory a broker's replica lies.
@@ -178,11 +219,14 @@ impl<'a> PartitionUpdate<'a> {
     pub(super) fn move_back(&mut self) -> bool {
         let adding = std::mem::take(&mut self.adding);
         self.removing.clear();
+        let has_intact = |update: &Self| update.members().any(|id| !update.is_damaged(id));
+        let had_intact = has_intact(self);
         for list in [&mut self.replicas, &mut self.isr, &mut self.elr] {
             list.retain(|id| !adding.contains(id));
         }
         let has_heir = !self.isr.is_empty() || !self.elr.is_empty();
-        has_heir && (self.old.leader.is_none() || self.first(Self::is_valid).is_some())
+        let can_lead = self.first(Self::can_lead).is_some();
+        has_heir && (has_intact(self) || !had_intact) && (self.old.leader.is_none() || can_lead)
     }
 
     /// The partition as it was.
@@ -210,14 +254,21 @@ impl<'a> PartitionUpdate<'a> {
         topic: TopicId,
         index: PartitionIndex,
     ) -> Option<PartitionChange> {
-        self.complete_reassignment();
-        self.settle_elr();
-        self.elect();
+        match self.appointed {
+            Some(leader) if self.isr.contains(&leader) => self.leader = Some(leader),
+            Some(leader) => self.lead_uncleanly(leader),
+            None => {
+                self.eject_damaged();
+                self.complete_reassignment();
+                self.settle_elr();
+                self.elect();
+            }
+        }
         let old = self.old;
         let changed = |new: &[BrokerId], old: &[BrokerId]| {
             (new != old).then(|| new.iter().map(|id| id.get()).collect::<Vec<_>>())
         };
-        let is_new_leader = self.leader != old.leader;
+        let is_new_leader = self.leader != old.leader || self.appointed.is_some();
         let lost_a_replica = old.replicas.iter().any(|id| !self.replicas.contains(id));
         let counts_now = |id: &BrokerId| self.replicas.contains(id) && !self.adding.contains(id);
         let has_grown = old.adding_replicas.iter().any(counts_now);
@@ -281,7 +332,39 @@ impl<'a> PartitionUpdate<'a> {
         )
     }
 
-    /// All target replicas must be in sync, not only the joining ones (KAFKA-15665).
+    fn is_damaged(&self, broker: BrokerId) -> bool {
+        self.directory_of(broker) == Some(DIRECTORY_DAMAGED)
+    }
+
+    /// The members of the ISR, then those of the ELR.
+    fn members(&self) -> impl Iterator<Item = BrokerId> {
+        let members = self.isr.iter().chain(&self.elr).copied();
+        members.filter(|id| !self.unclean.contains(id))
+    }
+
+    /// Takes damaged replicas out of the ISR and the ELR, except one that has to lead. If nobody can lead, they all stay eligible.
+    fn eject_damaged(&mut self) {
+        let mut damaged = self.replicas.clone();
+        damaged.retain(|id| self.is_damaged(*id));
+        if damaged.is_empty() {
+            return;
+        }
+        if !self.members().any(|id| self.is_acceptable(id)) {
+            let leader = self.leader.filter(|leader| self.isr.contains(leader));
+            let is_available = |id: &BrokerId| self.is_available(*id);
+            let leader = leader.filter(is_available);
+            let Some(last) = leader.or_else(|| self.members().find(is_available)) else {
+                return;
+            };
+            damaged.retain(|id| *id != last);
+        }
+        for id in damaged {
+            self.lose(id);
+        }
+    }
+
+    /// All target replicas must be in sync, not only the joining ones (KAFKA-15665). They must also be intact, because a replica
+    /// that the move removes may hold the only copy of a damaged range.
     fn complete_reassignment(&mut self) {
         if self.adding.is_empty() && self.removing.is_empty() {
             return;
@@ -294,7 +377,8 @@ impl<'a> PartitionUpdate<'a> {
                 .collect()
         };
         let (target, target_isr) = (keep(&self.replicas), keep(&self.isr));
-        let is_complete = !target_isr.is_empty() && target.iter().all(|id| target_isr.contains(id));
+        let is_ready = |id: &BrokerId| target_isr.contains(id) && !self.is_damaged(*id);
+        let is_complete = !target_isr.is_empty() && target.iter().all(is_ready);
         if is_complete {
             self.elr = keep(&self.elr);
             self.replicas = target;
@@ -323,14 +407,38 @@ impl<'a> PartitionUpdate<'a> {
                 self.elr.push(*member);
             }
         }
-        let (isr, unclean, replicas) = (&self.isr, self.unclean, &self.replicas);
+        let (isr, unclean, replicas) = (&self.isr, &self.unclean, &self.replicas);
         self.elr.retain(|member| {
-            !isr.contains(member) && unclean != Some(*member) && replicas.contains(member)
+            !isr.contains(member) && !unclean.contains(member) && replicas.contains(member)
         });
-        if self.isr.is_empty() && !self.old.isr.is_empty() {
-            // The last leader has the longest log of those that are left.
-            let last = self.old.leader.or_else(|| self.old.isr.first().copied());
-            self.last_known_elr = last.into_iter().collect();
+        let last_leader = self.old.leader.or_else(|| self.old.isr.first().copied());
+        let last_leader = last_leader.filter(|_| self.isr.is_empty() && !self.old.isr.is_empty());
+        if self.candidates.can_describe_logs() {
+            self.remember_members(last_leader);
+        } else {
+            self.remember_leader(last_leader);
+        }
+    }
+
+    /// Keeps every replica that left the ISR or the ELR uncleanly while the high watermark stood still. Each of them once had all
+    /// acknowledged records. The last leader comes first, because a lower feature level elects the first one.
+    fn remember_members(&mut self, last_leader: Option<BrokerId>) {
+        let was_member = |id: &&BrokerId| self.old.isr.contains(id) || self.old.elr.contains(id);
+        let left = self.unclean.iter().filter(was_member);
+        let mut known = Vec::new();
+        for id in last_leader.iter().chain(&self.last_known_elr).chain(left) {
+            let is_out = self.replicas.contains(id) && !self.isr.contains(id);
+            if is_out && self.forgotten != Some(*id) && !known.contains(id) {
+                known.push(*id);
+            }
+        }
+        self.last_known_elr = known;
+    }
+
+    /// Below feature level 7 only the last leader is kept, because it probably has the longest log.
+    fn remember_leader(&mut self, last_leader: Option<BrokerId>) {
+        if let Some(leader) = last_leader {
+            self.last_known_elr = vec![leader];
         }
         // A cancelled move may have removed the last leader and its log. Added again, it would be elected with an empty one.
         if self
@@ -351,17 +459,21 @@ impl<'a> PartitionUpdate<'a> {
             .filter(is_wanted)
             .or_else(|| stays.filter(is_wanted))
             .or_else(|| self.first(|update, id| update.is_valid(id) && is_wanted(&id)));
-        if let Some(leader) = wanted.or(stays).or_else(|| self.first(Self::is_valid)) {
+        if let Some(leader) = wanted.or(stays).or_else(|| self.first(Self::can_lead)) {
             self.take_lead(leader);
         } else if let Some(unclean) = self.unclean_winner() {
-            self.leader = Some(unclean);
-            self.isr = vec![unclean];
-            self.elr.clear();
-            self.last_known_elr.clear();
-            self.recovery_state = RecoveryState::Recovering;
+            self.lead_uncleanly(unclean);
         } else {
             self.leader = None;
         }
+    }
+
+    fn lead_uncleanly(&mut self, leader: BrokerId) {
+        self.leader = Some(leader);
+        self.isr = vec![leader];
+        self.elr.clear();
+        self.last_known_elr.clear();
+        self.recovery_state = RecoveryState::Recovering;
     }
 
     fn take_lead(&mut self, leader: BrokerId) {
@@ -372,25 +484,31 @@ impl<'a> PartitionUpdate<'a> {
         // Out of the ELR: nobody else is in sync with it yet.
         self.isr = vec![leader];
         self.elr.retain(|member| *member != leader);
-        self.last_known_elr.clear();
+        let is_kept = self.candidates.can_describe_logs();
+        self.last_known_elr
+            .retain(|member| is_kept && *member != leader);
         if self.isr.len() >= self.min_isr() {
             // The high watermark moves again, so the others' claims end here.
             self.elr.clear();
+            self.last_known_elr.clear();
         }
     }
 
     /// The last leader alone, if nobody else can be better; else, where allowed, anybody.
     fn unclean_winner(&self) -> Option<BrokerId> {
-        let last_known = match self.last_known_elr.as_slice() {
-            [only] if self.isr.is_empty() && self.elr.is_empty() => Some(*only),
-            _ => None,
+        if self.is_recovered_by_logs() {
+            return None;
+        }
+        let last_known = self.last_known_elr.first().copied();
+        let last_known = last_known.filter(|_| self.isr.is_empty() && self.elr.is_empty());
+        let anybody = || {
+            let intact = self.first(Self::is_acceptable);
+            let found = intact.or_else(|| self.first(Self::is_available));
+            found.filter(|_| self.is_unclean_election_allowed)
         };
         last_known
-            .filter(|broker| self.is_acceptable(*broker))
-            .or_else(|| {
-                let allowed = self.is_unclean_election_allowed;
-                self.first(|update, replica| allowed && update.is_acceptable(replica))
-            })
+            .filter(|broker| self.is_available(*broker))
+            .or_else(anybody)
     }
 
     fn first(&self, is_right: impl Fn(&Self, BrokerId) -> bool) -> Option<BrokerId> {
@@ -400,10 +518,22 @@ impl<'a> PartitionUpdate<'a> {
             .find(|replica| is_right(self, *replica))
     }
 
+    fn is_eligible(&self, broker: BrokerId) -> bool {
+        self.isr.contains(&broker) || (self.isr.is_empty() && self.elr.contains(&broker))
+    }
+
     fn is_valid(&self, broker: BrokerId) -> bool {
-        let is_eligible =
-            self.isr.contains(&broker) || (self.isr.is_empty() && self.elr.contains(&broker));
-        is_eligible && self.is_acceptable(broker)
+        self.is_eligible(broker) && self.is_acceptable(broker)
+    }
+
+    /// Like `is_valid`, but a damaged replica passes too. `eject_damaged` leaves one eligible only if no intact replica can lead.
+    fn can_lead(&self, broker: BrokerId) -> bool {
+        self.is_eligible(broker) && self.is_available(broker)
+    }
+
+    fn is_available(&self, broker: BrokerId) -> bool {
+        let directory = self.directory_of(broker);
+        self.replicas.contains(&broker) && self.candidates.is_available(broker, directory)
     }
 
     fn is_acceptable(&self, broker: BrokerId) -> bool {

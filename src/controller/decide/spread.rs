@@ -74,11 +74,15 @@ pub fn check_leaving(image: &MetadataImage) -> Result<(), AlterConfigsError> {
     moves(image, Extent::Needed, None).map(|_| ())
 }
 
-/// Whether every broker is there, and every partition has all its replicas in sync and stays where it is.
+/// Whether every broker is there, and every partition has all its replicas in sync and intact, and stays where it is.
 fn is_calm(image: &MetadataImage) -> bool {
     let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions());
     image.brokers().iter().all(|broker| broker.is_active())
-        && partitions.all(|(_, one)| !one.is_reassigning() && one.isr.len() == one.replicas.len())
+        && partitions.all(|(_, one)| {
+            let is_whole = one.isr.len() == one.replicas.len()
+                && !one.leader.is_some_and(|leader| one.is_damaged(leader));
+            is_whole && !one.is_reassigning()
+        })
 }
 
 fn moves<'a>(

@@ -8,18 +8,20 @@ use super::*;
 use crate::command::*;
 pub(crate) use crate::testing::{SESSION_TIMEOUT, registration};
 use ottla_metadata::image::FeatureRange;
-use ottla_metadata::record::{Entry, FEATURE_MAX};
+use ottla_metadata::record::{Entry, FEATURE, FEATURE_MAX, REPAIR_SINCE};
 use ottla_metadata::{BrokerEpoch, BrokerId, Incarnation, PartitionIndex, TopicId};
 
 mod assignments;
 mod brokers;
 mod configs;
+mod damage;
 mod directories;
 mod elections;
 mod features;
 mod heartbeat;
 mod isr;
 mod reassignments;
+mod recovery;
 mod security;
 mod topics;
 
@@ -128,18 +130,45 @@ impl World {
         self.change(id, BrokerState::Unfenced);
     }
 
-    /// One topic "t" of one partition with these replicas.
-    fn with_replicas(mut self, replicas: &[i32]) -> Self {
+    /// The same cluster at the last feature level whose brokers cannot describe their logs.
+    fn before_repair(mut self) -> Self {
+        self.apply(vec![Record::FeatureLevel {
+            name: FEATURE.to_owned(),
+            level: REPAIR_SINCE - 1,
+        }]);
+        self
+    }
+
+    /// Another process of a broker registers and is let in. `is_clean` says whether it proves a clean stop.
+    fn restart(&mut self, id: u8, is_clean: bool) {
+        let epoch = self.epoch(i32::from(id));
+        self.join(RegisterBroker {
+            incarnation: Incarnation(Uuid::from_u128(self.image.version().0.into())),
+            previous_epoch: is_clean.then_some(epoch),
+            ..registration(id)
+        });
+    }
+
+    /// One topic "t" of one partition with these replicas and settings.
+    fn with_settings(mut self, replicas: &[i32], settings: &[(&str, &str)]) -> Self {
         let assignments = vec![Assignment {
             partition: 0,
             brokers: replicas.to_vec(),
         }];
+        let configs = settings.iter();
+        let configs = configs.map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned())));
         self.create_one(NewTopic {
             assignments,
+            configs: configs.collect(),
             ..topic("t")
         })
         .unwrap();
         self
+    }
+
+    /// One topic "t" of one partition with these replicas.
+    fn with_replicas(self, replicas: &[i32]) -> Self {
+        self.with_settings(replicas, &[])
     }
 
     /// A broker says in which directory its replica of partition 0 lies.

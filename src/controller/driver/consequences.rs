@@ -57,6 +57,7 @@ enum Why {
     LetIn,
     Directory,
     Preferred,
+    Recovery,
     Operator,
 }
 
@@ -197,6 +198,7 @@ impl Consequences {
                 | Why::LetIn
                 | Why::Directory
                 | Why::Preferred
+                | Why::Recovery
                 | Why::Operator => &fences.asked,
             };
             counter.add(1);
@@ -260,8 +262,13 @@ impl Consequences {
             Why::Leader if self.shrunk.count == 0 => "a follower has caught up",
             Why::Leader => "one follower does not keep up, another one has caught up",
             Why::LetIn => "a broker is let in",
-            Why::Directory => "a directory failed, hangs, or is back",
+            Why::Directory => {
+                "a directory failed, hangs, or is back, or a replica is damaged or repaired"
+            }
             Why::Preferred => "preferred replicas lead",
+            Why::Recovery => {
+                "the replicas have described their logs, and the most complete one leads"
+            }
             Why::Operator => "somebody asked",
         }
     }
@@ -304,7 +311,10 @@ impl<Q, P> Driver<Q, P> {
             Command::AlterPartition(_) => Why::Leader,
             Command::AssignReplicas(_) => Why::Directory,
             Command::Balance(_) => Why::Preferred,
-            Command::ElectLeaders(_)
+            Command::RecoverPartitions(command) if !command.is_chosen => Why::Recovery,
+            Command::RecoverPartitions(_)
+            | Command::ElectReplica(_)
+            | Command::ElectLeaders(_)
             | Command::CreateAcls(_)
             | Command::DeleteAcls(_)
             | Command::AlterCredentials(_)

@@ -90,6 +90,8 @@ pub mod describe_user_scram_credentials;
 #[rustfmt::skip]
 pub mod elect_leaders;
 #[rustfmt::skip]
+pub mod elect_replica;
+#[rustfmt::skip]
 pub mod end_txn;
 #[rustfmt::skip]
 pub mod fetch;

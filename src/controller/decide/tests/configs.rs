@@ -364,8 +364,8 @@ fn a_lowered_minimum_counts_once_no_partition_keeps_who_it_leaves_behind() {
 }
 
 #[test]
-fn allowing_unclean_elections_elects_at_once() {
-    let mut world = World::with_brokers(settings(), 2);
+fn below_level_7_allowing_unclean_elections_elects_at_once() {
+    let mut world = World::with_brokers(settings(), 2).before_repair();
     world.create_one(sized("t", 1, 2)).unwrap();
     let leader = world.partition("t", 0).leader.unwrap();
     let (leading, other) = if leader == broker(1) { (1, 2) } else { (2, 1) };

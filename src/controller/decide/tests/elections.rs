@@ -88,7 +88,9 @@ fn of_all_partitions_only_those_that_need_one_are_answered() {
 
 #[test]
 fn an_unclean_election_is_held_for_who_asks_whatever_the_topic_says() {
-    let mut world = World::with_brokers(settings(), 2).with_replicas(&[1, 2]);
+    let mut world = World::with_brokers(settings(), 2)
+        .before_repair()
+        .with_replicas(&[1, 2]);
     let unclean = ElectionKind::Unclean;
     let not_needed = Err(ElectionError::NotNeeded);
     assert_eq!(elect_one(&mut world, unclean), not_needed);

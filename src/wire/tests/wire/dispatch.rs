@@ -260,6 +260,7 @@ dispatch! {
         DescribeLogs describe_logs DescribeLogsRequest DescribeLogsResponse,
         ReadLogRange read_log_range ReadLogRangeRequest ReadLogRangeResponse,
         RepairLogs repair_logs RepairLogsRequest RepairLogsResponse,
+        ElectReplica elect_replica ElectReplicaRequest ElectReplicaResponse,
     }
     Controller ControllerApi {
         AlterPartition alter_partition AlterPartitionRequest AlterPartitionResponse,

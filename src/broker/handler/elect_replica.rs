@@ -1,0 +1,54 @@
+//! `ElectReplica`: an operator chooses the leader of a partition, and accepts the loss of the records that it lacks.
+
+use ottla_controller::command::{ElectReplica, ElectReplicaError};
+use ottla_metadata::record::REPAIR_SINCE;
+use ottla_storage::LeaderEpoch;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::elect_replica::{ElectReplicaRequest, ElectReplicaResponse};
+
+use crate::ToErrorCode;
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
+
+/// Whether the controller may run an older release, which does not know this API.
+pub(crate) fn is_level_too_low(cx: &Context) -> bool {
+    cx.broker.metadata.load().feature_level() < REPAIR_SINCE
+}
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: ElectReplicaRequest<'r>,
+) -> ElectReplicaResponse<'r> {
+    if !authorize(cx, Operation::Alter, Resource::Cluster) {
+        return refused(ErrorCode::ClusterAuthorizationFailed, None);
+    }
+    if is_level_too_low(cx) {
+        let error = ElectReplicaError::Level(cx.broker.metadata.load().feature_level());
+        return refused(error.code(), Some(error.to_string()));
+    }
+    let elected = cx.broker.admin.controller.elect_replica(ElectReplica {
+        topic: request.topic.to_string(),
+        partition: request.partition_index,
+        replica: request.replica_id,
+        leader_epoch: LeaderEpoch::from_wire(request.leader_epoch),
+    });
+    match cx.ask(request.timeout_ms, elected).await {
+        Ok(Ok(epoch)) => {
+            cx.broker.caught_up().await;
+            ElectReplicaResponse {
+                leader_epoch: epoch.get(),
+                ..ElectReplicaResponse::default()
+            }
+        }
+        Ok(Err(error)) => refused(error.code(), Some(error.to_string())),
+        Err(error) => refused(error.code, Some(error.message)),
+    }
+}
+
+fn refused<'r>(error_code: ErrorCode, message: Option<String>) -> ElectReplicaResponse<'r> {
+    ElectReplicaResponse {
+        error_code,
+        error_message: message.map(Into::into),
+        ..ElectReplicaResponse::default()
+    }
+}

@@ -1,0 +1,223 @@
+//! Asks the replicas of partitions without a leader to describe their logs, and passes the answers to the controller.
+//!
+//! This runs only on the controller's node. [`Inquiry`] decides whom to ask and when an election is due. Each broker has at most one
+//! question outstanding, so a broker that hangs does not delay the answers of the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_controller::command::{ElectionError, LogReport, TopicElections};
+use ottla_controller::{Command, ControllerError, Inquiry, PartitionKey, Settings};
+use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionIndex, TopicId};
+use ottla_storage::{LeaderEpoch, Offset};
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_logs::{
+    DescribeLogsRequest, DescribeLogsRequestTopic, DescribeLogsResponse, DescribedLog,
+};
+use tokio::task::JoinSet;
+
+use crate::Broker;
+
+/// The pause before a broker is asked again, because its logs were still opening.
+const ASK_AGAIN: Duration = Duration::from_millis(20);
+/// How often waiting partitions are examined when no answer arrives.
+const WAIT_STEP: Duration = Duration::from_millis(200);
+/// How often a node checks whether it has become the controller, if no change of the metadata wakes it.
+const LEADERSHIP_STEP: Duration = Duration::from_secs(2);
+/// How long an operator's election waits for answers. It is shorter than the time for which a node waits on a forwarded request.
+const OPERATOR_WAIT: Duration = Duration::from_secs(20);
+
+type Reports = Vec<(PartitionKey, LogReport)>;
+
+/// Recovers partitions whenever this node is the controller. It runs until the node stops.
+pub async fn run(broker: Arc<Broker>) {
+    let mut versions = broker.metadata.versions();
+    let mut recovery = Recovery::new(&broker, Inquiry::default());
+    loop {
+        let quorum = broker.admin.quorum.metrics();
+        if quorum.leader != Some(quorum.node) {
+            recovery.forget();
+        } else if recovery.follow() {
+            if recovery.step().await.is_err() {
+                tokio::time::sleep(WAIT_STEP).await;
+            }
+            continue;
+        }
+        let _ = tokio::time::timeout(LEADERSHIP_STEP, versions.changed()).await;
+    }
+}
+
+/// Holds the unclean elections of an operator's request that lacked the replicas' answers, and updates their results.
+pub(crate) async fn complete(
+    broker: &Arc<Broker>,
+    outcome: &mut [TopicElections],
+) -> Result<(), ControllerError> {
+    let image = broker.metadata.image();
+    let mut unanswered = BTreeMap::new();
+    for elections in outcome {
+        let topic = image.topics().by_name(&elections.topic);
+        for (index, result) in &mut elections.partitions {
+            let found = topic.zip(PartitionIndex::from_wire(*index));
+            if let Some((topic, index)) = found
+                && *result == Err(ElectionError::NotAnswered)
+            {
+                unanswered.insert((topic.id(), index), result);
+            }
+        }
+    }
+    if unanswered.is_empty() {
+        return Ok(());
+    }
+    let inquiry = Inquiry::chosen(unanswered.keys().copied().collect());
+    let mut recovery = Recovery::new(broker, inquiry);
+    let deadline = clock::mono().saturating_add(OPERATOR_WAIT);
+    while recovery.follow() && clock::mono() < deadline {
+        recovery.step().await?;
+    }
+    let image = broker.metadata.image();
+    for ((topic, index), result) in unanswered {
+        let topic = image.topics().by_id(topic);
+        match topic.and_then(|topic| topic.partition(index)) {
+            Some(partition) if partition.leader.is_some() => *result = Ok(()),
+            Some(_) => {}
+            None => *result = Err(ElectionError::UnknownPartition),
+        }
+    }
+    Ok(())
+}
+
+/// An inquiry and its outstanding questions.
+struct Recovery {
+    broker: Arc<Broker>,
+    settings: Settings,
+    inquiry: Inquiry,
+    asked: BTreeSet<BrokerId>,
+    answers: JoinSet<(BrokerId, Reports)>,
+    round: usize,
+}
+
+impl Recovery {
+    fn new(broker: &Arc<Broker>, inquiry: Inquiry) -> Self {
+        Self {
+            broker: broker.clone(),
+            settings: Settings::new(&broker.config),
+            inquiry,
+            asked: BTreeSet::new(),
+            answers: JoinSet::new(),
+            round: 0,
+        }
+    }
+
+    fn forget(&mut self) {
+        self.inquiry = Inquiry::default();
+        self.asked.clear();
+        self.answers = JoinSet::new();
+    }
+
+    /// Takes in the latest image, and returns whether any partition is waiting.
+    fn follow(&mut self) -> bool {
+        let image = self.broker.metadata.image();
+        self.inquiry.follow(&self.settings, &image);
+        !self.inquiry.is_empty()
+    }
+
+    /// Submits the elections that are due. If there are none, it asks the brokers and waits for an answer or a change.
+    async fn step(&mut self) -> Result<(), ControllerError> {
+        let mut versions = self.broker.metadata.versions();
+        if let Some(command) = self.inquiry.due(clock::mono()) {
+            let controller = &self.broker.admin.controller;
+            controller
+                .submit(Command::RecoverPartitions(command))
+                .await?;
+            if versions.has_changed().unwrap_or(false) {
+                return Ok(());
+            }
+        }
+        self.round = self.round.wrapping_add(1);
+        for (to, keys) in self.inquiry.questions(self.round) {
+            if self.asked.insert(to) {
+                let broker = self.broker.clone();
+                self.answers
+                    .spawn(async move { (to, ask(&broker, to, &keys).await) });
+            }
+        }
+        tokio::select! {
+            Some(answer) = self.answers.join_next() => {
+                let (from, reports) = answer.map_err(|_| ControllerError::Stopping)?;
+                self.asked.remove(&from);
+                for (key, report) in reports {
+                    self.inquiry.hear(clock::mono(), key, report);
+                }
+            }
+            _ = versions.changed() => {}
+            () = tokio::time::sleep(WAIT_STEP) => {}
+        }
+        Ok(())
+    }
+}
+
+/// Asks one broker, which may be this one. If the answer is incomplete, it pauses so that the next question does not follow at once.
+async fn ask(broker: &Broker, to: BrokerId, keys: &[PartitionKey]) -> Reports {
+    let topics = keys
+        .chunk_by(|one, next| one.0 == next.0)
+        .filter_map(|keys| {
+            Some(DescribeLogsRequestTopic {
+                topic_id: keys.first()?.0.uuid(),
+                partitions: keys.iter().map(|key| key.1.get()).collect(),
+            })
+        });
+    let request = DescribeLogsRequest {
+        topics: Some(topics.collect()),
+        open: true,
+    };
+    let is_active =
+        |image: &MetadataImage| image.brokers().find(to).is_some_and(|it| it.is_active());
+    let answer = broker.ask_peer(to, request, is_active, |response| reports(to, &response));
+    let (reports, pause) = match answer.await {
+        Ok(reports) => (reports, ASK_AGAIN),
+        Err(error) => {
+            tracing::debug!(broker = %to, %error, "a broker did not describe its logs");
+            (Vec::new(), WAIT_STEP)
+        }
+    };
+    let image = broker.metadata.image();
+    let is_current = |((topic, index), report): &&(PartitionKey, LogReport)| {
+        let partition = image
+            .topics()
+            .by_id(*topic)
+            .and_then(|it| it.partition(*index));
+        partition.is_some_and(|partition| partition.leader_epoch == report.leader_epoch)
+            && image
+                .brokers()
+                .find(to)
+                .is_some_and(|it| it.epoch == report.broker_epoch)
+    };
+    if reports.iter().filter(is_current).count() < keys.len() {
+        tokio::time::sleep(pause).await;
+    }
+    reports
+}
+
+fn reports(from: BrokerId, response: &DescribeLogsResponse<'_>) -> Reports {
+    let report = |topic: TopicId, log: &DescribedLog| {
+        let report = LogReport {
+            broker: from,
+            broker_epoch: BrokerEpoch::from_wire(response.broker_epoch)?,
+            leader_epoch: LeaderEpoch::from_wire(log.leader_epoch)?,
+            last_epoch: LeaderEpoch::from_wire(log.last_epoch),
+            log_end: Offset::from_wire(log.log_end_offset)?,
+            is_intact: log.hole_count == 0 && !log.is_suspect && !log.is_in_doubt,
+        };
+        let key = (topic, PartitionIndex::from_wire(log.partition_index)?);
+        (log.error_code == ErrorCode::None).then_some((key, report))
+    };
+    let mut reports = Vec::new();
+    for topic in &response.topics {
+        if let Some(id) = TopicId::from_wire(topic.topic_id.into_bytes()) {
+            reports.extend(topic.partitions.iter().filter_map(|log| report(id, log)));
+        }
+    }
+    reports
+}

@@ -1,0 +1,94 @@
+//! Elections of replicas that are neither in the ISR nor in the ELR.
+
+use std::time::Duration;
+
+use ottla_metadata::record::REPAIR_SINCE;
+use ottla_metadata::{BrokerEpoch, BrokerId, PartitionIndex, TopicId};
+use ottla_storage::Offset;
+use ottla_storage::ids::LeaderEpoch;
+
+/// One replica's description of its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogReport {
+    /// The broker that answered.
+    pub broker: BrokerId,
+    /// The registration of the process that answered. A later process may have lost records.
+    pub broker_epoch: BrokerEpoch,
+    /// The leader epoch that the replica knew when it answered. Its log can change in any other one.
+    pub leader_epoch: LeaderEpoch,
+    /// The last leader epoch in the log.
+    pub last_epoch: Option<LeaderEpoch>,
+    /// The log end offset.
+    pub log_end: Offset,
+    /// Whether the log has no known or suspected damage, and its recovery left no doubt about its end.
+    pub is_intact: bool,
+}
+
+/// The reports on one partition that has no leader.
+#[derive(Clone, Debug)]
+pub struct PartitionLogs {
+    /// The topic.
+    pub topic: TopicId,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// At most one report from each replica.
+    pub reports: Vec<LogReport>,
+    /// How long ago the first report arrived.
+    pub waited: Duration,
+}
+
+/// Partitions whose replicas have described their logs.
+#[derive(Clone, Debug)]
+pub struct RecoverPartitions {
+    /// Each partition at most once.
+    pub partitions: Vec<PartitionLogs>,
+    /// Whether an operator has asked for unclean elections of these partitions.
+    pub is_chosen: bool,
+}
+
+/// An operator's choice of a partition's leader.
+#[derive(Clone, Debug)]
+pub struct ElectReplica {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The broker whose replica is to lead.
+    pub replica: i32,
+    /// The leader epoch in which the operator compared the replicas, if the choice is only valid for that one.
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
+/// Why the controller did not elect the replica that an operator named.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ElectReplicaError {
+    /// The cluster's feature level is too low.
+    #[error(
+        "choosing a replica needs feature level {REPAIR_SINCE}, and the cluster is at level {0}: run `ottla cluster upgrade`"
+    )]
+    Level(u16),
+    /// There is no such topic or partition.
+    #[error("there is no such partition")]
+    UnknownPartition,
+    /// The broker has no replica of the partition.
+    #[error(
+        "broker {0} has no replica of this partition: choose one that `ottla topic describe` lists"
+    )]
+    NotReplica(i32),
+    /// The replica cannot lead at present.
+    #[error(
+        "the replica on broker {0} cannot lead, because the broker is down or its log is offline: start the broker or choose another replica"
+    )]
+    NotAvailable(BrokerId),
+    /// The partition has had an election since the operator looked at it.
+    #[error(
+        "the partition's leader epoch is now {current}, so its logs may have changed: compare the replicas again"
+    )]
+    OtherEpoch {
+        /// The partition's leader epoch.
+        current: LeaderEpoch,
+    },
+    /// The partition's epochs cannot rise any further.
+    #[error("the partition has used up its epochs and cannot change its leader")]
+    NoEpochLeft,
+}

@@ -1,0 +1,158 @@
+//! Replicas that their brokers report as damaged.
+
+use ottla_metadata::RecoveryState;
+use ottla_metadata::ids::DIRECTORY_DAMAGED;
+
+use super::*;
+
+fn world(replicas: &[i32]) -> World {
+    World::with_brokers(settings(), 3).with_settings(replicas, &[("min.insync.replicas", "2")])
+}
+
+impl World {
+    pub(super) fn damage(&mut self, id: i32) {
+        self.place(id, DIRECTORY_DAMAGED, "t").unwrap();
+    }
+
+    pub(super) fn repair(&mut self, id: u8) {
+        let home = registration(id).directories[0];
+        self.place(i32::from(id), home, "t").unwrap();
+    }
+
+    /// The leader, the ISR and the ELR of "t".
+    fn roles(&self) -> (i32, Vec<i32>, Vec<i32>) {
+        let partition = self.partition("t", 0);
+        let raw = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect();
+        let leader = BrokerId::to_wire(partition.leader);
+        (leader, raw(&partition.isr), raw(&partition.elr))
+    }
+
+    /// The leader proposes an ISR.
+    fn propose(&mut self, isr: &[i32]) -> Result<AlteredPartition, AlterPartitionError> {
+        let partition = self.partition("t", 0);
+        let leader = partition.leader.unwrap();
+        let one = AlterPartitionOne {
+            partition: 0,
+            leader_epoch: partition.leader_epoch.get(),
+            partition_epoch: partition.partition_epoch.get(),
+            isr: isr.iter().map(|id| (*id, -1)).collect(),
+            recovery_state: 0,
+        };
+        let command = AlterPartition {
+            broker: leader,
+            epoch: self.epoch(leader.get()),
+            topics: vec![(self.topic("t").id(), vec![one])],
+        };
+        match self.run(Command::AlterPartition(command)) {
+            Outcome::AlterPartition(Ok(mut topics)) => topics.remove(0).1.remove(0).1,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn reassign(&mut self, replicas: Option<&[i32]>) -> Result<(), ReassignError> {
+        let wanted = Reassignment {
+            topic: "t".to_owned(),
+            partition: 0,
+            replicas: replicas.map(<[i32]>::to_vec),
+        };
+        match self.run(Command::AlterReassignments(AlterReassignments {
+            partitions: vec![wanted],
+            allows_other_factor: true,
+        })) {
+            Outcome::AlterReassignments(mut results) => results.remove(0),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_damaged_replica_leaves_the_isr_and_rejoins_only_after_its_repair() {
+    let mut world = world(&[1, 2, 3]);
+    world.damage(1);
+    assert_eq!(world.roles(), (2, vec![2, 3], vec![]), "it hands over");
+    world.damage(3);
+    assert_eq!(world.roles(), (2, vec![2], vec![]), "and is not eligible");
+    let refused = AlterPartitionError::IneligibleReplica { broker: broker(1) };
+    assert_eq!(world.propose(&[2, 1]), Err(refused));
+    world.repair(1);
+    assert!(world.propose(&[2, 1]).is_ok());
+}
+
+#[test]
+fn the_last_member_leads_although_it_is_damaged_until_an_intact_one_is_in_sync() {
+    let mut world = world(&[1, 2]);
+    world.damage(2);
+    let epoch = world.partition("t", 0).leader_epoch;
+    world.damage(1);
+    assert_eq!(world.roles(), (1, vec![1], vec![]));
+    assert_eq!(world.partition("t", 0).leader_epoch, epoch);
+    world.repair(2);
+    let handed_over = Err(AlterPartitionError::NewLeaderElected);
+    assert_eq!(world.propose(&[1, 2]), handed_over);
+    assert_eq!(world.roles(), (2, vec![2], vec![]));
+}
+
+#[test]
+fn a_damaged_leader_hands_over_to_a_member_of_the_elr_when_it_returns() {
+    let mut world = world(&[1, 2]);
+    world.change(2, BrokerState::Fenced);
+    world.damage(1);
+    assert_eq!(world.roles(), (1, vec![1], vec![2]));
+    world.change(2, BrokerState::Unfenced);
+    assert_eq!(world.roles(), (2, vec![2], vec![]));
+}
+
+#[test]
+fn a_damaged_replica_in_the_elr_leads_only_if_no_intact_one_returns_first() {
+    for (first, expected) in [(1, (1, vec![1], vec![2])), (2, (2, vec![2], vec![]))] {
+        let mut world = world(&[1, 2]);
+        world.change(2, BrokerState::Fenced);
+        world.damage(1);
+        world.change(1, BrokerState::Fenced);
+        assert_eq!(world.roles(), (-1, vec![], vec![2, 1]));
+        world.change(first, BrokerState::Unfenced);
+        assert_eq!(world.roles(), expected);
+    }
+}
+
+#[test]
+fn a_damaged_only_replica_leads_again_after_any_restart() {
+    for mut world in [world(&[1]), world(&[1]).before_repair()] {
+        world.damage(1);
+        for (is_clean, state) in [
+            (true, RecoveryState::Recovered),
+            (false, RecoveryState::Recovering),
+        ] {
+            world.restart(1, is_clean);
+            assert_eq!(world.roles(), (1, vec![1], vec![]));
+            assert_eq!(world.partition("t", 0).recovery_state, state);
+        }
+    }
+}
+
+/// Broker 2 is down, and may hold the only copy of the range that broker 1 has lost.
+#[test]
+fn a_move_to_a_damaged_replica_waits_for_its_repair() {
+    let mut world = world(&[1, 2]);
+    world.change(2, BrokerState::Fenced);
+    world.damage(1);
+    world.reassign(Some(&[1])).unwrap();
+    assert_eq!(world.partition("t", 0).replicas, ids(&[1, 2]));
+    world.repair(1);
+    assert_eq!(world.partition("t", 0).replicas, ids(&[1]));
+}
+
+#[test]
+fn cancelling_a_move_does_not_remove_the_last_intact_replica() {
+    let mut world = world(&[1, 2]);
+    world.change(2, BrokerState::Fenced);
+    world.reassign(Some(&[2, 3])).unwrap();
+    world.propose(&[1, 3]).unwrap();
+    world.change(3, BrokerState::Fenced);
+    world.damage(1);
+    assert_eq!(world.roles(), (1, vec![1], vec![3]));
+    let refused = world.reassign(None);
+    assert!(matches!(refused, Err(ReassignError::Unclean { .. })));
+    world.repair(1);
+    assert_eq!(world.reassign(None), Ok(()));
+}

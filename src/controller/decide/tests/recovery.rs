@@ -1,0 +1,264 @@
+//! Unclean recovery, from the questions of an inquiry to the election, and an operator's choice of a replica.
+
+use std::sync::Arc;
+
+use ottla_storage::time::MonoMillis;
+use ottla_storage::{LeaderEpoch, Offset};
+
+use super::*;
+use crate::decide::recovery::{GRACE, PATIENCE};
+use crate::{Inquiry, PartitionKey};
+
+const FLUSHED: (&str, &str) = ("flush.on.ack", "true");
+const UNCLEAN: (&str, &str) = ("unclean.leader.election.enable", "true");
+const NOW: Duration = Duration::ZERO;
+const MUCH_LATER: Duration = Duration::from_hours(1);
+
+/// A replica's answer: its broker, last epoch, log end, and whether it is intact.
+type Log = (i32, i32, i64, bool);
+
+/// The partition "t" on brokers 1 to 3, of which two must be in sync.
+fn world(more: &[(&str, &str)]) -> World {
+    let all = [&[("min.insync.replicas", "2")], more].concat();
+    World::with_brokers(settings(), 3).with_settings(&[1, 2, 3], &all)
+}
+
+/// All three brokers have crashed and are back. Broker 1 left first, so only 2 and 3 are known to have had everything.
+fn after_power_cut(more: &[(&str, &str)]) -> World {
+    let mut world = world(more);
+    for id in 1..=3 {
+        world.restart(id, false);
+    }
+    let partition = world.partition("t", 0);
+    assert_eq!(partition.leader, None);
+    assert_eq!(partition.last_known_elr, ids(&[3, 2]));
+    world
+}
+
+impl World {
+    fn key(&self) -> PartitionKey {
+        (self.topic("t").id(), PartitionIndex::ZERO)
+    }
+
+    fn report(&self, (id, last_epoch, end, is_intact): Log) -> LogReport {
+        LogReport {
+            broker: broker(id),
+            broker_epoch: self.epoch(id),
+            leader_epoch: self.partition("t", 0).leader_epoch,
+            last_epoch: LeaderEpoch::from_wire(last_epoch),
+            log_end: Offset::from_wire(end).unwrap(),
+            is_intact,
+        }
+    }
+
+    /// The brokers that an inquiry asks about the current image.
+    fn asked(&self, inquiry: &mut Inquiry) -> Vec<BrokerId> {
+        inquiry.follow(&self.settings, &Arc::new(self.image.clone()));
+        inquiry.questions(0).into_keys().collect()
+    }
+
+    /// The leader once an inquiry has heard these answers and has waited this long.
+    fn inquire(&mut self, mut inquiry: Inquiry, logs: &[Log], waited: Duration) -> Option<i32> {
+        self.asked(&mut inquiry);
+        let start = MonoMillis::from_millis(1_000_000);
+        for log in logs {
+            inquiry.hear(start, self.key(), self.report(*log));
+        }
+        let command = inquiry.due(start.saturating_add(waited))?;
+        self.run(Command::RecoverPartitions(command));
+        assert!(self.asked(&mut inquiry).is_empty() && inquiry.is_empty());
+        self.partition("t", 0).leader.map(BrokerId::get)
+    }
+
+    fn recover(&mut self, logs: &[Log], waited: Duration) -> Option<i32> {
+        self.inquire(Inquiry::default(), logs, waited)
+    }
+
+    fn is_election_chosen(&self) -> bool {
+        let partition = self.partition("t", 0);
+        partition.unclean_epoch == Some(partition.leader_epoch)
+    }
+
+    fn elect_replica(&mut self, id: i32, seen: i32) -> Result<LeaderEpoch, ElectReplicaError> {
+        match self.run(Command::ElectReplica(ElectReplica {
+            topic: "t".to_owned(),
+            partition: 0,
+            replica: id,
+            leader_epoch: LeaderEpoch::from_wire(seen),
+        })) {
+            Outcome::ElectReplica(result) => result,
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+/// The last leader returned from an older snapshot and was elected, and the whole replicas cut their logs to match it.
+#[test]
+fn the_most_complete_log_leads_and_not_the_last_leader() {
+    for (logs, leader) in [
+        ([(1, 0, 99, true), (2, 0, 100, true), (3, 0, 50, true)], 2),
+        ([(1, 0, 100, true), (2, 0, 100, true), (3, 0, 100, true)], 1),
+        ([(1, 0, 100, true), (2, 0, 100, true), (3, 1, 90, true)], 3),
+        ([(1, 0, 100, false), (2, 0, 100, true), (3, -1, 0, true)], 2),
+        ([(1, 0, 99, true), (2, 0, 99, true), (3, 0, 100, false)], 3),
+        ([(1, 4096, 100, true), (2, 0, 90, true), (3, 0, 5, true)], 2),
+    ] {
+        let mut world = after_power_cut(&[]);
+        assert_eq!(world.recover(&logs, NOW), Some(leader), "{logs:?}");
+        assert_eq!(world.partition("t", 0).isr, ids(&[leader]));
+        assert!(!world.is_election_chosen());
+    }
+}
+
+#[test]
+fn it_waits_for_every_last_member_and_every_active_replica() {
+    let logs = [(1, 0, 7, true), (2, 0, 8, true), (3, 0, 9, true)];
+    let mut world = after_power_cut(&[]);
+    assert_eq!(world.recover(&logs[1..], MUCH_LATER), None, "1 is active");
+    world.change(3, BrokerState::Fenced);
+    assert_eq!(world.recover(&logs, MUCH_LATER), None, "3 is a member");
+    world.change(3, BrokerState::Unfenced);
+    world.change(1, BrokerState::Fenced);
+    assert_eq!(world.recover(&logs[1..], NOW), None, "1 may be starting");
+    assert_eq!(world.recover(&logs[1..], GRACE), Some(3));
+}
+
+/// Two machines returned from a power cut with everything, and the partition waited for the third, which was dead.
+#[test]
+fn with_flush_on_ack_one_intact_member_suffices() {
+    let with_dead_machine = |more| {
+        let mut world = world(more);
+        world.restart(1, false);
+        world.restart(2, false);
+        world.change(3, BrokerState::Fenced);
+        world
+    };
+    let logs = [(1, 0, 8, true), (2, 0, 9, true)];
+    let mut world = with_dead_machine(&[]);
+    assert_eq!(world.asked(&mut Inquiry::default()), [], "it waits for 3");
+    assert_eq!(world.recover(&logs, MUCH_LATER), None);
+
+    let mut world = with_dead_machine(&[FLUSHED]);
+    assert_eq!(world.asked(&mut Inquiry::default()), ids(&[1, 2]));
+    assert_eq!(world.recover(&logs, NOW), None);
+    assert_eq!(world.recover(&logs[1..], GRACE), None, "1 is recovering");
+    let in_doubt = [(1, 0, 8, true), (2, 0, 9, false)];
+    assert_eq!(world.recover(&in_doubt, MUCH_LATER), None);
+    assert_eq!(world.recover(&logs[1..], PATIENCE), Some(2));
+    assert!(!world.is_election_chosen());
+}
+
+/// A damaged follower may cut its log and fetch it again, so it is whole and yet lacks acknowledged records.
+#[test]
+fn a_repaired_replica_does_not_suffice() {
+    let mut world = world(&[FLUSHED]);
+    world.change(3, BrokerState::Fenced);
+    world.damage(2);
+    world.repair(2);
+    world.change(1, BrokerState::Fenced);
+    assert_eq!(world.recover(&[(2, 0, 5, true)], MUCH_LATER), None);
+}
+
+#[test]
+fn if_the_last_member_was_replaced_it_waits_for_all_replicas() {
+    let mut world = World::with_brokers(settings(), 3)
+        .with_settings(&[1, 2, 3], &[("min.insync.replicas", "1"), FLUSHED]);
+    world.change(2, BrokerState::Fenced);
+    world.restart(3, false);
+    let new = DirectoryId::new(Uuid::from_bytes([0x77; 16]));
+    world.join(RegisterBroker {
+        incarnation: Incarnation(Uuid::from_bytes([0x77; 16])),
+        directories: vec![new],
+        ..registration(1)
+    });
+    world.place(1, new, "t").unwrap();
+    let logs = [(1, -1, 0, true), (3, 0, 8, true), (2, 0, 9, true)];
+    assert_eq!(world.recover(&logs[..2], MUCH_LATER), None);
+    world.change(2, BrokerState::Unfenced);
+    assert_eq!(world.recover(&logs, NOW), Some(2));
+}
+
+#[test]
+fn a_report_ends_with_its_registration_and_its_leader_epoch() {
+    let mut world = after_power_cut(&[]);
+    let mut inquiry = Inquiry::default();
+    assert_eq!(world.asked(&mut inquiry), ids(&[1, 2, 3]));
+    let mut hear = |report| inquiry.hear(MonoMillis::ZERO, world.key(), report);
+    hear(LogReport {
+        leader_epoch: LeaderEpoch::from_wire(0).unwrap(),
+        ..world.report((1, 0, 9, true))
+    });
+    hear(world.report((2, 0, 9, true)));
+    hear(world.report((3, 0, 9, true)));
+    assert_eq!(world.asked(&mut inquiry), ids(&[1]));
+    inquiry.hear(MonoMillis::ZERO, world.key(), world.report((1, 0, 9, true)));
+    let command = inquiry.due(MonoMillis::ZERO).unwrap();
+    world.restart(2, false);
+    world.run(Command::RecoverPartitions(command));
+    assert_eq!(world.partition("t", 0).leader, None);
+    assert_eq!(world.asked(&mut inquiry), ids(&[2]));
+}
+
+#[test]
+fn the_setting_and_an_operator_choose_the_most_complete_log_that_answers() {
+    let logs = [(1, 0, 7, true), (2, 0, 8, true)];
+    for is_operator in [false, true] {
+        let mut world = world(if is_operator { &[] } else { &[UNCLEAN] });
+        for id in [1, 2] {
+            world.change(id, BrokerState::Fenced);
+            world.change(id, BrokerState::Unfenced);
+        }
+        world.restart(2, false);
+        world.change(3, BrokerState::Fenced);
+        let inquiry = || {
+            let chosen = is_operator.then(|| Inquiry::chosen([world.key()].into()));
+            chosen.unwrap_or_default()
+        };
+        let (first, second) = (inquiry(), inquiry());
+        let outcome = world.run(Command::ElectLeaders(ElectLeaders {
+            kind: ElectionKind::Unclean,
+            partitions: None,
+        }));
+        let unanswered = TopicElections {
+            topic: "t".to_owned(),
+            partitions: vec![(0, Err(ElectionError::NotAnswered))],
+        };
+        assert_eq!(outcome, Outcome::ElectLeaders(vec![unanswered]));
+        assert_eq!(world.inquire(first, &logs[..1], GRACE), None);
+        assert_eq!(world.inquire(second, &logs, NOW), Some(2));
+        assert!(world.is_election_chosen());
+    }
+}
+
+#[test]
+fn below_level_7_the_last_leader_is_elected_without_questions() {
+    let mut world = after_power_cut(&[]).before_repair();
+    assert_eq!(world.asked(&mut Inquiry::default()), []);
+    assert_eq!(world.elect_replica(1, -1), Err(ElectReplicaError::Level(6)));
+    world.run(Command::Balance(None));
+    assert_eq!(world.partition("t", 0).leader, Some(broker(3)));
+}
+
+#[test]
+fn an_operator_elects_a_replica_even_while_the_partition_has_a_leader() {
+    let mut world = world(&[]);
+    world.change(3, BrokerState::Fenced);
+    world.damage(2);
+    let down = ElectReplicaError::NotAvailable(broker(3));
+    assert_eq!(world.elect_replica(3, -1), Err(down));
+    let stranger = ElectReplicaError::NotReplica(4);
+    assert_eq!(world.elect_replica(4, -1), Err(stranger));
+
+    let current = world.elect_replica(1, 0).unwrap();
+    assert_eq!(current.get(), 1, "the leader begins a new epoch");
+    assert!(world.is_election_chosen());
+    let stale = ElectReplicaError::OtherEpoch { current };
+    assert_eq!(world.elect_replica(2, 0), Err(stale));
+
+    world.elect_replica(2, 1).unwrap();
+    world.run(Command::Balance(None));
+    let partition = world.partition("t", 0);
+    assert_eq!(partition.leader, Some(broker(2)));
+    assert_eq!((&partition.isr, &partition.elr), (&ids(&[2]), &ids(&[])));
+    assert!(world.is_election_chosen());
+}

@@ -1,0 +1,178 @@
+//! Tracks the partitions that have no leader, and collects their replicas' reports for an unclean recovery.
+//!
+//! The inquiry is pure: its caller sends the questions, passes on the answers and submits the command. It scans the first image once.
+//! After that its work depends only on the changes and on the number of partitions without a leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_metadata::record::REPAIR_SINCE;
+use ottla_metadata::{
+    BrokerId, MetadataDelta, MetadataImage, PartitionImage, PartitionIndex, TopicId,
+};
+use ottla_storage::time::MonoMillis;
+
+use crate::Settings;
+use crate::command::{LogReport, PartitionLogs, RecoverPartitions};
+use crate::decide::STEP_RECORDS_MAX;
+use crate::decide::recovery::{Policy, available, current, winner};
+
+/// A partition, by its topic and index.
+pub type PartitionKey = (TopicId, PartitionIndex);
+
+/// The most partitions in one question or command. An election makes up to two records.
+const PARTITIONS_MAX: usize = STEP_RECORDS_MAX / 2;
+
+/// The partitions that may need an unclean recovery.
+#[derive(Debug, Default)]
+pub struct Inquiry {
+    image: Option<Arc<MetadataImage>>,
+    /// The partitions for which an operator has asked for an unclean election. `None` covers all partitions, under their settings.
+    chosen: Option<BTreeSet<PartitionKey>>,
+    leaderless: BTreeMap<PartitionKey, Leaderless>,
+}
+
+#[derive(Debug)]
+struct Leaderless {
+    partition: Arc<PartitionImage>,
+    policy: Policy,
+    reports: Vec<LogReport>,
+    /// When the oldest of the reports arrived.
+    since: MonoMillis,
+}
+
+impl Inquiry {
+    /// An inquiry for an operator who has asked for unclean elections of these partitions.
+    pub fn chosen(partitions: BTreeSet<PartitionKey>) -> Self {
+        Self {
+            chosen: Some(partitions),
+            ..Self::default()
+        }
+    }
+
+    /// Whether no partition is waiting.
+    pub fn is_empty(&self) -> bool {
+        self.leaderless.is_empty()
+    }
+
+    /// Takes in the latest image.
+    pub fn follow(&mut self, settings: &Settings, image: &Arc<MetadataImage>) {
+        if image.feature_level() < REPAIR_SINCE {
+            self.image = None;
+            self.leaderless.clear();
+            return;
+        }
+        let mut changed = BTreeSet::new();
+        match (self.image.replace(image.clone()), &self.chosen) {
+            (Some(old), _) if Arc::ptr_eq(&old, image) => {}
+            (Some(old), _) => {
+                let delta = MetadataDelta::between(&old, image);
+                let partitions = delta.partitions.iter();
+                let partitions = partitions.filter(|(key, change)| {
+                    change.new.leader.is_none() || self.leaderless.contains_key(key)
+                });
+                changed.extend(partitions.map(|(key, _)| *key));
+                if !delta.configs.is_empty() || !delta.topics_deleted.is_empty() {
+                    changed.extend(self.leaderless.keys());
+                }
+            }
+            (None, Some(chosen)) => changed.clone_from(chosen),
+            (None, None) => {
+                for topic in image.topics().iter() {
+                    let leaderless = topic.partitions().filter(|(_, one)| one.leader.is_none());
+                    changed.extend(leaderless.map(|(index, _)| (topic.id(), index)));
+                }
+            }
+        }
+        for key in changed {
+            self.update(settings, image, key);
+        }
+    }
+
+    fn update(&mut self, settings: &Settings, image: &MetadataImage, key: PartitionKey) {
+        let old = self.leaderless.remove(&key);
+        let topic = image.topics().by_id(key.0);
+        let found = topic.and_then(|topic| Some((topic, topic.partition(key.1)?)));
+        let is_covered = self.chosen.as_ref().is_none_or(|keys| keys.contains(&key));
+        let Some((topic, partition)) = found else {
+            return;
+        };
+        if partition.leader.is_some() || partition.replicas.len() == 1 || !is_covered {
+            return;
+        }
+        let (reports, since) = old.map_or((Vec::new(), MonoMillis::ZERO), |old| {
+            (old.reports, old.since)
+        });
+        let entry = Leaderless {
+            partition: partition.clone(),
+            policy: Policy::of(settings, image, topic, self.chosen.is_some()),
+            reports,
+            since,
+        };
+        self.leaderless.insert(key, entry);
+    }
+
+    /// The partitions that each broker has yet to describe. `round` counts the calls, so that all partitions get a turn even if
+    /// more of them stay unanswered than fit into one question.
+    pub fn questions(&self, round: usize) -> BTreeMap<BrokerId, Vec<PartitionKey>> {
+        let mut questions: BTreeMap<BrokerId, Vec<PartitionKey>> = BTreeMap::new();
+        let Some(image) = &self.image else {
+            return questions;
+        };
+        for (key, one) in &self.leaderless {
+            if !one.policy.needs_reports(&one.partition) {
+                continue;
+            }
+            for broker in available(image, &one.partition) {
+                if current(image, &one.partition, &one.reports, broker).is_none() {
+                    questions.entry(broker).or_default().push(*key);
+                }
+            }
+        }
+        for keys in questions.values_mut() {
+            let first = round.wrapping_mul(PARTITIONS_MAX) % keys.len();
+            keys.rotate_left(first);
+            keys.truncate(PARTITIONS_MAX);
+        }
+        questions
+    }
+
+    /// Takes in a replica's report. One of another leader epoch or registration is dropped, and the question remains.
+    pub fn hear(&mut self, now: MonoMillis, key: PartitionKey, report: LogReport) {
+        let (Some(image), Some(one)) = (&self.image, self.leaderless.get_mut(&key)) else {
+            return;
+        };
+        let is_current = |report: &LogReport| {
+            current(image, &one.partition, &[*report], report.broker).is_some()
+        };
+        if !is_current(&report) {
+            return;
+        }
+        one.reports.retain(is_current);
+        if one.reports.is_empty() {
+            one.since = now;
+        }
+        one.reports.retain(|old| old.broker != report.broker);
+        one.reports.push(report);
+    }
+
+    /// The command for the partitions that no longer have to wait, if there are any.
+    pub fn due(&self, now: MonoMillis) -> Option<RecoverPartitions> {
+        let image = self.image.as_ref()?;
+        let ready = self.leaderless.iter().filter_map(|(key, one)| {
+            let waited = now.since(one.since);
+            winner(image, &one.partition, one.policy, &one.reports, waited)?;
+            Some(PartitionLogs {
+                topic: key.0,
+                partition: key.1,
+                reports: one.reports.clone(),
+                waited,
+            })
+        });
+        let partitions: Vec<_> = ready.take(PARTITIONS_MAX).collect();
+        (!partitions.is_empty()).then_some(RecoverPartitions {
+            partitions,
+            is_chosen: self.chosen.is_some(),
+        })
+    }
+}
