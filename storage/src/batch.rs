@@ -13,6 +13,7 @@
 mod builder;
 mod check;
 mod compression;
+mod filler;
 mod filter;
 mod header;
 mod lz4;
@@ -31,7 +32,9 @@ pub(crate) use compression::Packer;
 pub use compression::{
     CompressError, Compression, CompressionLevels, DecompressError, UnknownCompression,
 };
+pub(crate) use filler::{SPAN_MAX, filler, is_filler, is_placeholder, placeholder};
 pub(crate) use filter::{emptied, retained};
+pub(crate) use header::CRC_START;
 pub use header::{Attributes, BatchHeader, HEADER_SIZE, LENGTH_PREFIX_SIZE, TimestampType};
 pub use patch::BatchMut;
 pub(crate) use record::RawRecord;

@@ -4,7 +4,12 @@
 //! marker left in place would make the next crash look clean. The broker epoch in it proves to the
 //! controller that the incarnation before this one lost nothing.
 
+use std::io;
+use std::path::Path;
+
 use serde_json::{Value, json};
+
+use crate::fs::{Fs, read_all};
 
 /// The file's name in the data directory.
 pub const FILE: &str = ".kafka_cleanshutdown";
@@ -12,6 +17,36 @@ pub const FILE: &str = ".kafka_cleanshutdown";
 /// The file's text.
 pub fn encode(broker_epoch: i64) -> String {
     json!({ "version": 0, "brokerEpoch": broker_epoch }).to_string()
+}
+
+/// What a marker says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CleanStop {
+    pub(crate) broker_epoch: Option<i64>,
+    /// The length of the partition journal. Earlier releases do not write it.
+    pub(crate) journal_bytes: Option<u64>,
+}
+
+impl CleanStop {
+    pub(crate) fn encode(broker_epoch: i64, journal_bytes: u64) -> String {
+        json!({ "version": 0, "brokerEpoch": broker_epoch, "journalBytes": journal_bytes })
+            .to_string()
+    }
+
+    /// The marker of the directory `dir`, if it has one.
+    pub(crate) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Self>> {
+        let bytes = match read_all(fs, &dir.join(FILE), 4096) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Vec::new(),
+            bytes => bytes?,
+        };
+        let value = serde_json::from_slice::<Value>(&bytes).ok();
+        let journal_bytes = value.and_then(|value| value.get("journalBytes")?.as_u64());
+        Ok(Some(Self {
+            broker_epoch: decode(&bytes),
+            journal_bytes,
+        }))
+    }
 }
 
 /// The broker epoch in a marker. `None` if it names none: earlier brokers wrote empty markers, and

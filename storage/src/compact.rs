@@ -26,7 +26,7 @@ mod error;
 mod group;
 mod offset_map;
 mod range;
-mod reader;
+
 mod round;
 pub(crate) mod rules;
 mod scan;

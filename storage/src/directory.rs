@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 
+use crate::checksums::Checksums;
 use crate::compact::checkpoint::CleanedOffsets;
 use crate::fs::{Fs, OpenMode, write_all_at};
 use crate::ids::DirectoryId;
@@ -122,6 +123,7 @@ pub(crate) struct Directory {
     pub(crate) watch: Arc<Watch>,
     pub(crate) ballast_bytes: u64,
     pub(crate) cleaned: CleanedOffsets,
+    pub(crate) checksums: Checksums,
     /// The open logs that are compacted.
     compacted: Mutex<BTreeMap<LogKey, Weak<LogShared>>>,
     health: Arc<Health>,
@@ -148,6 +150,7 @@ pub(crate) struct Parts {
 impl Directory {
     pub(crate) fn new(parts: Parts) -> Self {
         Self {
+            checksums: Checksums::new(Arc::clone(&parts.fs), &parts.path),
             path: parts.path,
             id: parts.id,
             fs: parts.fs,

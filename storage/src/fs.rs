@@ -133,6 +133,39 @@ pub fn read_exact_at(file: &dyn File, buf: &mut [u8], position: u64) -> io::Resu
     }
 }
 
+/// Makes reads of `file` go to the disk and leave the page cache as it is (`O_DIRECT`). Returns false if the file system does not
+/// support that. After it has succeeded, the file must be read with [`read_from_disk`].
+pub(crate) fn bypass_cache(file: &dyn File) -> bool {
+    #[cfg(target_os = "linux")]
+    if let Some(fd) = file.fd() {
+        use rustix::fs::{OFlags, fcntl_setfl};
+        if fcntl_setfl(fd, OFlags::DIRECT).is_ok() {
+            // Some file systems accept the flag and then refuse the reads.
+            if read_from_disk(file, &mut [0], 0).is_ok() {
+                return true;
+            }
+            let _ = fcntl_setfl(fd, OFlags::empty());
+        }
+    }
+    false
+}
+
+/// Like [`File::read_at`], with the alignment that `O_DIRECT` requires.
+pub(crate) fn read_from_disk(file: &dyn File, buf: &mut [u8], position: u64) -> io::Result<usize> {
+    const BLOCK: usize = 4096;
+    let fd = file.fd().ok_or(io::ErrorKind::Unsupported)?;
+    let skip = usize::try_from(position % BLOCK as u64).unwrap_or_default();
+    let len = (skip + buf.len()).next_multiple_of(BLOCK);
+    let mut room = vec![0; len + BLOCK];
+    let padding = room.as_ptr().addr().wrapping_neg() % BLOCK;
+    let blocks = &mut room[padding..padding + len];
+    let read =
+        rustix::io::retry_on_intr(|| rustix::io::pread(fd, &mut *blocks, position - skip as u64))?;
+    let count = read.saturating_sub(skip).min(buf.len());
+    buf[..count].copy_from_slice(&blocks[skip..skip + count]);
+    Ok(count)
+}
+
 /// Reads a file from its start on.
 #[derive(Debug)]
 pub(crate) struct FromStart<'a> {

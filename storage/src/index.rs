@@ -32,6 +32,9 @@ pub use time::{ActiveTimeIndex, TimeEntry, TimeIndexBytes, TimeIndexSnapshot};
 
 use crate::ids::Offset;
 
+/// No index file is larger.
+pub(crate) const INDEX_BYTES_MAX: u64 = 1 << 30;
+
 /// Why an entry or an index file is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IndexError {

@@ -4,23 +4,27 @@
 //! state and replaying is a fold. The bytes are described in docs/formats/partition-journal.md.
 //!
 //! - A log is marked dirty here before its first unsynced write, and clean only after a sync of all of it.
-//! - A reader stops at the first record that does not check: what follows was never promised.
+//! - A record that does not check is a torn tail only if no intact record follows it. Otherwise the journal is damaged: the
+//!   reader skips the damage, and no log is trusted whose last record comes before it.
 //! - `put` may be called by any thread and never syncs; `sync` and `compact` belong to the I/O thread.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use crate::clean_shutdown::CleanStop;
 use crate::directory::Fault;
-use crate::fs::{File, Fs, OpenMode, read_exact_at, write_all_at};
+use crate::fs::{File, Fs, OpenMode, write_all_at};
 use crate::ids::{LeaderEpoch, LogId, Offset};
 
 mod format;
+mod replay;
 #[cfg(test)]
 mod tests;
 
 pub use format::{DecodeError, Entry, Records, decode_header, header};
+pub(crate) use replay::{Replayed, replay};
 
 /// The file's name in the log directory.
 pub const FILE_NAME: &str = "partition-journal";
@@ -28,8 +32,6 @@ pub const FILE_NAME: &str = "partition-journal";
 const COMPACT_ABOVE_BYTES: u64 = 1 << 20;
 /// A journal is rewritten when it is this many times the size of what it says.
 const COMPACT_AT_RATIO: u64 = 4;
-/// Read at once.
-const CHUNK_BYTES: usize = 1 << 20;
 
 /// One log of a directory: a topic id and a partition number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -118,6 +120,8 @@ pub struct Journal {
     dir: PathBuf,
     inner: Mutex<Inner>,
     was_there: bool,
+    /// If the file was damaged, the logs whose last record may be lost.
+    outdated: Option<BTreeSet<LogKey>>,
 }
 
 #[derive(Debug)]
@@ -158,7 +162,9 @@ impl Journal {
             Ok(read) if read < head.len() => Ok(false),
             Ok(_) => match decode_header(&head) {
                 Ok(_) => Ok(true),
-                Err(error) => Err(JournalError::of_header(path, error)),
+                Err(error @ DecodeError::Newer { .. }) => Err(JournalError::of_header(path, error)),
+                // The rest of the directory shows whether this is a damaged journal or somebody else's file.
+                Err(DecodeError::NotAJournal) => Ok(false),
             },
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             Err(source) => Err(JournalError::Io { path, source }),
@@ -170,36 +176,68 @@ impl Journal {
     /// # Errors
     /// [`JournalError`]; nothing was changed.
     pub fn open(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Self, JournalError> {
+        let journal = Self::read(fs, dir, None)?;
+        let cut = journal.cut_torn_tail();
+        cut.map_err(|source| JournalError::Io {
+            path: dir.join(FILE_NAME),
+            source,
+        })?;
+        Ok(journal)
+    }
+
+    /// Opens the journal and changes nothing in it. `stop` describes a clean stop that came last.
+    pub(crate) fn read(
+        fs: &Arc<dyn Fs>,
+        dir: &Path,
+        stop: Option<CleanStop>,
+    ) -> Result<Self, JournalError> {
         let path = dir.join(FILE_NAME);
         let io = |source| JournalError::Io {
             path: path.clone(),
             source,
         };
-        let mut logs = BTreeMap::new();
         let file = match fs.open(&path, OpenMode::Existing) {
             // A crash while the journal was created leaves less than a header: nothing was promised by it.
             Ok(file) if file.stat().map_err(io)?.len >= format::HEADER_BYTES as u64 => file,
-            Ok(_) => return Self::create(fs, dir).map_err(io),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Self::create(fs, dir).map_err(io);
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(error)),
+            _ => {
+                return Ok(Self {
+                    outdated: stop.map(|_| BTreeSet::new()),
+                    ..Self::create(fs, dir).map_err(io)?
+                });
             }
-            Err(error) => return Err(io(error)),
         };
-        let mut head = [0; format::HEADER_BYTES];
-        read_exact_at(&*file, &mut head, 0).map_err(io)?;
-        decode_header(&head).map_err(|error| JournalError::of_header(path.clone(), error))?;
-        let replayed = replay(&*file, |entry| match entry {
-            Entry::Put(key, state) => drop(logs.insert(key, state)),
-            Entry::Removed(key) => drop(logs.remove(&key)),
-        });
-        let len = replayed.map_err(io)?;
-        let torn = file.stat().map_err(io)?.len.saturating_sub(len);
+        let Replayed {
+            logs,
+            end,
+            outdated,
+        } = replay(&*file, &path, stop)?;
+        Ok(Self {
+            outdated,
+            ..Self::over(fs, dir, file, end, logs, true)
+        })
+    }
+
+    /// Removes the bytes after the last intact record.
+    pub(crate) fn cut_torn_tail(&self) -> io::Result<()> {
+        let inner = self.lock();
+        let torn = inner.file.stat()?.len.saturating_sub(inner.len);
         if torn > 0 {
-            tracing::warn!(path = %path.display(), bytes = torn, "cut the torn tail of the journal");
-            file.set_len(len).map_err(io)?;
-            file.sync().map_err(io)?;
+            tracing::warn!(path = %self.dir.join(FILE_NAME).display(), bytes = torn, "cut the torn tail of the journal");
+            inner.file.set_len(inner.len)?;
+            inner.file.sync()?;
         }
-        Ok(Self::over(fs, dir, file, len, logs, true))
+        Ok(())
+    }
+
+    /// If the file was damaged when it was opened, the logs whose last record may be lost. Logs may also be missing altogether.
+    pub(crate) fn outdated(&self) -> Option<&BTreeSet<LogKey>> {
+        self.outdated.as_ref()
+    }
+
+    /// The length of the file.
+    pub(crate) fn size_bytes(&self) -> u64 {
+        self.lock().len
     }
 
     fn create(fs: &Arc<dyn Fs>, dir: &Path) -> io::Result<Self> {
@@ -235,12 +273,13 @@ impl Journal {
             dir: dir.to_owned(),
             inner: Mutex::new(inner),
             was_there,
+            outdated: None,
         }
     }
 
-    /// Whether there was one before this start: what it does not know then was never promised to anybody.
+    /// Whether there was an intact one before this start: what it does not know then was never promised to anybody.
     pub(crate) fn was_there(&self) -> bool {
-        self.was_there
+        self.was_there && self.outdated.is_none()
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -422,27 +461,5 @@ impl Journal {
             successor.synced = appended;
         }
         Ok(())
-    }
-}
-
-/// Shows every record of a journal up to the first that does not check, and returns where that begins.
-fn replay(file: &dyn File, mut each: impl FnMut(Entry)) -> io::Result<u64> {
-    let mut bytes = Vec::new();
-    let mut position = format::HEADER_BYTES as u64;
-    loop {
-        let kept = bytes.len();
-        bytes.resize(kept + CHUNK_BYTES, 0);
-        let chunk = bytes.get_mut(kept..).unwrap_or_default();
-        let count = file.read_at(chunk, position)?;
-        bytes.truncate(kept + count);
-        position += count as u64;
-        let mut records = Records::new(&bytes);
-        records.by_ref().for_each(&mut each);
-        let used = usize::try_from(records.position()).unwrap_or(bytes.len());
-        bytes.drain(..used);
-        // What is left may be the beginning of a record, unless a whole one would be there.
-        if count == 0 || bytes.len() >= format::RECORD_BYTES_MAX {
-            return Ok(position - bytes.len() as u64);
-        }
     }
 }

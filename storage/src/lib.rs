@@ -6,6 +6,7 @@
 
 pub mod batch;
 pub mod checkpoint;
+mod checksums;
 pub mod clean_shutdown;
 pub mod compact;
 mod cursor;
@@ -25,6 +26,7 @@ mod recovery;
 mod segment;
 pub mod time;
 pub mod validate;
+pub mod verify;
 mod view;
 
 pub use ids::{DirectoryId, LeaderEpoch, LogId, Offset, ProducerEpoch, ProducerId, Sequence};
@@ -34,4 +36,4 @@ pub use directory::events::{Clock, DirectoryEvent, LogEvent, LogEvents};
 pub use directory::queue::QueueFull;
 pub use recovery::OpenError;
 pub use segment::scan::ScanError;
-pub use view::{FileRange, LogReader, LogView, ReadError, ReadLimits, TimestampHit};
+pub use view::{FileRange, LogReader, LogView, ReadError, ReadLimits, Scrubbed, TimestampHit};

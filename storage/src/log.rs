@@ -26,16 +26,19 @@ use crate::journal::LogKey;
 use crate::producer_state::ProducerStates;
 use crate::segment::Segment;
 use crate::segment::stored_index::StoredIndex;
+use crate::segment::trust::Written;
 use crate::time::WallMillis;
 use crate::view::{Active, LogReader, LogView};
 
 pub(crate) mod aborted_files;
 mod append;
+pub(crate) mod aside;
 mod backlog;
 mod cleaning;
 mod config;
 pub(crate) mod files;
 mod follower;
+mod lost;
 mod retention;
 mod roll;
 mod shared;
@@ -54,7 +57,7 @@ pub use follower::{FollowerAppend, FollowerAppendError};
 pub use retention::Removed;
 pub(crate) use retention::{expires_at, removable, tell};
 pub(crate) use shared::{LogShared, Opened};
-pub(crate) use transactions::{Transactions, VisibleTransactions};
+pub(crate) use transactions::{Doubt, Transactions, VisibleTransactions};
 pub use truncate::TruncateError;
 pub(crate) use truncate::{TruncationSlot, observe};
 
@@ -93,6 +96,7 @@ pub(crate) struct Growing {
     /// timestamp, or when it was opened.
     pub(crate) created: Option<WallMillis>,
     pub(crate) tail: Option<(Offset, u64)>,
+    pub(crate) written: Written,
 }
 
 /// Whether appends are possible.
@@ -124,6 +128,8 @@ pub(crate) struct Found {
     pub(crate) written_epochs: EpochCache,
     pub(crate) producers: ProducerStates,
     pub(crate) transactions: Transactions,
+    /// The names of the files that are set aside.
+    pub(crate) set_aside: Vec<String>,
 }
 
 impl Growing {
@@ -135,6 +141,7 @@ impl Growing {
             first_timestamp: None,
             created: None,
             tail: None,
+            written: Written::default(),
         }
     }
 
@@ -144,6 +151,7 @@ impl Growing {
             index: Arc::new(StoredIndex::snapshot(&self.index)),
             max_timestamp: self.index.max_timestamp(),
             tail: self.tail,
+            written: self.written,
         }
     }
 }

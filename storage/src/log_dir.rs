@@ -3,7 +3,7 @@
 //! - A second process, another cluster, another node or a newer format is refused before anything is changed.
 //! - Starting reads the journal and opens no log: a clean directory of any size starts at once. After an unclean stop
 //!   exactly the dirty logs are scanned, and none of them can be opened before.
-//! - A log whose directory is gone is offline, never empty.
+//! - A log whose directory is gone is a hole from its start to its end, never empty.
 //! - The marker of a clean stop is written last and taken away first, durably both times.
 //! - S7: a failed sync takes the directory offline for good.
 //!
@@ -22,7 +22,7 @@ use crate::directory::events::{Clock, LogEvents};
 use crate::directory::queue::{Job, QueueFull};
 use crate::directory::{Directory, DirectoryFailure};
 use crate::fs::{File, Fs, OpenMode, Space};
-use crate::ids::DirectoryId;
+use crate::ids::{DirectoryId, Offset};
 use crate::journal::{LogKey, LogState};
 use crate::log::{LogConfig, PartitionLog};
 use crate::recovery::OpenError;
@@ -30,10 +30,12 @@ use crate::segment::FileKind;
 
 mod future;
 mod identity;
-mod names;
+pub(crate) mod names;
 mod open;
+mod reconcile;
 mod recover;
 mod remove;
+mod repair;
 mod retain;
 mod start;
 mod stop;
@@ -46,6 +48,7 @@ mod tests;
 pub use future::{FutureLog, MoveError, Pace};
 pub use identity::IdentityError;
 pub use remove::RemoveError;
+pub use repair::{Repair, Repaired};
 pub use retain::NeedsLeader;
 pub use start::StartError;
 pub use stop::{CloseError, StopError};
@@ -157,6 +160,8 @@ struct Catalog {
     leaving: Mutex<BTreeSet<LogKey>>,
     /// Closed ones that retention has looked at.
     looked: Mutex<BTreeMap<LogKey, retain::Looked>>,
+    /// Those whose recovery could not tell damage from a torn tail.
+    doubted: Mutex<BTreeSet<LogKey>>,
 }
 
 /// The right to work on the files of a closed log; it ends when this is dropped.
@@ -195,6 +200,10 @@ impl Catalog {
 
     fn leaving(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
         self.leaving.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn doubted(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
+        self.doubted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn is_leaving(&self, key: LogKey) -> bool {
@@ -290,6 +299,16 @@ impl LogDir {
     /// Whether a log can be opened.
     pub fn status(&self, key: LogKey) -> LogStatus {
         self.catalog.status(key)
+    }
+
+    /// Whether the log may have lost records that were synced, without knowing which.
+    pub fn is_in_doubt(&self, key: LogKey) -> bool {
+        self.directory.journal.outdated().is_some() || self.catalog.doubted().contains(&key)
+    }
+
+    /// The offset below which the cleaner has cleaned a log.
+    pub fn cleaned_to(&self, key: LogKey) -> Offset {
+        self.directory.cleaned.get(key).unwrap_or_default()
     }
 
     /// The logs that wait for their scan.

@@ -1,17 +1,16 @@
 //! From files to a log: trusting them after a clean stop, or checking them after anything else.
 //!
 //! - S6: whatever was lost in a crash, the log opens as a prefix of what was appended that contains all that was
-//!   synced. A log that holds less than its recovery point has lost what was promised to be safe: it is not opened.
-//! - S4: every batch that is looked at is checked whole; the first that fails ends the log.
+//!   synced. What is damaged or missing below the recovery point becomes a hole (S10).
+//! - S4: every batch that is looked at is checked whole; above the recovery point, the first that fails ends the log.
 //! - S8: indexes, snapshots and epochs are made again from the batches where they are missing.
-//! - Nothing is changed before the outcome is known.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::batch::BatchView;
-use crate::directory::{Directory, Fault};
+use crate::directory::{Directory, Fault, replace_file};
 use crate::fs::Fs;
 use crate::ids::{LeaderEpoch, LogId, Offset};
 use crate::journal::{LogKey, LogState};
@@ -22,13 +21,47 @@ use crate::segment::{FileKind, Home};
 use crate::time::WallMillis;
 use crate::view::ReadError;
 
-mod epochs;
+pub(crate) mod epochs;
+pub(crate) mod intact;
 mod leftovers;
 mod load;
+mod patch;
+mod salvage;
 mod scan;
 
 pub(crate) use load::{load, load_segments};
-pub(crate) use scan::recover;
+pub(crate) use patch::Patch;
+
+/// A log whose files are in order and durable.
+#[derive(Debug)]
+pub(crate) struct Recovered {
+    /// What the journal is to say of it.
+    pub(crate) state: LogState,
+    /// Whether intact batches were cut off after damage, so that the damage may not have been a torn tail.
+    pub(crate) is_in_doubt: bool,
+}
+
+/// Scans a log that is not known to be clean. It first salvages the segments at `suspects`, and later any that fails a check.
+pub(crate) fn recover(
+    site: &Site,
+    state: &LogState,
+    suspects: &[Offset],
+) -> Result<Recovered, OpenError> {
+    check_metadata(site)?;
+    let mut salvaged = BTreeSet::new();
+    let mut due = suspects.to_vec();
+    loop {
+        for base in due.drain(..) {
+            salvage::salvage(site, state, base)?;
+            salvaged.insert(base);
+        }
+        let outcome = scan::recover(site, state);
+        match outcome.as_ref().err().and_then(OpenError::damaged_segment) {
+            Some(base) if !salvaged.contains(&base) => due.push(base),
+            _ => return outcome,
+        }
+    }
+}
 
 /// Why a log could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -114,6 +147,14 @@ pub enum OpenError {
 }
 
 impl OpenError {
+    /// The base offset of the segment that has to be salvaged, if that is the cure.
+    pub(crate) fn damaged_segment(&self) -> Option<Offset> {
+        match self {
+            Self::Read(ReadError::Segment { base, source }) if source.is_damage() => Some(*base),
+            _ => None,
+        }
+    }
+
     /// Whether another try may succeed although nothing was done about the log.
     pub fn is_passing(&self) -> bool {
         matches!(
@@ -150,12 +191,12 @@ pub(crate) struct Site {
 
 impl Site {
     pub(crate) fn new(
-        directory: &Directory,
+        directory: &Arc<Directory>,
         key: LogKey,
         name: &str,
         config: Arc<LogConfig>,
     ) -> Self {
-        let home = Home::new(Arc::clone(&directory.fs), directory.path.join(name));
+        let home = Home::of(directory, key, name);
         Self {
             key,
             home: Arc::new(home),
@@ -170,17 +211,43 @@ pub(crate) fn read_metadata(fs: &dyn Fs, dir: &Path) -> Result<Option<LogId>, Op
     let bytes = match crate::fs::read_all(fs, &dir.join(partition_metadata::FILE), 4096) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Vec::new(),
         Err(error) => return Err(Fault::of_call(error).into()),
     };
     Ok(Some(partition_metadata::decode(&bytes)?))
 }
 
+/// Makes sure that the directory is this log's. The journal knows the topic id too, so a missing or damaged file is written again, and
+/// so is a missing directory.
 fn check_metadata(site: &Site) -> Result<(), OpenError> {
-    let found = read_metadata(&*site.home.fs, &site.home.dir)?.ok_or(OpenError::NoMetadata)?;
-    let expected = site.key.log;
-    if found == expected {
-        Ok(())
-    } else {
-        Err(OpenError::WrongTopic { expected, found })
-    }
+    let (home, expected) = (&site.home, site.key.log);
+    let problem = match read_metadata(&*home.fs, &home.dir) {
+        Ok(Some(found)) if found == expected => return Ok(()),
+        Ok(Some(found)) if !is_garbled(found, expected) => {
+            return Err(OpenError::WrongTopic { expected, found });
+        }
+        Ok(Some(found)) => OpenError::WrongTopic { expected, found },
+        Ok(None) => OpenError::NoMetadata,
+        Err(error @ OpenError::DamagedMetadata(_)) => error,
+        Err(error) => return Err(error),
+    };
+    tracing::warn!(dir = %home.dir.display(), %problem, "writing partition.metadata again");
+    home.fs.create_dir(&home.dir).map_err(Fault::of_call)?;
+    replace_file(
+        &*home.fs,
+        &home.dir.join(partition_metadata::FILE),
+        partition_metadata::encode(expected).as_bytes(),
+    )?;
+    Ok(home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)?)
+}
+
+/// Whether one id is a damaged copy of the other. The ids of two topics are random, so they differ in nearly every character.
+pub(crate) fn is_garbled(found: LogId, expected: LogId) -> bool {
+    let (found, expected) = (found.to_string(), expected.to_string());
+    found
+        .chars()
+        .zip(expected.chars())
+        .filter(|(a, b)| a != b)
+        .count()
+        == 1
 }

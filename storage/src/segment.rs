@@ -8,23 +8,31 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwapOption;
 
-use crate::directory::{Fault, replace_file};
+use crate::batch::{BatchHeader, BatchView, HEADER_SIZE, is_placeholder};
+use crate::checksums::Checksums;
+use crate::directory::events::{Clock, LogEvent};
+use crate::directory::{Directory, Fault, replace_file};
 use crate::fs::{File, Fs, OpenMode};
 use crate::ids::Offset;
 use crate::index::{SegmentIndex, TimestampOffset};
-use crate::time::WallMillis;
+use crate::journal::LogKey;
+use crate::time::{MonoMillis, WallMillis};
 
+pub(crate) mod checked;
 mod index_files;
+pub(crate) mod reader;
 pub(crate) mod scan;
 pub(crate) mod stored_index;
+pub(crate) mod trust;
 pub(crate) mod visible;
 
 use index_files::{Checked, IndexFiles};
 use stored_index::{Entries, StoredIndex};
+use trust::Trust;
 
 /// The highest timestamp of a segment and the last offset of the first batch that has it.
 pub(crate) type MaxTimestamp = TimestampOffset;
@@ -83,14 +91,56 @@ pub(crate) struct Home {
     pub(crate) dir: PathBuf,
     /// Jobs on these files that are posted to the I/O thread and not done.
     pub(crate) jobs: AtomicUsize,
+    pub(crate) checksums: Checksums,
+    /// `None` for files that are only copied or inspected.
+    owner: Option<Owner>,
+}
+
+/// The running directory that a log belongs to.
+#[derive(Debug)]
+struct Owner {
+    directory: Weak<Directory>,
+    clock: Arc<dyn Clock>,
+    key: LogKey,
 }
 
 impl Home {
     pub(crate) fn new(fs: Arc<dyn Fs>, dir: PathBuf) -> Self {
         Self {
+            checksums: Checksums::new(Arc::clone(&fs), &dir),
             fs,
             dir,
             jobs: AtomicUsize::new(0),
+            owner: None,
+        }
+    }
+
+    /// The home of the log `key` in the subdirectory `name` of a running directory.
+    pub(crate) fn of(directory: &Arc<Directory>, key: LogKey, name: &str) -> Self {
+        let owner = Owner {
+            directory: Arc::downgrade(directory),
+            clock: Arc::clone(&directory.clock),
+            key,
+        };
+        Self {
+            owner: Some(owner),
+            ..Self::new(Arc::clone(&directory.fs), directory.path.join(name))
+        }
+    }
+
+    pub(crate) fn now(&self) -> Option<MonoMillis> {
+        self.owner.as_ref().map(|owner| owner.clock.mono())
+    }
+
+    /// Sends [`LogEvent::Damaged`] from the I/O thread, because the caller may be the log's writer.
+    fn report_damage(&self) {
+        if let Some(Owner { directory, key, .. }) = &self.owner
+            && let Some(directory) = directory.upgrade()
+        {
+            let key = *key;
+            directory.queue.post(Box::new(move |directory| {
+                directory.events.partition(key, LogEvent::Damaged);
+            }));
         }
     }
 
@@ -116,6 +166,11 @@ pub(crate) struct Segment {
     /// Set once, when the segment stops growing.
     size: OnceLock<u64>,
     max_timestamp: OnceLock<Option<MaxTimestamp>>,
+    /// Whether the file holds a placeholder for lost records.
+    is_hole: bool,
+    /// Whether a check of its files has failed.
+    is_suspect: AtomicBool,
+    pub(crate) trust: Trust,
 }
 
 impl Segment {
@@ -131,6 +186,9 @@ impl Segment {
             is_disowned: AtomicBool::new(false),
             size: OnceLock::new(),
             max_timestamp: OnceLock::new(),
+            is_hole: false,
+            is_suspect: AtomicBool::new(false),
+            trust: Trust::default(),
         }
     }
 
@@ -139,6 +197,42 @@ impl Segment {
         let mut segment = Self::growing(base, home, None);
         segment.size = OnceLock::from(size);
         segment
+    }
+
+    /// Like [`Segment::sealed`], but reads the file if it has the size of a placeholder.
+    pub(crate) fn found(base: Offset, home: Arc<Home>, size: u64) -> io::Result<Self> {
+        let mut segment = Self::sealed(base, home, size);
+        if size == HEADER_SIZE as u64 {
+            let file = segment
+                .home
+                .fs
+                .open(&segment.path(FileKind::Log), OpenMode::Read)?;
+            segment.is_hole = placeholder_in(&*file, size)?.is_some();
+        }
+        Ok(segment)
+    }
+
+    pub(crate) fn is_hole(&self) -> bool {
+        self.is_hole
+    }
+
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.is_suspect.load(Ordering::Acquire)
+    }
+
+    /// Marks the segment as one that must be salvaged, and reports that once.
+    pub(crate) fn suspect(&self, why: &dyn std::fmt::Display) {
+        if self.home.owner.is_some() && !self.is_suspect.swap(true, Ordering::AcqRel) {
+            tracing::warn!(path = %self.path(FileKind::Log).display(), %why, "a segment failed a check");
+            self.home.report_damage();
+        }
+    }
+
+    /// Marks the segment as suspect if the error means that its file is damaged or missing.
+    pub(crate) fn judge(&self, error: &scan::ScanError) {
+        if error.is_damage() {
+            self.suspect(error);
+        }
     }
 
     pub(crate) fn base(&self) -> Offset {
@@ -267,18 +361,16 @@ pub(crate) fn write_index_files(
     base: Offset,
     index: &SegmentIndex,
 ) -> Result<(), Fault> {
-    write_file(
-        home,
-        base,
-        FileKind::OffsetIndex,
-        &index.offsets().encode_from(0),
-    )?;
-    write_file(
-        home,
-        base,
-        FileKind::TimeIndex,
-        &index.times().encode_from(0),
-    )
+    home.checksums.write(&[
+        (
+            &FileKind::OffsetIndex.name(base),
+            &index.offsets().encode_from(0),
+        ),
+        (
+            &FileKind::TimeIndex.name(base),
+            &index.times().encode_from(0),
+        ),
+    ])
 }
 
 /// Writes one small file of a segment aside, syncs it and puts it in place.
@@ -288,5 +380,21 @@ pub(crate) fn write_file(
     kind: FileKind,
     bytes: &[u8],
 ) -> Result<(), Fault> {
-    replace_file(&*home.fs, &home.path(base, kind), bytes)
+    match kind {
+        // These formats have checksums of their own.
+        FileKind::Log | FileKind::ProducerSnapshot => {
+            replace_file(&*home.fs, &home.path(base, kind), bytes)
+        }
+        _ => home.checksums.write(&[(&kind.name(base), bytes)]),
+    }
+}
+
+/// The header of the placeholder, if that is what a file of `size` bytes holds.
+pub(crate) fn placeholder_in(file: &dyn File, size: u64) -> io::Result<Option<BatchHeader>> {
+    let mut bytes = [0; HEADER_SIZE];
+    if size != HEADER_SIZE as u64 || file.read_at(&mut bytes, 0)? < HEADER_SIZE {
+        return Ok(None);
+    }
+    let batch = BatchView::parse(&bytes).ok().filter(is_placeholder);
+    Ok(batch.map(|batch| *batch.header()))
 }

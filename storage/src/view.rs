@@ -4,6 +4,7 @@
 //! - Reads are bounded by the view: `log_start <= offset <= log_end`, and by the upper bound the reader brings
 //!   (high watermark or last stable offset).
 //! - A file range holds whole batches only, of one segment, and its bytes are never rewritten.
+//! - S9: a read returns only bytes that this process has lately written or verified, and never skips lost records.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -20,11 +21,20 @@ use crate::fs::{File, read_exact_at};
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use crate::index::{AbortedTransaction, IndexLimits, SegmentIndex};
 use crate::log::VisibleTransactions;
+use crate::segment::checked::{CheckedReader, Expected};
 use crate::segment::scan::{HeaderScan, ScanError};
 use crate::segment::stored_index::StoredIndex;
+use crate::segment::trust::Written;
 use crate::segment::visible::VisibleSegment;
 use crate::segment::{MaxTimestamp, Segment};
 use crate::time::WallMillis;
+
+mod damage;
+mod verified;
+
+pub use damage::Scrubbed;
+
+use verified::Start;
 
 /// One moment of a log.
 #[derive(Clone, Debug)]
@@ -50,6 +60,7 @@ pub(crate) struct Active {
     pub(crate) max_timestamp: Option<MaxTimestamp>,
     /// The start of the last append: readers at the tail need no index.
     pub(crate) tail: Option<(Offset, u64)>,
+    pub(crate) written: Written,
 }
 
 /// The bounds of a read.
@@ -84,6 +95,14 @@ pub enum ReadError {
         /// What was found.
         source: ScanError,
     },
+    /// The answer is among records that this replica has lost. Another replica may still have them.
+    #[error("the records at offsets {first} to {last} are damaged or missing in this replica")]
+    Lost {
+        /// The first lost offset.
+        first: Offset,
+        /// The last lost offset.
+        last: Offset,
+    },
     /// A compressed batch has to be looked into, and that takes more work than the caller gives.
     #[error("the lookup takes longer")]
     Longer,
@@ -99,6 +118,7 @@ impl ReadError {
     /// What the file system did, if the log's files are not to blame.
     pub(crate) fn into_fault(self) -> Result<Fault, Self> {
         match self {
+            Self::Segment { ref source, .. } if source.is_damage() => Err(self),
             Self::Segment {
                 source: ScanError::Io { source, .. },
                 ..
@@ -118,6 +138,8 @@ pub struct FileRange {
     position: u64,
     len: u64,
     has_more: bool,
+    is_checked: bool,
+    is_at_tail: bool,
 }
 
 impl FileRange {
@@ -127,6 +149,25 @@ impl FileRange {
             position: 0,
             len: 0,
             has_more: false,
+            is_checked: true,
+            is_at_tail: true,
+        }
+    }
+
+    /// Whether the range may go to a reader. Only [`LogView::locate`] returns ranges that may not.
+    pub fn is_checked(&self) -> bool {
+        self.is_checked
+    }
+
+    /// Whether the range was found without reading the file, as the latest append is.
+    pub fn is_at_tail(&self) -> bool {
+        self.is_at_tail
+    }
+
+    /// Makes later reads of this range's segment verify their bytes, because the bytes may have come from the disk again.
+    pub fn distrust(&self) {
+        if let Some(segment) = &self.segment {
+            segment.trust.revoke();
         }
     }
 
@@ -221,6 +262,7 @@ impl LogView {
                 index: Arc::new(StoredIndex::snapshot(&index)),
                 max_timestamp: None,
                 tail: None,
+                written: Written::default(),
             },
             transactions: VisibleTransactions::default(),
             generation: 0,
@@ -281,7 +323,7 @@ impl LogView {
             let next = segment
                 .headers(range.position + range.len)
                 .and_then(|mut it| it.next());
-            let next = next.map_err(|source| ReadError::Segment { base, source })?;
+            let next = next.map_err(|source| segment.fault(source))?;
             end = next.map_or(end, |(_, header)| header.base_offset());
         }
         Ok(aborted.overlapping(offset, end))
@@ -373,8 +415,25 @@ impl LogView {
     /// Empty if `offset` is at or beyond the upper bound, or if the first batch does not fit and is not due.
     ///
     /// # Errors
-    /// [`ReadError::OutOfRange`], or a damaged segment.
+    /// [`ReadError::OutOfRange`], [`ReadError::Lost`], or a damaged segment, which is then reported as well.
     pub fn read(&self, offset: Offset, limits: ReadLimits) -> Result<FileRange, ReadError> {
+        self.find(offset, limits, true)
+    }
+
+    /// Like [`LogView::read`], but reads only batch headers. The caller must use `read` if [`FileRange::is_checked`] is false.
+    ///
+    /// # Errors
+    /// As [`LogView::read`].
+    pub fn locate(&self, offset: Offset, limits: ReadLimits) -> Result<FileRange, ReadError> {
+        self.find(offset, limits, false)
+    }
+
+    fn find(
+        &self,
+        offset: Offset,
+        limits: ReadLimits,
+        verifies: bool,
+    ) -> Result<FileRange, ReadError> {
         if offset < self.log_start || offset > self.log_end {
             let (log_start, log_end) = (self.log_start, self.log_end);
             return Err(ReadError::OutOfRange {
@@ -384,42 +443,58 @@ impl LogView {
             });
         }
         let upper_bound = limits.upper_bound.min(self.log_end);
-        let mut at = self.segment_at(offset);
-        while let Some(segment) = self.visible(at) {
-            if offset >= upper_bound || segment.base() >= upper_bound {
-                return Ok(FileRange::empty());
-            }
-            let fault = |source| ReadError::Segment {
-                base: segment.base(),
-                source,
-            };
-            let start = self.start_in(segment, offset).map_err(fault)?;
-            // Without a start the segment ends below (compaction removed the rest): the next one goes on.
-            if let Some(start) = start {
-                let here = (upper_bound < self.end_of(at)).then_some(upper_bound);
-                let mut range = range_from(segment, start, here, limits).map_err(fault)?;
-                let next = self.visible(at + 1);
-                range.has_more |= next.is_some_and(|next| next.base() < upper_bound);
-                return Ok(range);
-            }
-            at += 1;
-        }
-        // Everything from the offset on was compacted away, or nothing was ever written.
-        Ok(FileRange::empty())
+        let at = self.segment_at(offset);
+        let Some(segment) = self.visible(at).filter(|_| offset < upper_bound) else {
+            return Ok(FileRange::empty());
+        };
+        self.refuse_hole(at)?;
+        let found = self.start_in(segment, offset).and_then(|start| {
+            let here = (upper_bound < self.end_of(at)).then_some(upper_bound);
+            let mut range = range_from(segment, start.position, here, limits)?;
+            range.is_at_tail = start.is_at_tail;
+            range.is_checked = self.check(
+                self.expected(at, segment),
+                (offset, start),
+                &range,
+                verifies,
+            )?;
+            Ok(range)
+        });
+        let mut range = found.map_err(|source| segment.fault(source))?;
+        let next = self.visible(at + 1);
+        range.has_more |= next.is_some_and(|next| next.base() < upper_bound);
+        Ok(range)
     }
 
-    fn start_in(
-        &self,
-        segment: VisibleSegment<'_>,
-        offset: Offset,
-    ) -> Result<Option<u64>, ScanError> {
-        match self.active.tail {
-            Some((base, position)) if base == offset && segment.index.is_some() => {
-                Ok(Some(position))
-            }
-            _ => Ok(segment
-                .first_batch_reaching(offset)?
-                .map(|(position, _)| position)),
+    fn start_in(&self, segment: VisibleSegment<'_>, offset: Offset) -> Result<Start, ScanError> {
+        if let Some((base, position)) = self.active.tail
+            && base == offset
+            && segment.index.is_some()
+        {
+            return Ok(Start {
+                position,
+                base,
+                is_at_tail: true,
+            });
+        }
+        // Even after compaction a segment's last batch ends where the next segment begins.
+        let found = segment.first_batch_reaching(offset)?;
+        let (position, header) = found.ok_or(ScanError::Corrupt {
+            position: segment.size,
+        })?;
+        Ok(Start {
+            position,
+            base: header.base_offset(),
+            is_at_tail: false,
+        })
+    }
+
+    /// What the segment with the number `at` must hold.
+    pub(crate) fn expected<'a>(&'a self, at: usize, segment: VisibleSegment<'a>) -> Expected<'a> {
+        Expected {
+            segment,
+            end: self.end_of(at),
+            epochs: &self.epochs,
         }
     }
 
@@ -435,6 +510,7 @@ impl LogView {
         work_max: usize,
     ) -> Result<Option<TimestampHit>, ReadError> {
         for at in self.segment_at(self.log_start)..self.segments.len() {
+            self.refuse_hole(at)?;
             let Some(max) = self
                 .max_timestamp_of(at)?
                 .filter(|max| max.timestamp >= timestamp)
@@ -458,10 +534,7 @@ impl LogView {
     pub fn timestamp_near(&self, offset: Offset) -> Result<Option<WallMillis>, ReadError> {
         let mut offset = offset.max(self.log_start);
         for segment in (self.segment_at(offset)..).map_while(|at| self.visible(at)) {
-            let fault = |source| ReadError::Segment {
-                base: segment.base(),
-                source,
-            };
+            let fault = |source| segment.fault(source);
             while let Some((_, header)) = segment.first_batch_reaching(offset).map_err(fault)? {
                 // Compaction leaves empty batches.
                 if header.record_count() > 0 {
@@ -480,6 +553,7 @@ impl LogView {
     pub fn max_timestamp(&self, work_max: usize) -> Result<Option<TimestampHit>, ReadError> {
         let mut best: Option<(usize, MaxTimestamp)> = None;
         for at in self.segment_at(self.log_start)..self.segments.len() {
+            self.refuse_hole(at)?;
             if let Some(max) = self.max_timestamp_of(at)?
                 && best.is_none_or(|(_, best)| best.timestamp < max.timestamp)
             {
@@ -497,10 +571,7 @@ impl LogView {
             Some(segment) if segment.index.is_some() => Ok(self.active.max_timestamp),
             Some(segment) => segment
                 .sealed_max_timestamp()
-                .map_err(|source| ReadError::Segment {
-                    base: segment.base(),
-                    source,
-                }),
+                .map_err(|source| segment.fault(source)),
         }
     }
 
@@ -513,18 +584,20 @@ impl LogView {
         let Some(segment) = self.visible(at).filter(|segment| segment.size > 0) else {
             return Ok(None);
         };
-        let fault = |source| ReadError::Segment {
-            base: segment.base(),
-            source,
-        };
-        let mut scan = segment
-            .headers(segment.position_before(timestamp))
-            .map_err(fault)?;
+        let fault = |source| segment.fault(source);
         let file = segment.file().map_err(fault)?;
-        while let Some((position, header)) = scan.next().map_err(fault)? {
+        let mut reader = CheckedReader::new(
+            self.expected(at, segment),
+            &**file,
+            segment.anchor_before(timestamp),
+            16 << 10,
+        );
+        while let Some(batch) = reader.next().map_err(fault)? {
+            let header = batch.header();
             if header.max_timestamp() >= timestamp && header.last_offset() >= self.log_start {
-                let hit = self.search_batch((&**file, position), &header, timestamp, work_max)?;
+                let hit = self.search_batch(&batch, timestamp, work_max)?;
                 if hit.is_some() {
+                    reader.finish().map_err(fault)?;
                     return Ok(hit);
                 }
             }
@@ -534,17 +607,15 @@ impl LogView {
 
     fn search_batch(
         &self,
-        (file, position): (&dyn File, u64),
-        header: &BatchHeader,
+        batch: &BatchView<'_>,
         timestamp: WallMillis,
         work_max: usize,
     ) -> Result<Option<TimestampHit>, ReadError> {
+        let header = batch.header();
         let unreadable = || ReadError::Records {
             base_offset: header.base_offset(),
         };
-        let mut bytes = vec![0; header.size()];
-        read_exact_at(file, &mut bytes, position).map_err(|_| unreadable())?;
-        let batch = BatchView::parse(&bytes).map_err(|_| unreadable())?;
+
         let codec = header
             .attributes()
             .compression()
@@ -569,7 +640,7 @@ impl LogView {
             section_size_max: affordable.unwrap_or(usize::MAX),
             ..WalkLimits::NONE
         };
-        match walk(&batch, codec, &limits, None, look) {
+        match walk(batch, codec, &limits, None, look) {
             Ok(_) => Ok(hit),
             Err(WalkError::Decompress(DecompressError::TooLarge { .. })) => Err(ReadError::Longer),
             Err(_) => Err(unreadable()),
@@ -619,6 +690,8 @@ fn range_from(
         position: start,
         len,
         has_more: start + len < end,
+        is_checked: false,
+        is_at_tail: false,
     })
 }
 

@@ -16,7 +16,7 @@ pub const HEADER_SIZE: usize = 61;
 
 pub(super) const MAGIC: i8 = 2;
 /// The CRC covers the batch from here to its end.
-pub(super) const CRC_START: usize = 21;
+pub(crate) const CRC_START: usize = 21;
 /// Magic 0 and 1 have their magic at the same place, so 17 bytes tell every version apart.
 const MAGIC_END: usize = 17;
 

@@ -7,12 +7,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::checkpoint::{CLEANER_FILE, LogName, decode_offsets, encode_offsets};
-use crate::directory::{Directory, Fault, replace_file};
-use crate::fs::{Fs, read_all};
+use crate::checksums::is_damage;
+use crate::directory::{Directory, Fault};
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
 
@@ -42,7 +42,7 @@ impl CleanedOffsets {
         directory: &Directory,
         logs: &[(LogKey, LogState)],
     ) -> io::Result<()> {
-        let lines = read(&*directory.fs, &directory.path)?;
+        let lines = read(directory)?;
         let offsets: BTreeMap<LogKey, Offset> = logs
             .iter()
             .filter_map(|(key, state)| Some((*key, *lines.get(&line_name(*key, state))?)))
@@ -116,13 +116,13 @@ fn line_name(key: LogKey, state: &LogState) -> LogName {
 }
 
 /// The lines of the file. A damaged file has none.
-fn read(fs: &dyn Fs, dir: &Path) -> io::Result<BTreeMap<LogName, Offset>> {
-    let path = dir.join(CLEANER_FILE);
-    let bytes = match read_all(fs, &path, FILE_BYTES_MAX) {
+fn read(directory: &Directory) -> io::Result<BTreeMap<LogName, Offset>> {
+    let path = directory.path.join(CLEANER_FILE);
+    let bytes = match directory.checksums.read(CLEANER_FILE, FILE_BYTES_MAX) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
         // Its lines can't be read.
-        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Vec::new(),
+        Err(error) if is_damage(&error) => Vec::new(),
         Err(error) => return Err(error),
     };
     Ok(decode_offsets(&bytes).unwrap_or_else(|error| {
@@ -141,8 +141,9 @@ fn replace(directory: &Directory, offsets: BTreeMap<LogKey, Offset>) -> Result<(
         }
     }
     let text = encode_offsets(&lines);
-    let path = directory.path.join(CLEANER_FILE);
-    replace_file(&*directory.fs, &path, text.as_bytes())?;
+    directory
+        .checksums
+        .write(&[(CLEANER_FILE, text.as_bytes())])?;
     directory
         .fs
         .sync_dir(&directory.path)

@@ -7,6 +7,7 @@ use super::error::CleanError;
 use super::range::{self, CleaningRange, Dirtiness, LogFacts, SegmentFacts, choose};
 use super::round::{CleanReport, CleanTools, Round};
 use crate::directory::Fault;
+use crate::ids::Offset;
 use crate::journal::LogKey;
 use crate::log::{CompactionConfig, LogShared};
 use crate::segment::scan::first_timestamp;
@@ -26,6 +27,16 @@ impl CompactedLog {
     /// The topic's name.
     pub fn topic(&self) -> &str {
         &self.0.topic
+    }
+
+    /// Whether the log has a segment that the cleaner could take.
+    pub fn has_sealed_segments(&self) -> bool {
+        self.0.view.load().segments.len() > 1
+    }
+
+    /// Lets rounds drop tombstones and markers below `offset`, which every other replica has cleaned past.
+    pub fn allow_deletes_below(&self, offset: Offset) {
+        self.0.desk.set_deletable_end(offset);
     }
 
     /// Whether a round found that it can't be cleaned.
@@ -131,6 +142,13 @@ impl CompactedLog {
         // A log that is taken away has its files renamed first: what is missed of them is no fault.
         if self.0.is_closed() || self.is_of_the_past(&error) {
             return CleanError::Aborted;
+        }
+        if let CleanError::Segment { base, source } = &error {
+            let view = self.0.view.load();
+            view.segments
+                .iter()
+                .filter(|segment| segment.base() == *base)
+                .for_each(|segment| segment.judge(source));
         }
         if error.is_about_the_log() {
             self.0.desk.set_uncleanable(true);

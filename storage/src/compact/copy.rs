@@ -5,17 +5,20 @@ use std::sync::Arc;
 use super::course::Course;
 use super::error::CleanError;
 use super::group::Member;
-use super::reader::BatchReader;
+
 use super::rules::{Kept, Rules};
 use super::scan::batch_fault;
 use super::swap::{CLEANED, Cleaned};
 use super::transactions::TxnCourse;
 use crate::batch::BatchHeader;
+use crate::epoch_cache::EpochCache;
 use crate::fs::{File, OpenMode, read_exact_at, write_all_at};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::index::SegmentIndex;
 use crate::log::{LogConfig, LogShared, growing_index, observe};
+use crate::segment::checked::{CheckedReader, Expected};
 use crate::segment::scan::ScanError;
+use crate::segment::visible::VisibleSegment;
 use crate::segment::{FileKind, Segment};
 
 /// Where a round is in the log, from group to group.
@@ -32,6 +35,7 @@ pub(super) struct Place {
 pub(super) struct Group<'a> {
     pub(super) originals: Vec<Arc<Segment>>,
     pub(super) members: &'a [Member],
+    pub(super) epochs: &'a EpochCache,
 }
 
 impl Group<'_> {
@@ -87,7 +91,17 @@ pub(super) fn copy(
             })
         };
         let file = original.file().map_err(io)?;
-        let mut reader = BatchReader::new(&**file, member.size, course.io_bytes);
+        let segment = VisibleSegment {
+            segment: original,
+            size: member.size,
+            index: None,
+        };
+        let expected = Expected {
+            segment,
+            end: member.end,
+            epochs: group.epochs,
+        };
+        let mut reader = CheckedReader::new(expected, &**file, segment.start(), course.io_bytes);
         while let Some(batch) = reader.next().map_err(fault)? {
             let header = *batch.header();
             let is_first_of_epoch = header.leader_epoch() != place.epoch;
@@ -110,7 +124,7 @@ pub(super) fn copy(
             if copy.pending.len() >= course.io_bytes {
                 copy.write(course)?;
             }
-            course.count_read(reader.take_bytes_read())?;
+            course.count_read(reader.batches().take_bytes_read())?;
         }
     }
     copy.finish(group, course)

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::rules::LastOfProducers;
 use super::swap::Cleaned;
+use crate::ids::Offset;
 use crate::log::LogConfig;
 use crate::time::MonoMillis;
 use crate::view::LogView;
@@ -47,6 +48,8 @@ pub(crate) struct Desk {
     is_uncleanable: AtomicBool,
     /// When the last round failed, in milliseconds; 0 if it did not.
     failed_at: AtomicU64,
+    /// Tombstones and markers at or above this offset stay, because another replica may still need them. `None` is no limit.
+    deletable_end: Mutex<Option<Offset>>,
 }
 
 impl Desk {
@@ -97,6 +100,20 @@ impl Desk {
     /// Whether the files of a copy that readers see are not in place yet.
     pub(crate) fn is_swapping(&self) -> bool {
         matches!(*self.lock(), Turn::Swapping)
+    }
+
+    pub(crate) fn deletable_end(&self) -> Offset {
+        self.deletable_end
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .unwrap_or(Offset::MAX)
+    }
+
+    pub(crate) fn set_deletable_end(&self, end: Offset) {
+        *self
+            .deletable_end
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(end);
     }
 
     /// Whether a round found that the log can't be cleaned.

@@ -83,9 +83,10 @@ impl From<ReadError> for CleanError {
         match error {
             ReadError::Segment { base, source } => Self::Segment { base, source },
             // Nothing else is said where only indexes and headers are asked.
-            ReadError::OutOfRange { .. } | ReadError::Records { .. } | ReadError::Longer => {
-                Self::Aborted
-            }
+            ReadError::OutOfRange { .. }
+            | ReadError::Lost { .. }
+            | ReadError::Records { .. }
+            | ReadError::Longer => Self::Aborted,
         }
     }
 }

@@ -22,6 +22,7 @@ use super::swap::{self, Cleaned};
 use super::throttle::Throttle;
 use super::transactions::TxnCourse;
 use crate::directory::events::LogEvent;
+use crate::epoch_cache::EpochCache;
 use crate::ids::Offset;
 use crate::log::LogConfig;
 use crate::segment::Segment;
@@ -102,6 +103,7 @@ impl Round<'_> {
             end: map.1,
             now: directory.clock.wall(),
             delete_retention: compaction.delete_retention,
+            deletable_end: shared.desk.deletable_end(),
             producers: &producers,
             records_bytes_max: compaction.records_bytes_max,
         };
@@ -145,7 +147,11 @@ impl Round<'_> {
         (rules, found): (&Rules<'_>, &Survey),
         course: &mut Course<'_>,
     ) -> Result<CleanReport, CleanError> {
-        let Work { members, originals } = work;
+        let Work {
+            members,
+            originals,
+            epochs,
+        } = work;
         let mut originals = originals.into_iter();
         let mut place = Place {
             transactions: TxnCourse::new(&found.aborted, Offset::ZERO),
@@ -161,6 +167,7 @@ impl Round<'_> {
             let own = Group {
                 originals: originals.by_ref().take(group.len()).collect(),
                 members: members.get(group).unwrap_or_default(),
+                epochs: &epochs,
             };
             report.segments_after += 1;
             match copy(&self.log.0, config, &own, (rules, &mut place, course)) {
@@ -241,6 +248,7 @@ impl Round<'_> {
 struct Work {
     members: Vec<Member>,
     originals: Vec<Arc<Segment>>,
+    epochs: Arc<EpochCache>,
 }
 
 impl Work {
@@ -251,6 +259,7 @@ impl Work {
         Self {
             originals: originals.cloned().collect(),
             members,
+            epochs: Arc::clone(&view.epochs),
         }
     }
 }

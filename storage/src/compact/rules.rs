@@ -1,7 +1,8 @@
 //! Which records stay, batch by batch.
 //!
 //! - Of the records of a key the one with the highest offset stays. A tombstone stays until the delete horizon that the
-//!   first round to meet it writes into its batch (KIP-534); so does a marker that nobody needs.
+//!   first round to meet it writes into its batch (KIP-534); so does a marker that nobody needs. Both also stay until every
+//!   replica has cleaned past them, because a replica that missed them would keep what they delete or abort.
 //! - Records without a key go: nothing supersedes them, and a compacted topic accepts none.
 //! - What lies at or above the end of the mapped part stays as it is, except for aborted records: a cleaned segment has none,
 //!   so it needs no index of aborted transactions.
@@ -21,7 +22,7 @@ use crate::ids::{Offset, ProducerEpoch, ProducerId};
 use crate::time::WallMillis;
 
 /// A control batch is one small record; a larger one is not read to find out.
-pub(super) const CONTROL_BYTES_MAX: usize = 1 << 20;
+const CONTROL_BYTES_MAX: usize = 1 << 20;
 
 /// Why a batch can't be judged.
 #[derive(Debug, thiserror::Error)]
@@ -57,6 +58,8 @@ pub(crate) struct Rules<'a> {
     pub(crate) end: Offset,
     pub(crate) now: WallMillis,
     pub(crate) delete_retention: Duration,
+    /// Tombstones and markers at or above this offset stay, whatever their horizon.
+    pub(crate) deletable_end: Offset,
     pub(crate) producers: &'a LastOfProducers,
     /// A batch that decompresses to more is not judged.
     pub(crate) records_bytes_max: usize,
@@ -122,7 +125,7 @@ impl Rules<'_> {
     ) -> Result<Judgement, RuleError> {
         let header = batch.header();
         let horizon = header.delete_horizon();
-        if header.record_count() == 0 || (is_unneeded && self.is_past(horizon)) {
+        if header.record_count() == 0 || (is_unneeded && self.is_past(header)) {
             return without_records(header, is_needed);
         }
         let mut kept = Kept::Whole;
@@ -149,7 +152,7 @@ impl Rules<'_> {
             let is_tombstone = raw.record.value.is_none();
             // The end may lie inside of the batch: what is behind it is judged by the next round.
             let is_judged = raw.record.offset < self.end;
-            let is_over = is_tombstone && self.is_past(horizon);
+            let is_over = is_tombstone && self.is_past(header);
             if !is_judged || (self.is_latest(&raw) && !is_over) {
                 has_tombstone |= is_tombstone && is_judged;
                 kept.push(raw);
@@ -178,8 +181,11 @@ impl Rules<'_> {
         latest.is_some_and(|latest| latest.is_none_or(|latest| raw.record.offset >= latest))
     }
 
-    fn is_past(&self, horizon: Option<WallMillis>) -> bool {
-        horizon.is_some_and(|horizon| horizon <= self.now)
+    fn is_past(&self, header: &BatchHeader) -> bool {
+        header.last_offset() < self.deletable_end
+            && header
+                .delete_horizon()
+                .is_some_and(|horizon| horizon <= self.now)
     }
 
     fn next_horizon(&self) -> WallMillis {

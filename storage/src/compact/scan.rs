@@ -4,16 +4,17 @@ use super::course::Course;
 use super::error::CleanError;
 use super::offset_map::OffsetMap;
 use super::range::CleaningRange;
-use super::reader::BatchReader;
-use super::rules::{CONTROL_BYTES_MAX, LastOfProducers, RuleError, marker_of};
+
+use super::rules::{LastOfProducers, RuleError, marker_of};
 use super::transactions::{AbortedTxn, TxnCourse, TxnScan};
 use crate::batch::{BatchHeader, BatchView};
-use crate::fs::{File, read_exact_at};
+
 use crate::ids::Offset;
-use crate::segment::scan::ScanError;
+use crate::segment::checked::CheckedReader;
+
 use crate::view::LogView;
 
-/// What the headers of a log say.
+/// What a walk over the log has found.
 #[derive(Debug)]
 pub(super) struct Survey {
     pub(super) aborted: Vec<AbortedTxn>,
@@ -23,7 +24,7 @@ pub(super) struct Survey {
     pub(super) end: Offset,
 }
 
-/// Walks the headers from the log's front to the end of the range, and on from there until every transaction that began
+/// Walks the batches from the log's front to the end of the range, and on from there until every transaction that began
 /// below has ended. A marker at or above `stable_end` says nothing yet: it may be cut off. Notes where the data of each producer
 /// end below the range's end.
 pub(super) fn survey(
@@ -44,17 +45,22 @@ pub(super) fn survey(
         }
         let fault = |source| CleanError::Segment { base, source };
         let file = visible.file().map_err(fault)?;
-        let mut headers = visible.headers(0).map_err(fault)?;
-        let mut counted = 0;
-        while let Some((position, header)) = headers.next().map_err(fault)? {
+        // A damaged header would make the round drop the wrong records before any later step could notice it.
+        let mut reader = CheckedReader::new(
+            view.expected(at, visible),
+            &**file,
+            visible.start(),
+            course.io_bytes,
+        );
+        while let Some(batch) = reader.next().map_err(fault)? {
+            let header = *batch.header();
             let is_beyond = header.base_offset() >= range.end;
             let is_done = is_beyond && transactions.first_open().is_none();
             if header.base_offset() >= stable_end || is_done {
                 break;
             }
             if header.attributes().is_control() {
-                let marker = read_control(&**file, position, &header).map_err(fault)?;
-                let marker = marker_of(&marker.view().map_err(fault)?);
+                let marker = marker_of(&batch);
                 transactions.observe(
                     &header,
                     marker.map_err(|error| batch_fault(&header, error))?,
@@ -70,13 +76,10 @@ pub(super) fn survey(
                     dirty_records = dirty_records.saturating_add(records);
                 }
             }
-            let uncounted = headers.bytes_read() - counted;
-            if uncounted >= course.io_bytes as u64 {
-                course.count_read(uncounted)?;
-                counted += uncounted;
-            }
+            course.count_read(reader.batches().take_bytes_read())?;
         }
-        course.count_read(headers.bytes_read() - counted)?;
+        reader.finish().map_err(fault)?;
+        course.count_read(reader.batches().take_bytes_read())?;
     }
     let end = transactions.first_open();
     let end = end.map_or(range.end, |open| open.min(range.end));
@@ -88,33 +91,6 @@ pub(super) fn survey(
         dirty_records,
         end,
     })
-}
-
-/// A control batch in memory.
-struct Control {
-    bytes: Vec<u8>,
-    position: u64,
-}
-
-impl Control {
-    fn view(&self) -> Result<BatchView<'_>, ScanError> {
-        let position = self.position;
-        BatchView::parse(&self.bytes).map_err(|_| ScanError::Corrupt { position })
-    }
-}
-
-fn read_control(
-    file: &dyn File,
-    position: u64,
-    header: &BatchHeader,
-) -> Result<Control, ScanError> {
-    if header.size() > CONTROL_BYTES_MAX {
-        return Err(ScanError::Corrupt { position });
-    }
-    let mut bytes = vec![0; header.size()];
-    read_exact_at(file, &mut bytes, position)
-        .map_err(|source| ScanError::Io { position, source })?;
-    Ok(Control { bytes, position })
 }
 
 pub(super) fn batch_fault(header: &BatchHeader, source: RuleError) -> CleanError {
@@ -145,7 +121,12 @@ pub(super) fn map_keys(
         let base = visible.base();
         let fault = |source| CleanError::Segment { base, source };
         let file = visible.file().map_err(fault)?;
-        let mut reader = BatchReader::new(&**file, visible.size, course.io_bytes);
+        let mut reader = CheckedReader::new(
+            view.expected(at, visible),
+            &**file,
+            visible.start(),
+            course.io_bytes,
+        );
         while let Some(batch) = reader.next().map_err(fault)? {
             let header = *batch.header();
             if header.base_offset() >= found.end {
@@ -163,7 +144,7 @@ pub(super) fn map_keys(
                     }
                 }
             }
-            course.count_read(reader.take_bytes_read())?;
+            course.count_read(reader.batches().take_bytes_read())?;
         }
     }
     Ok(found.end)

@@ -18,8 +18,31 @@ const ROOM_BYTES_MIN: u64 = 1 << 20;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const CHUNK_BYTES: usize = 1 << 20;
 
+/// Takes the ballast when a directory starts, and returns whether there was room for it. A directory that `is_used` starts without
+/// it, so that an operator can read and delete what has filled the disk.
+pub(crate) fn take_at_start(
+    fs: &dyn Fs,
+    dir: &std::path::Path,
+    bytes: u64,
+    is_used: bool,
+) -> io::Result<bool> {
+    let size = fs
+        .open(&dir.join(FILE_NAME), OpenMode::Read)
+        .and_then(|file| file.stat())
+        .map_or(0, |stat| stat.len);
+    if is_used && size < bytes && !has_room(fs, dir, bytes) {
+        return Ok(false);
+    }
+    take(fs, dir, bytes).map(|()| true)
+}
+
+fn has_room(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> bool {
+    let room = bytes.saturating_mul(2).max(ROOM_BYTES_MIN);
+    fs.space(dir).is_ok_and(|space| space.available >= room)
+}
+
 /// Makes the ballast if it is not whole. Written, not only reserved: some file systems reserve nothing.
-pub(crate) fn take(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> io::Result<()> {
+fn take(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> io::Result<()> {
     if bytes == 0 {
         return Ok(());
     }
@@ -50,13 +73,8 @@ pub(super) fn heal(directory: &Arc<Directory>) {
         return;
     }
     give_up(directory);
-    let bytes = directory.ballast_bytes;
-    let room = bytes.saturating_mul(2).max(ROOM_BYTES_MIN);
-    let has_room = directory
-        .fs
-        .space(&directory.path)
-        .is_ok_and(|space| space.available >= room);
-    if has_room && take(&*directory.fs, &directory.path, bytes).is_ok() {
+    let (fs, bytes) = (&*directory.fs, directory.ballast_bytes);
+    if has_room(fs, &directory.path, bytes) && take(fs, &directory.path, bytes).is_ok() {
         directory.has_space_again();
         return;
     }

@@ -50,7 +50,8 @@ pub enum LogEvent {
     },
     /// An unclean log could not be recovered; its status has the reason.
     RecoveryFailed,
-    /// An open log's files do not hold what they should: it takes no appends any more.
+    /// A segment of an open log has failed a check. If [`LogView::is_suspect`](crate::LogView::is_suspect) still says so, the log
+    /// must be [salvaged](crate::log_dir::Repair::Salvage).
     Damaged,
 }
 

@@ -46,6 +46,10 @@ pub struct SegmentIndex {
     times: ActiveTimeIndex,
     bytes_since_entry: u64,
     max_timestamp: Option<TimestampOffset>,
+    /// Where the last batch ends, if that is known.
+    next_offset: Option<Offset>,
+    /// The last batch, if it has no entry yet.
+    unindexed: Option<OffsetEntry>,
 }
 
 impl SegmentIndex {
@@ -58,6 +62,8 @@ impl SegmentIndex {
             times: ActiveTimeIndex::new(base, limits.size_max),
             bytes_since_entry: 0,
             max_timestamp: None,
+            next_offset: Some(base),
+            unindexed: None,
         }
     }
 
@@ -89,6 +95,8 @@ impl SegmentIndex {
             times,
             bytes_since_entry: 0,
             max_timestamp,
+            next_offset: None,
+            unindexed: None,
         })
     }
 
@@ -111,11 +119,25 @@ impl SegmentIndex {
     /// [`Self::has_room_for`] said so, [`IndexError::NotRising`] if batches came out of order.
     pub fn observe(&mut self, batch: &BatchHeader, position: u32) -> Result<(), IndexError> {
         self.raise(batch);
-        if self.bytes_since_entry > self.interval {
-            self.offsets.append(OffsetEntry {
-                offset: batch.last_offset(),
-                position,
-            })?;
+        let entry = OffsetEntry {
+            offset: batch.last_offset(),
+            position,
+        };
+        let is_due = self.bytes_since_entry > self.interval;
+        // No neighbour confirms the offsets on either side of a gap, so the index does. Half of its room is kept for lookups.
+        let is_gap = self
+            .next_offset
+            .is_some_and(|next| next < batch.base_offset())
+            && self.offsets.free_slots() > self.offsets.len() + 2;
+        if let Some(before) = self.unindexed.take().filter(|_| is_gap) {
+            self.offsets.append(before)?;
+        }
+        if is_due || is_gap {
+            self.offsets.append(entry)?;
+        } else {
+            self.unindexed = Some(entry);
+        }
+        if is_due {
             if let Some(TimestampOffset { timestamp, offset }) = self.max_timestamp {
                 self.times.append(TimeEntry { timestamp, offset })?;
             }
@@ -133,6 +155,7 @@ impl SegmentIndex {
         self.times.truncate_to(offset);
         self.bytes_since_entry = 0;
         self.max_timestamp = last_max(&self.times);
+        (self.next_offset, self.unindexed) = (None, None);
     }
 
     /// Takes notice of a batch at or behind the last offset entry's position (from the segment's
@@ -189,6 +212,7 @@ impl SegmentIndex {
     }
 
     fn count(&mut self, batch: &BatchHeader) {
+        self.next_offset = Some(batch.next_offset());
         let size = u64::try_from(batch.size()).unwrap_or(u64::MAX);
         self.bytes_since_entry = self.bytes_since_entry.saturating_add(size);
     }

@@ -2,19 +2,21 @@
 //!
 //! - The files are durable before a snapshot is written. What lies above a snapshot is found by replaying the log.
 //! - S8: a log that has aborted transactions has the file [`FLAG`], and an index for every segment, empty or not. So a missing
-//!   index is noticed, and the log is replayed from its start.
+//!   index is noticed, and the log is replayed from its start. The same happens if an index does not match its checksum,
+//!   or if `checksums` lists the flag and the flag is missing.
 
 use std::io;
 
 use super::files::ignore_missing;
+use crate::checksums::is_damage;
 use crate::directory::{Fault, replace_file};
-use crate::fs::{OpenMode, read_all};
+use crate::fs::OpenMode;
 use crate::ids::Offset;
 use crate::index::{AbortedIndex, AbortedTransaction};
 use crate::segment::{FileKind, Home, write_file};
 use crate::view::LogView;
 
-const FLAG: &str = "has-aborted-transactions";
+pub(crate) const FLAG: &str = "has-aborted-transactions";
 /// An entry is shorter than the marker that it stands for, so no index is as large as a segment.
 const FILE_BYTES_MAX: u64 = 1 << 31;
 
@@ -25,10 +27,13 @@ fn is_flagged(home: &Home) -> io::Result<bool> {
     }
 }
 
-fn read(home: &Home, base: Offset) -> io::Result<Option<Vec<u8>>> {
-    let path = home.path(base, FileKind::TransactionIndex);
-    match read_all(&*home.fs, &path, FILE_BYTES_MAX) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+/// The index of a segment, or `None` if it is missing or does not match its checksum.
+pub(crate) fn read(home: &Home, base: Offset) -> io::Result<Option<Vec<u8>>> {
+    match home
+        .checksums
+        .read(&FileKind::TransactionIndex.name(base), FILE_BYTES_MAX)
+    {
+        Err(error) if error.kind() == io::ErrorKind::NotFound || is_damage(&error) => Ok(None),
         bytes => bytes.map(Some),
     }
 }
@@ -50,17 +55,29 @@ pub(crate) fn save(home: &Home, view: &LogView) -> Result<(), Fault> {
     let aborted = &view.transactions.aborted;
     let flag = home.dir.join(FLAG);
     if aborted.is_empty() {
+        home.checksums.remove(FLAG)?;
         return ignore_missing(home.fs.remove(&flag)).map_err(Fault::of_call);
     }
+    let mut files = vec![(FLAG.to_owned(), Vec::new())];
     for (base, end) in segments_below(view, view.log_end) {
         let bytes = AbortedTransaction::encode_all(aborted.ending_in(base, end));
         if read(home, base).map_err(Fault::of_call)?.as_ref() != Some(&bytes) {
-            write_file(home, base, FileKind::TransactionIndex, &bytes)?;
+            replace_file(
+                &*home.fs,
+                &home.path(base, FileKind::TransactionIndex),
+                &bytes,
+            )?;
         }
+        files.push((FileKind::TransactionIndex.name(base), bytes));
     }
     if !is_flagged(home).map_err(Fault::of_call)? {
         replace_file(&*home.fs, &flag, &[])?;
     }
+    let files: Vec<_> = files
+        .iter()
+        .map(|(name, bytes)| (name.as_str(), bytes.as_slice()))
+        .collect();
+    home.checksums.note(&files)?;
     home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)
 }
 
@@ -76,7 +93,7 @@ pub(crate) fn save_cleaned(home: &Home, base: Offset) -> Result<(), Fault> {
 pub(super) fn load(home: &Home, view: &LogView, end: Offset) -> io::Result<Option<AbortedIndex>> {
     let mut aborted = AbortedIndex::default();
     if !is_flagged(home)? {
-        return Ok(Some(aborted));
+        return Ok(home.checksums.of(FLAG)?.is_none().then_some(aborted));
     }
     for (base, end) in segments_below(view, end) {
         let bytes = read(home, base)?;

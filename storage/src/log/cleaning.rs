@@ -38,8 +38,18 @@ impl PartitionLog {
         }
     }
 
+    /// Makes the cleaner keep all tombstones and markers until [`allow_deletes_below`](crate::compact::CompactedLog::allow_deletes_below)
+    /// is called.
+    pub fn hold_deletes(&self) {
+        self.shared.desk.set_deletable_end(Offset::ZERO);
+    }
+
     fn begin_round(&mut self) -> Option<Box<Start>> {
-        if !self.is_ready() || !self.config.compaction.is_enabled {
+        // A hole may hold the record or the marker that decides about others.
+        if !self.is_ready()
+            || !self.config.compaction.is_enabled
+            || self.view().holes().next().is_some()
+        {
             return None;
         }
         Some(Box::new(Start {

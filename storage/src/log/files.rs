@@ -7,13 +7,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{PartitionLog, Transactions, aborted_files};
-use crate::batch::BatchView;
+use super::{Doubt, PartitionLog, Transactions, aborted_files};
+
 use crate::directory::{Directory, Fault, RETRY_AFTER};
-use crate::fs::{FromStart, OpenMode, read_exact_at};
+use crate::fs::{FromStart, OpenMode};
 use crate::ids::Offset;
 use crate::index::AbortedIndex;
 use crate::producer_state::{ProducerStates, ReadSnapshotError};
+use crate::segment::checked::CheckedReader;
 use crate::segment::scan::ScanError;
 use crate::segment::{FileKind, Home, Segment, write_file, write_index_files};
 use crate::time::WallMillis;
@@ -35,6 +36,10 @@ impl RemovedSegment {
         }
     }
 
+    pub(crate) fn base(self) -> Offset {
+        self.base
+    }
+
     /// Gives the segment's files their last names.
     pub(crate) fn rename(self, home: &Home) -> Result<(), Fault> {
         for kind in FileKind::ALL {
@@ -42,7 +47,10 @@ impl RemovedSegment {
             ignore_missing(home.fs.rename(&path, &path.with_added_extension(DELETED)))
                 .map_err(Fault::of_call)?;
         }
-        Ok(())
+        let names = FileKind::ALL.map(|kind| kind.name(self.base));
+        home.checksums
+            .retain(|name| names.iter().all(|gone| gone != name))
+            .map_err(Fault::of_call)
     }
 
     fn remove(self, home: &Home) -> io::Result<()> {
@@ -146,6 +154,9 @@ pub(crate) type Rebuilt = (ProducerStates, Transactions);
 
 /// Writes the snapshot of the producers at the end of `view`, after the aborted transactions that it takes for saved.
 pub(crate) fn write_snapshot(home: &Home, view: &LogView, snapshot: &[u8]) -> Result<(), Fault> {
+    if view.transactions.is_partial {
+        return Ok(());
+    }
     aborted_files::save(home, view)?;
     write_file(home, view.log_end, FileKind::ProducerSnapshot, snapshot)
 }
@@ -197,9 +208,9 @@ pub(crate) fn rebuild_producers(
         let producers = ProducerStates::new(view.log_start);
         (view.log_start, producers, AbortedIndex::default())
     });
-    replay(view, (&mut producers, &mut aborted), from)?;
+    let doubts = replay(view, (&mut producers, &mut aborted), from)?;
     remove_stray_snapshots(home, view, &snapshots, from);
-    let transactions = Transactions::new(aborted, &producers);
+    let transactions = Transactions::new(aborted, &producers, doubts);
     Ok((producers, transactions))
 }
 
@@ -237,43 +248,54 @@ fn replay(
     view: &LogView,
     (producers, aborted): (&mut ProducerStates, &mut AbortedIndex),
     from: Offset,
-) -> Result<(), ReadError> {
+) -> Result<Vec<Doubt>, ReadError> {
+    let mut doubts = Vec::new();
     for at in view.segment_at(from)..view.segments.len() {
-        let Some(visible) = view.visible(at).filter(|visible| visible.size > 0) else {
+        let Some(visible) = view
+            .visible(at)
+            .filter(|visible| visible.size > 0 && from < view.end_of(at))
+        else {
             continue;
         };
-        let fault = |source| ReadError::Segment {
-            base: visible.base(),
-            source,
-        };
-        let Some((start, _)) = visible.first_batch_reaching(from).map_err(fault)? else {
+        if visible.segment.is_hole() {
+            doubts.push(Doubt::new(view.end_of(at), producers));
             continue;
-        };
+        }
+        let fault = |source| visible.fault(source);
         let file = visible.file().map_err(fault)?;
-        let mut scan = visible.headers(start).map_err(fault)?;
-        while let Some((position, header)) = scan.next().map_err(fault)? {
-            if !header.attributes().is_control() {
-                producers.replay_data(&header);
+        let mut reader = CheckedReader::new(
+            view.expected(at, visible),
+            &**file,
+            visible.anchor(from),
+            1 << 20,
+        );
+        while let Some(batch) = reader.next().map_err(fault)? {
+            let header = batch.header();
+            if header.last_offset() < from {
                 continue;
             }
-            let mut bytes = vec![0; header.size()];
-            read_exact_at(&**file, &mut bytes, position)
-                .map_err(|source| fault(ScanError::Io { position, source }))?;
-            let batch =
-                BatchView::parse(&bytes).map_err(|_| fault(ScanError::Corrupt { position }))?;
-            if let Err(error) = Transactions::replay_into(aborted, producers, &batch) {
+            if !header.attributes().is_control() {
+                producers.replay_data(header);
+            } else if let Err(error) = Transactions::replay_into(aborted, producers, &batch) {
                 tracing::error!(dir = %visible.segment.home().dir.display(), %error, "producer state");
             }
         }
     }
     producers.advance_to(view.log_end);
-    Ok(())
+    Ok(doubts)
 }
 
 impl PartitionLog {
     /// Brings everything to stable storage, with what makes the next opening quick, and marks the log clean. On the
     /// I/O thread, by the log's last owner.
     pub(crate) fn close(mut self) -> Result<(), Fault> {
+        let result = self.write_last_state();
+        // Even after a failure, no job that is still posted may touch the files: the log may be opened again.
+        self.shared.close();
+        result
+    }
+
+    fn write_last_state(&mut self) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let is_ready = self.is_ready();
         // Nobody reads any more: tails of cut segments go without asking.
@@ -290,11 +312,7 @@ impl PartitionLog {
             let home = &shared.home;
             home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)?;
         }
-        shared
-            .finish_close(&view, is_ready)
-            .map_err(Fault::of_call)?;
-        shared.close();
-        Ok(())
+        shared.finish_close(&view, is_ready).map_err(Fault::of_call)
     }
 
     fn write_closing_files(&mut self, view: &LogView) -> Result<(), Fault> {

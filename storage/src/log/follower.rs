@@ -10,7 +10,10 @@ use super::PartitionLog;
 use super::append::{PrepareError, WriteError};
 use super::roll::Incoming;
 use super::truncate::TruncateError;
-use crate::batch::{BatchError, BatchHeader, BatchView, Batches, CheckError, LogOrder};
+use crate::batch::{
+    BatchError, BatchHeader, BatchView, Batches, CheckError, HEADER_SIZE, LogOrder, filler,
+    is_filler,
+};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::producer_state::AppendOrigin;
 use crate::time::WallMillis;
@@ -81,6 +84,9 @@ impl PartitionLog {
         now: WallMillis,
     ) -> Result<FollowerAppend, FollowerAppendError> {
         self.check_writable(AppendOrigin::Client)?;
+        if let Some(rest) = self.rest_of_filler(records) {
+            return self.append_as_follower(&rest, now);
+        }
         let first = self.make_room_for_straddling(records, now)?;
         let mut appended = 0;
         let mut rest = records;
@@ -179,6 +185,15 @@ impl PartitionLog {
         Ok(())
     }
 
+    /// A leader that was repaired may have one filler where this log has some of the records. The rest of the filler can follow them.
+    fn rest_of_filler(&self, records: &[u8]) -> Option<[u8; HEADER_SIZE]> {
+        let (batch, end) = (BatchView::parse(records).ok()?, self.bounds.log_end);
+        let header = batch.header();
+        let does_straddle = header.base_offset() < end && end <= header.last_offset();
+        (does_straddle && is_filler(header) && batch.is_crc_valid())
+            .then(|| filler(&(end..header.next_offset()), header.leader_epoch()))
+    }
+
     /// Where the next batch has to begin: at the log's end, or where the first batch of an empty log does that holds it.
     fn make_room_for_straddling(
         &mut self,
@@ -198,7 +213,7 @@ impl PartitionLog {
         }
         let active = self.segments.last().map(|active| active.base());
         if self.active.size > 0 || active != Some(base) {
-            self.begin_anew(base, end, now)?;
+            self.begin_anew(base, end, now, false)?;
             self.check_writable(AppendOrigin::Client)?;
         }
         Ok(base)

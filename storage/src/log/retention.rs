@@ -54,6 +54,9 @@ impl PartitionLog {
         }
         self.bounds.log_start = to;
         Arc::make_mut(&mut self.epochs).truncate_from_start(to);
+        if self.view().transactions.is_partial {
+            self.transactions.start_at(&self.producers, to);
+        }
         self.publish();
         // If the journal does not take it now, the next record of this log carries it.
         if let Err(error) = self.shared.journal() {

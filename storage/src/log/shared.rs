@@ -16,7 +16,7 @@ use super::LogConfig;
 use crate::checkpoint::{LEADER_EPOCH_FILE, encode_epochs};
 use crate::compact::desk::Desk;
 use crate::directory::queue::Later;
-use crate::directory::{Directory, Fault, RETRY_AFTER, replace_file};
+use crate::directory::{Directory, Fault, RETRY_AFTER};
 use crate::epoch_cache::EpochCache;
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
@@ -331,11 +331,9 @@ impl LogShared {
             self.directory.journal.sync().map_err(Fault::Sync)?;
         }
         let text = encode_epochs(&view.epochs);
-        replace_file(
-            &*self.home.fs,
-            &self.home.dir.join(LEADER_EPOCH_FILE),
-            text.as_bytes(),
-        )?;
+        self.home
+            .checksums
+            .write(&[(LEADER_EPOCH_FILE, text.as_bytes())])?;
         self.lock().written_epochs = Arc::clone(&view.epochs);
         self.names_changed();
         Ok(())
@@ -366,7 +364,9 @@ impl LogShared {
         let is_segment_done = active_base <= durable.flushed
             && (durable.journaled < active_base || self.is_behind(&durable, active_base));
         let mut noted = Ok(());
-        if is_clean || is_segment_done || (is_settling && durable.journaled < durable.flushed) {
+        // Where a flush is the promise behind an acknowledgement, recovery must know of each one to tell damage from a torn tail.
+        let is_told_now = is_settling || self.config.load().flush.on_ack;
+        if is_clean || is_segment_done || (is_told_now && durable.journaled < durable.flushed) {
             let is_dirty = durable.is_dirty && !is_clean;
             let state = self.state(&durable, &now, is_dirty);
             noted = self.directory.journal.put(self.key, state).map(drop);

@@ -21,12 +21,32 @@ pub(crate) struct VisibleTransactions {
     pub(crate) aborted: AbortedSnapshot,
     pub(crate) first_unstable: Option<Offset>,
     open: Open,
+    /// Whether the state was replayed across a hole. It is then not saved, so that it is replayed again after the repair.
+    pub(crate) is_partial: bool,
 }
 
 impl VisibleTransactions {
     pub(crate) fn is_open(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         let open = self.open.as_deref().unwrap_or_default();
         open.binary_search(&(id, epoch)).is_ok()
+    }
+}
+
+/// A hole that a replay has crossed. It may have held the markers of the transactions that were open before it.
+#[derive(Clone, Debug)]
+pub(crate) struct Doubt {
+    hole_end: Offset,
+    open: Vec<ProducerId>,
+    first_open: Option<Offset>,
+}
+
+impl Doubt {
+    pub(crate) fn new(hole_end: Offset, producers: &ProducerStates) -> Self {
+        Self {
+            hole_end,
+            open: producers.open_transactions().map(|(id, _)| id).collect(),
+            first_open: producers.first_open_transaction(),
+        }
     }
 }
 
@@ -40,13 +60,19 @@ pub(crate) struct Transactions {
     open: Open,
     /// Where the log ended when the producers were read back. A verification that began before can't be trusted.
     known_from: Offset,
+    doubts: Vec<Doubt>,
 }
 
 impl Transactions {
     /// Of a log that was just read back.
-    pub(crate) fn new(aborted: AbortedIndex, producers: &ProducerStates) -> Self {
+    pub(crate) fn new(
+        aborted: AbortedIndex,
+        producers: &ProducerStates,
+        doubts: Vec<Doubt>,
+    ) -> Self {
         let mut transactions = Self {
             aborted,
+            doubts,
             known_from: producers.end(),
             ..Self::default()
         };
@@ -110,7 +136,23 @@ impl Transactions {
 
     fn find_first_unstable(&mut self, producers: &ProducerStates) {
         let ending = self.ending.iter().map(|txn| txn.first_offset);
-        self.first_unstable = ending.chain(producers.first_open_transaction()).min();
+        let in_doubt = self.doubts.iter().filter_map(|doubt| doubt.first_open);
+        self.first_unstable = ending
+            .chain(in_doubt)
+            .chain(producers.first_open_transaction())
+            .min();
+    }
+
+    /// Forgets the holes below the log start.
+    pub(super) fn start_at(&mut self, producers: &ProducerStates, log_start: Offset) {
+        self.doubts.retain(|doubt| doubt.hole_end > log_start);
+        self.find_first_unstable(producers);
+    }
+
+    /// The producers whose transactions may have ended in `hole` without this log knowing how.
+    pub(super) fn open_before(&self, hole: &std::ops::Range<Offset>) -> Vec<ProducerId> {
+        let doubt = self.doubts.iter().find(|doubt| doubt.hole_end == hole.end);
+        doubt.map(|doubt| doubt.open.clone()).unwrap_or_default()
     }
 
     /// Everything below `high_watermark` is committed; whether that has made more of the log stable.
@@ -160,6 +202,7 @@ impl Transactions {
             aborted: self.aborted.snapshot(),
             first_unstable: self.first_unstable,
             open: self.open.clone(),
+            is_partial: !self.doubts.is_empty(),
         }
     }
 }

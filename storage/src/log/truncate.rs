@@ -14,14 +14,15 @@ use std::time::Duration;
 
 use super::files::{self, Rebuilt, RemovedSegment};
 use super::shared::Tail;
-use super::{Growing, LogShared, PartitionLog, Phase, index_limits};
+use super::{Growing, LogShared, PartitionLog, Phase, aside, index_limits};
 use crate::directory::events::LogEvent;
 use crate::directory::{Directory, Fault, is_shortage};
 use crate::ids::Offset;
 use crate::index::{OffsetEntry, SegmentIndex};
 use crate::producer_state::ProducerStates;
+use crate::segment::checked::{CheckedReader, Expected};
 use crate::segment::scan::{HeaderScan, ScanError};
-use crate::segment::{Segment, write_index_files};
+use crate::segment::{Home, Segment, write_index_files};
 use crate::time::WallMillis;
 use crate::view::{LogView, ReadError};
 
@@ -66,6 +67,8 @@ struct Truncation {
     delete_after: Duration,
     now: WallMillis,
     producer_expiry: Duration,
+    /// Whether the records that are cut off are set aside rather than deleted.
+    sets_aside: bool,
 }
 
 /// Why a log could not be truncated.
@@ -109,10 +112,29 @@ impl PartitionLog {
         target: Offset,
         now: WallMillis,
     ) -> Result<Offset, TruncateError> {
-        self.cut_to(target, now).map_err(|error| self.judged(error))
+        self.cut_to(target, now, false)
+            .map_err(|error| self.judged(error))
     }
 
-    fn cut_to(&mut self, target: Offset, now: WallMillis) -> Result<Offset, TruncateError> {
+    /// Like [`PartitionLog::truncate_to`], but keeps the records that are cut off for a day, in files that end with `.aside`.
+    ///
+    /// # Errors
+    /// [`TruncateError`]; the log is then unchanged.
+    pub fn truncate_and_set_aside(
+        &mut self,
+        target: Offset,
+        now: WallMillis,
+    ) -> Result<Offset, TruncateError> {
+        self.cut_to(target, now, true)
+            .map_err(|error| self.judged(error))
+    }
+
+    fn cut_to(
+        &mut self,
+        target: Offset,
+        now: WallMillis,
+        sets_aside: bool,
+    ) -> Result<Offset, TruncateError> {
         self.check_truncatable()?;
         if target >= self.bounds.log_end {
             if Arc::make_mut(&mut self.epochs).truncate_from_end(target) {
@@ -121,30 +143,26 @@ impl PartitionLog {
             return Ok(self.bounds.log_end);
         }
         if target < self.bounds.log_start {
-            self.restart_at(target, now)?;
+            self.begin_anew(target, target, now, sets_aside)?;
             return Ok(target);
         }
         let view = self.shared.view.load_full();
         let at = view.segment_at(target);
-        let fault = |source| TruncateError::Segment {
-            base: view
-                .segments
-                .get(at)
-                .map_or(target, |segment| segment.base()),
-            source,
-        };
         let Some(visible) = view.visible(at) else {
             return Ok(self.bounds.log_end);
         };
-        let reaching = visible.first_batch_reaching(target).map_err(fault)?;
-        let position = reaching.map_or(visible.size, |(position, _)| position);
-        // Not where the batch begins: compaction may have removed what lay before it, and the next segment must begin where
-        // this one ends. Anything else would look like a hole.
-        let new_end = visible.end_before(position).map_err(fault)?;
+        let fault = |source| {
+            visible.segment.judge(&source);
+            TruncateError::Segment {
+                base: visible.base(),
+                source,
+            }
+        };
+        let (position, new_end) = find_cut(view.expected(at, visible), target).map_err(fault)?;
         if new_end <= self.bounds.log_start {
             // Nothing that may be read is left: the batch at the cut holds the log start too.
             let start = self.bounds.log_start;
-            self.restart_at(start, now)?;
+            self.begin_anew(start, start, now, sets_aside)?;
             return Ok(start);
         }
         let cut = if position > 0 {
@@ -163,7 +181,7 @@ impl PartitionLog {
             .segments
             .get(if cut.is_some() { at + 1 } else { at }..)
             .unwrap_or_default();
-        self.go_on_behind((new_end, new_end), kept, removed, cut, now)?;
+        self.go_on_behind((new_end, new_end), kept, removed, cut, (now, sets_aside))?;
         Ok(new_end)
     }
 
@@ -172,7 +190,7 @@ impl PartitionLog {
     /// # Errors
     /// [`TruncateError`]; the log is then unchanged.
     pub fn restart_at(&mut self, start: Offset, now: WallMillis) -> Result<(), TruncateError> {
-        self.begin_anew(start, start, now)
+        self.begin_anew(start, start, now, false)
     }
 
     /// Removes everything; the log is empty and begins at `start`, in a segment that begins at `base` or above.
@@ -181,12 +199,13 @@ impl PartitionLog {
         base: Offset,
         start: Offset,
         now: WallMillis,
+        sets_aside: bool,
     ) -> Result<(), TruncateError> {
         self.check_truncatable()?;
         let removed = Arc::clone(&self.segments);
         let epochs = std::mem::take(&mut self.epochs);
         let log_start = std::mem::replace(&mut self.bounds.log_start, start);
-        self.go_on_behind((base, start), Vec::new(), &removed, None, now)
+        self.go_on_behind((base, start), Vec::new(), &removed, None, (now, sets_aside))
             .map_err(|error| {
                 self.epochs = epochs;
                 self.bounds.log_start = log_start;
@@ -267,7 +286,7 @@ impl PartitionLog {
         kept: Vec<Arc<Segment>>,
         removed: &[Arc<Segment>],
         mut cut: Option<CutSegment>,
-        now: WallMillis,
+        (now, sets_aside): (WallMillis, bool),
     ) -> Result<(), TruncateError> {
         if let Some(cut) = &mut cut {
             // Rising entries of a prefix of a good index: closing it can not fail.
@@ -319,10 +338,39 @@ impl PartitionLog {
             delete_after: self.config.retention.file_delete_delay,
             now,
             producer_expiry: self.config.producers.expiry,
+            sets_aside,
         };
         self.shared
             .post_counted(move |directory, log| truncation.run(directory, log));
         Ok(())
+    }
+}
+
+/// The position of the first batch that holds `target` or a later offset, and the offset at which the batch before it ends.
+///
+/// That offset is not where the batch begins, because compaction may have removed what lay before it. The next segment must
+/// begin where this one ends, since anything else would look like lost records.
+fn find_cut(expected: Expected<'_>, target: Offset) -> Result<(u64, Offset), ScanError> {
+    let segment = expected.segment;
+    if segment.segment.is_hole() || target <= segment.base() {
+        return Ok((0, segment.base()));
+    }
+    let before = Offset::from_wire(target.get() - 1).unwrap_or_default();
+    let mut reader = CheckedReader::new(
+        expected,
+        &**segment.file()?,
+        segment.anchor(before),
+        16 << 10,
+    );
+    loop {
+        let place = reader.place();
+        if reader
+            .next()?
+            .is_none_or(|batch| batch.header().last_offset() >= target)
+        {
+            reader.finish()?;
+            return Ok((place.position(), place.offset()));
+        }
     }
 }
 
@@ -406,6 +454,32 @@ impl Truncation {
         }
     }
 
+    fn set_aside(
+        &self,
+        directory: &Directory,
+        home: &Arc<Home>,
+        cut: Option<&CutSegment>,
+    ) -> Result<(), Fault> {
+        let mut bases: Vec<_> = self.removed.iter().map(|segment| segment.base()).collect();
+        if let Some(cut) = cut.filter(|_| !bases.contains(&self.view.log_end)) {
+            let file = cut.segment.file().map_err(Fault::of_call)?;
+            aside::copy_tail(home, &**file, (cut.size, self.view.log_end), self.now)?;
+            bases.push(self.view.log_end);
+        }
+        for segment in &self.removed {
+            aside::rename(home, segment.base(), self.now)?;
+        }
+        aside::expire(
+            directory,
+            home,
+            bases
+                .into_iter()
+                .map(|base| aside::name(base, self.now))
+                .collect(),
+        );
+        Ok(())
+    }
+
     fn put_in_place(
         &self,
         directory: &Arc<Directory>,
@@ -413,6 +487,9 @@ impl Truncation {
         cut: Option<&CutSegment>,
     ) -> Result<(), Fault> {
         directory.journal.sync().map_err(Fault::Sync)?;
+        if self.sets_aside {
+            self.set_aside(directory, &log.home, cut)?;
+        }
         for segment in &self.removed {
             segment.rename(&log.home)?;
         }

@@ -15,8 +15,9 @@ use std::sync::{Arc, Weak};
 use super::remove::{is_taken, remove_files};
 use super::{LogDir, names};
 use crate::checkpoint::{LEADER_EPOCH_FILE, encode_epochs};
+use crate::checksums::is_damage;
 use crate::directory::{Directory, Fault, replace_file};
-use crate::fs::{File, OpenMode, read_all, write_all_at};
+use crate::fs::{File, OpenMode, write_all_at};
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
 use crate::log::aborted_files;
@@ -272,7 +273,8 @@ impl FutureLog {
             let len = usize::try_from(bytes).unwrap_or(usize::MAX);
             chunk.resize(len, 0);
             if source.read_at(&mut chunk, copied.size).map_err(reading)? < len {
-                // The name belongs to another file by now.
+                // The name belongs to another file by now, or the file was shortened.
+                segment.suspect(&"the file is shorter than the segment");
                 return Err(MoveError::NotAsShown);
             }
             found.resize(if copied.size + bytes <= there { len } else { 0 }, 0);
@@ -319,11 +321,11 @@ impl FutureLog {
     }
 
     fn copy_file(&self, from: &Home, base: Offset, kind: FileKind) -> Result<(), MoveError> {
-        let read = read_all(&*from.fs, &from.path(base, kind), SMALL_FILE_BYTES_MAX);
+        let read = from.checksums.read(&kind.name(base), SMALL_FILE_BYTES_MAX);
         let copied = match read {
             Ok(bytes) => write_file(&self.home, base, kind, &bytes),
             // One that was copied earlier belongs to a segment that is no more.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            Err(error) if error.kind() == io::ErrorKind::NotFound || is_damage(&error) => {
                 let removed = self.home.fs.remove(&self.home.path(base, kind));
                 ignore_missing(removed).map_err(Fault::of_call)
             }
@@ -356,10 +358,13 @@ impl FutureLog {
         let state = self.from.journal.state(self.key);
         let state = state.ok_or(MoveError::NotAsShown)?;
         let result = self.remove_others(view).and_then(|()| {
-            aborted_files::save(&self.home, view)?;
-            let path = self.home.dir.join(LEADER_EPOCH_FILE);
+            if !view.transactions.is_partial {
+                aborted_files::save(&self.home, view)?;
+            }
             let epochs = encode_epochs(&view.epochs);
-            replace_file(&*self.home.fs, &path, epochs.as_bytes())?;
+            self.home
+                .checksums
+                .write(&[(LEADER_EPOCH_FILE, epochs.as_bytes())])?;
             let synced = self.home.fs.sync_dir(&self.home.dir);
             synced.map_err(Fault::of_sync_dir)
         });

@@ -5,7 +5,7 @@ use uuid::Uuid;
 use crate::ids::LogId;
 use crate::journal::LogKey;
 
-pub(super) const LOCK: &str = ".lock";
+pub(crate) const LOCK: &str = ".lock";
 /// A directory that is being removed ends with this.
 pub(super) const DELETE: &str = "-delete";
 /// A directory that belongs to no log we know ends with this; it is kept for people to look at.
@@ -17,12 +17,12 @@ pub(super) const FUTURE: &str = "-future";
 const NAME_BYTES_MAX: usize = 255;
 
 /// The directory of a log: the topic's name and the partition's number.
-pub(super) fn log_dir_name(topic: &str, partition: u32) -> String {
+pub(crate) fn log_dir_name(topic: &str, partition: u32) -> String {
     format!("{topic}-{partition}")
 }
 
 /// Takes the name of a log's directory apart.
-pub(super) fn parse_log_dir_name(name: &str) -> Option<(&str, u32)> {
+pub(crate) fn parse_log_dir_name(name: &str) -> Option<(&str, u32)> {
     let (topic, partition) = name.rsplit_once('-')?;
     let is_number = !partition.is_empty() && partition.bytes().all(|byte| byte.is_ascii_digit());
     let partition = is_number.then(|| partition.parse().ok()).flatten()?;

@@ -1,12 +1,14 @@
 //! Making and opening logs, on the I/O thread.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::recover::recover;
 use super::{Catalog, Config, LogDir, LogStatus, OpenDone, names, refuse};
 use crate::directory::{Directory, Fault, replace_file};
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
-use crate::log::{LogShared, Opened, PartitionLog};
+use crate::log::{Found, LogShared, Opened, PartitionLog, aside};
 use crate::partition_metadata;
 use crate::recovery::{self, OpenError, Site};
 
@@ -120,7 +122,7 @@ fn open(
     key: LogKey,
     config: &Config,
 ) -> Result<PartitionLog, OpenError> {
-    let state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
+    directory.journal.state(key).ok_or(OpenError::Unknown)?;
     if catalog.is_leaving(key) {
         return Err(OpenError::Leaving);
     }
@@ -130,7 +132,7 @@ fn open(
         LogStatus::Unrecovered => return Err(OpenError::Unrecovered),
         LogStatus::Offline(source) => return Err(OpenError::LogOffline { source }),
     }
-    let log = open_closed(directory, key, state, config).inspect_err(|error| {
+    let log = open_closed(directory, catalog, key, config).inspect_err(|error| {
         if is_about_the_log(error) {
             tracing::error!(%key, %error, "the log is offline");
         }
@@ -152,31 +154,47 @@ pub(super) fn is_about_the_log(error: &OpenError) -> bool {
     )
 }
 
-fn open_closed(
+/// Loads a log, and recovers it first for as long as its files are not what the journal says.
+fn load(
     directory: &Arc<Directory>,
+    catalog: &Catalog,
     key: LogKey,
-    mut state: LogState,
+    config: &Config,
+) -> Result<(Site, LogState, Found), OpenError> {
+    let mut state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
+    let name = names::log_dir_name(&state.topic, key.partition);
+    let mut tried = BTreeSet::new();
+    loop {
+        // Recovery writes checksums, so each attempt reads them again.
+        let site = Site::new(directory, key, &name, Arc::clone(config));
+        let error = match recovery::load(&site, &state) {
+            Ok(Some(found)) => return Ok((site, state, found)),
+            Ok(None) => OpenError::Io {
+                source: std::io::ErrorKind::InvalidData.into(),
+            },
+            Err(error) if error.damaged_segment().is_some() => error,
+            Err(error) => return Err(error),
+        };
+        let suspect = error.damaged_segment();
+        if !tried.insert(suspect) {
+            return Err(error);
+        }
+        tracing::warn!(%key, "not as it was closed: scanned");
+        state = recover(directory, catalog, (key, config), suspect.as_slice())?;
+    }
+}
+
+pub(super) fn open_closed(
+    directory: &Arc<Directory>,
+    catalog: &Catalog,
+    key: LogKey,
     config: &Config,
 ) -> Result<PartitionLog, OpenError> {
-    let name = names::log_dir_name(&state.topic, key.partition);
-    let site = Site::new(directory, key, &name, Arc::clone(config));
-    let mut found = recovery::load(&site, &state)?;
-    if found.is_none() {
-        // There are bytes that the journal had not heard of when the power went.
-        tracing::warn!(%key, "not as it was closed: scanned");
-        state = recovery::recover(&site, &state)?;
-        directory
-            .journal
-            .put(key, state.clone())
-            .map_err(Fault::of_call)?;
-        found = recovery::load(&site, &state)?;
+    let (site, state, mut found) = load(directory, catalog, key, config)?;
+    // As long as records are missing, a damaged file may be the last trace of them.
+    if found.view().holes().next().is_none() {
+        aside::expire(directory, &site.home, std::mem::take(&mut found.set_aside));
     }
-    let Some(found) = found else {
-        // Recovery has just made the files what the journal says.
-        return Err(OpenError::Io {
-            source: std::io::ErrorKind::InvalidData.into(),
-        });
-    };
     // A crash may have come between a truncation and the file. Once the log has grown, nobody could tell.
     directory.cleaned.lower(key, found.log_end);
     directory.cleaned.write(directory)?;

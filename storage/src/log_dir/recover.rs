@@ -11,8 +11,9 @@ use std::thread;
 use super::{Catalog, Config, LogDir, LogStatus, names, open};
 use crate::directory::events::LogEvent;
 use crate::directory::{Directory, Fault, RETRY_AFTER};
-use crate::journal::LogKey;
-use crate::recovery::{self, OpenError, Site};
+use crate::ids::Offset;
+use crate::journal::{LogKey, LogState};
+use crate::recovery::{self, OpenError, Recovered, Site};
 
 /// The logs that are still to be scanned.
 type Pending = Mutex<VecDeque<LogKey>>;
@@ -77,8 +78,8 @@ fn scan(directory: &Arc<Directory>, catalog: &Arc<Catalog>, key: LogKey, config:
     if directory.journal.state(key).is_none() || catalog.is_leaving(key) || !is_unrecovered {
         return;
     }
-    let (status, event) = match recover(directory, key, config) {
-        Ok(log_end) => (LogStatus::Closed, LogEvent::Recovered { log_end }),
+    let (status, event) = match recover(directory, catalog, (key, config), &[]) {
+        Ok(LogState { log_end, .. }) => (LogStatus::Closed, LogEvent::Recovered { log_end }),
         Err(error) if error.is_passing() => {
             tracing::warn!(%key, %error, "the log is recovered later");
             open::draw_consequence(directory, &error);
@@ -112,16 +113,23 @@ fn scan_later(directory: &Arc<Directory>, catalog: &Arc<Catalog>, key: LogKey, c
     });
 }
 
-fn recover(
-    directory: &Directory,
-    key: LogKey,
-    config: &Config,
-) -> Result<crate::ids::Offset, OpenError> {
+/// Recovers a closed log, salvaging the segments at `suspects`, and tells the journal the result.
+pub(super) fn recover(
+    directory: &Arc<Directory>,
+    catalog: &Catalog,
+    (key, config): (LogKey, &Config),
+    suspects: &[Offset],
+) -> Result<LogState, OpenError> {
     let state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
     let name = names::log_dir_name(&state.topic, key.partition);
     let site = Site::new(directory, key, &name, Arc::clone(config));
-    let clean = recovery::recover(&site, &state)?;
-    let log_end = clean.log_end;
-    directory.journal.put(key, clean).map_err(Fault::of_call)?;
-    Ok(log_end)
+    let Recovered { state, is_in_doubt } = recovery::recover(&site, &state, suspects)?;
+    if is_in_doubt {
+        catalog.doubted().insert(key);
+    }
+    directory
+        .journal
+        .put(key, state.clone())
+        .map_err(Fault::of_call)?;
+    Ok(state)
 }

@@ -126,8 +126,11 @@ fn retain(
 ) -> Result<Option<WallMillis>, OpenError> {
     let name = names::log_dir_name(&state.topic, key.partition);
     let site = Site::new(directory, key, &name, Arc::clone(config));
-    let Some(found) = recovery::load_segments(&site, state)? else {
-        return Ok(None);
+    let found = match recovery::load_segments(&site, state) {
+        Ok(Some(found)) => found,
+        Err(error) if error.damaged_segment().is_none() => return Err(error),
+        // Opening the log recovers or salvages it.
+        _ => return Ok(None),
     };
     let view = found.view();
     let reasons = removable(&config.retention, &view, site.now, state.log_end);

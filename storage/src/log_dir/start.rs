@@ -7,18 +7,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::identity::{Identity, IdentityError};
+use super::reconcile::reconcile;
 use super::{Catalog, LogDir, LogDirOptions, LogStatus, names, remove, worker};
-use crate::clean_shutdown;
+use crate::clean_shutdown::{self, CleanStop};
 use crate::directory::events::Clock;
 use crate::directory::health::Health;
 use crate::directory::watch::Watch;
 use crate::directory::watched_fs::WatchedFs;
 use crate::directory::{Directory, Fault, Parts, ballast};
-use crate::fs::{DirEntry, File, Fs, read_all};
-use crate::ids::Offset;
-use crate::journal::{Journal, JournalError, LogKey, LogState};
-use crate::recovery::{OpenError, read_metadata};
-use crate::segment::FileKind;
+use crate::fs::{DirEntry, File, Fs};
+use crate::journal::{Journal, JournalError};
 
 /// How often the journal is looked at for old records.
 const TIDY_EVERY: Duration = Duration::from_mins(1);
@@ -113,9 +111,11 @@ impl LogDir {
         let fs: Arc<dyn Fs> = Arc::new(WatchedFs::new(plain, watchers, Arc::clone(&clock)));
         let identity = Identity::load_or_create(&*fs, &path, node_id, new_id)?;
         health.set_id(identity.id);
-        ballast::take(&*fs, &path, tuning.ballast_bytes).map_err(at)?;
-        let clean_epoch = take_marker(&*fs, &path).map_err(at)?;
-        let journal = Journal::open(&fs, &path)?;
+        let is_used = Journal::is_there(&*fs, &path)?;
+        let has_room =
+            ballast::take_at_start(&*fs, &path, tuning.ballast_bytes, is_used).map_err(at)?;
+        let stop = CleanStop::read(&*fs, &path).map_err(at)?;
+        let journal = Journal::read(&fs, &path, stop)?;
         let directory = Arc::new(Directory::new(Parts {
             path: path.clone(),
             id: identity.id,
@@ -130,8 +130,23 @@ impl LogDir {
         }));
         let catalog = Arc::new(Catalog::default());
         let entries = directory.fs.list(&path).map_err(at)?;
-        adopt_strangers(&directory, &entries).map_err(at)?;
-        judge(&directory, &catalog, &entries);
+        reconcile(&directory, &entries, stop.is_some()).map_err(at)?;
+        if stop.is_some() {
+            // It is gone, durably, before anything is served: the next crash must not look clean.
+            directory
+                .fs
+                .remove(&path.join(clean_shutdown::FILE))
+                .and_then(|()| directory.fs.sync_dir(&path))
+                .map_err(at)?;
+        }
+        let is_complete = judge(&directory, &catalog, &entries);
+        // A directory that may have lost records cannot prove to the controller that it has lost none.
+        let clean_epoch = stop
+            .and_then(|stop| stop.broker_epoch)
+            .filter(|_| is_complete && directory.journal.outdated().is_none());
+        if !has_room {
+            directory.met_full_disk();
+        }
         load_cleaned(&directory, &entries).map_err(at)?;
         remove_leftovers(&directory, &entries);
         tidy(&directory);
@@ -173,89 +188,9 @@ fn lock(fs: &dyn Fs, dir: &Path) -> io::Result<Arc<dyn File>> {
     fs.lock(&dir.join(names::LOCK))
 }
 
-/// The broker epoch of a clean stop. The marker is gone, durably, before anything is served: the next crash must not
-/// look clean.
-fn take_marker(fs: &dyn Fs, dir: &Path) -> io::Result<Option<i64>> {
-    let path = dir.join(clean_shutdown::FILE);
-    let bytes = match read_all(fs, &path, 4096) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
-    };
-    fs.remove(&path)?;
-    fs.sync_dir(dir)?;
-    Ok(clean_shutdown::decode(&bytes))
-}
-
-/// Takes up the logs that the journal does not know: it was lost, or a crash came between the two.
-///
-/// With a journal that is there, such a log was never announced as flushed, nor was anything below its start ever taken: the
-/// journal would have heard of it first, durably. One that begins behind offset 0 has lost its beginning in a power cut.
-/// Taken up as it is, it would say that the beginning was deleted, and its leader's log might end below its start; so it is
-/// set aside, and the replica begins anew.
-fn adopt_strangers(directory: &Arc<Directory>, entries: &[DirEntry]) -> io::Result<()> {
-    let known: BTreeSet<String> = directory
-        .journal
-        .logs()
-        .iter()
-        .map(|(key, state)| names::log_dir_name(&state.topic, key.partition))
-        .collect();
-    let mut is_any_aside = false;
-    for entry in entries
-        .iter()
-        .filter(|entry| entry.is_dir && !known.contains(&entry.name))
-    {
-        let Some((topic, partition)) = names::parse_log_dir_name(&entry.name) else {
-            continue;
-        };
-        let dir = directory.path.join(&entry.name);
-        match read_metadata(&*directory.fs, &dir) {
-            Ok(Some(log)) => {
-                tracing::warn!(dir = %dir.display(), "not in the journal: to be scanned from its start");
-                // Where the log starts is not known better than by its first segment.
-                let names = directory.fs.list(&dir)?;
-                let logs = names
-                    .iter()
-                    .filter_map(|entry| FileKind::parse(&entry.name));
-                let first = logs
-                    .filter(|(_, kind)| *kind == FileKind::Log)
-                    .map(|(base, _)| base)
-                    .min();
-                let start = first.unwrap_or(Offset::ZERO);
-                if start > Offset::ZERO && directory.journal.was_there() {
-                    tracing::error!(dir = %dir.display(), %start, "what was not synced is lost at the log's beginning: set aside");
-                    remove::set_aside(directory, &dir, topic, LogKey { log, partition })?;
-                    is_any_aside = true;
-                    continue;
-                }
-                let state = LogState {
-                    topic: Arc::from(topic),
-                    recovery_point: start,
-                    log_end: start,
-                    log_start: start,
-                    high_watermark: start,
-                    last_epoch: None,
-                    active_base: start,
-                    active_size: 0,
-                    is_dirty: true,
-                };
-                directory.journal.put(LogKey { log, partition }, state)?;
-            }
-            // The topic id is on disk before the first byte of a log, so this directory never held one.
-            Ok(None) => {
-                tracing::warn!(dir = %dir.display(), "a directory without partition.metadata is ignored");
-            }
-            Err(error) => tracing::error!(dir = %dir.display(), %error, "ignored"),
-        }
-    }
-    if is_any_aside {
-        directory.fs.sync_dir(&directory.path)?;
-    }
-    directory.journal.sync()
-}
-
-/// Says of every log in the journal what can be said from the outside.
-fn judge(directory: &Directory, catalog: &Catalog, entries: &[DirEntry]) {
+/// Says of every log in the journal what can be said from the outside. Returns false if the directory of a log is missing.
+fn judge(directory: &Directory, catalog: &Catalog, entries: &[DirEntry]) -> bool {
+    let mut is_complete = true;
     let there: BTreeSet<&str> = entries
         .iter()
         .filter(|entry| entry.is_dir)
@@ -273,15 +208,14 @@ fn judge(directory: &Directory, catalog: &Catalog, entries: &[DirEntry]) {
             // The process ended between the rename and the journal. Should this fail, the next start does it.
             let _ = directory.journal.remove(key);
         } else if !there.contains(name.as_str()) {
-            tracing::error!(%key, name, "the log's directory is missing: the log is offline");
-            catalog.set(
-                key,
-                LogStatus::Offline(Arc::new(OpenError::MissingDirectory { name })),
-            );
+            tracing::error!(%key, name, "the log's directory is missing: its records have to come from another replica");
+            is_complete = false;
+            catalog.set(key, LogStatus::Unrecovered);
         } else if state.is_dirty {
             catalog.set(key, LogStatus::Unrecovered);
         }
     }
+    is_complete
 }
 
 /// Reads how far the logs that are there were cleaned.

@@ -137,7 +137,7 @@ fn checkpoint(directory: &Arc<Directory>, every: Duration) {
 }
 
 fn write_marker(directory: &Directory, broker_epoch: i64) -> Result<(), Fault> {
-    let text = clean_shutdown::encode(broker_epoch);
+    let text = clean_shutdown::CleanStop::encode(broker_epoch, directory.journal.size_bytes());
     replace_file(
         &*directory.fs,
         &directory.path.join(clean_shutdown::FILE),

@@ -7,8 +7,10 @@ use std::io;
 
 use super::{Fault, FileKind, Home, Offset, OpenError, ReadError, Site};
 use crate::checkpoint::{LEADER_EPOCH_FILE, decode_epochs};
+use crate::checksums::is_damage;
 use crate::epoch_cache::EpochCache;
 use crate::fs::OpenMode;
+use crate::log::files::ignore_missing;
 use crate::segment::scan::HeaderScan;
 
 /// One line an election; a log of a century has fewer. A larger file says nothing, as any damaged one.
@@ -45,20 +47,25 @@ pub(super) fn find(
 }
 
 /// What the checkpoint says; a damaged one says nothing.
-fn read(home: &Home) -> Result<EpochCache, OpenError> {
+pub(crate) fn read(home: &Home) -> Result<EpochCache, OpenError> {
     let path = home.dir.join(LEADER_EPOCH_FILE);
-    match crate::fs::read_all(&*home.fs, &path, FILE_BYTES_MAX) {
+    match home.checksums.read(LEADER_EPOCH_FILE, FILE_BYTES_MAX) {
         Ok(bytes) => Ok(decode_epochs(&bytes).unwrap_or_else(|error| {
             tracing::warn!(path = %path.display(), %error, "{DAMAGED}");
             EpochCache::new()
         })),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(EpochCache::new()),
-        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
+        Err(error) if is_damage(&error) => {
             tracing::warn!(path = %path.display(), %error, "{DAMAGED}");
             Ok(EpochCache::new())
         }
         Err(error) => Err(Fault::of_call(error).into()),
     }
+}
+
+/// Removes the checkpoint, so that the next opening reads the epochs from the batches.
+pub(super) fn discard(home: &Home) -> Result<(), Fault> {
+    ignore_missing(home.fs.remove(&home.dir.join(LEADER_EPOCH_FILE))).map_err(Fault::of_call)
 }
 
 /// The epochs of the batches that begin below `end`.

@@ -3,6 +3,7 @@
 use super::{Fault, FileKind, Home, Offset, OpenError, ReadError};
 use crate::compact::swap::{CLEANED, INDEX_KINDS, SWAP};
 use crate::fs::OpenMode;
+use crate::log::aside;
 use crate::log::files::{DELETED, ignore_missing};
 use crate::segment::scan::HeaderScan;
 
@@ -11,11 +12,13 @@ use crate::segment::scan::HeaderScan;
 pub(super) struct Listing {
     pub(super) bases: Vec<Offset>,
     files: Vec<(Offset, FileKind)>,
+    /// The names of the files that are set aside.
+    pub(super) set_aside: Vec<String>,
 }
 
 impl Listing {
     pub(super) fn has(&self, base: Offset, kind: FileKind) -> bool {
-        self.files.contains(&(base, kind))
+        self.files.binary_search(&(base, kind)).is_ok()
     }
 }
 
@@ -25,6 +28,7 @@ pub(super) fn tidy(home: &Home) -> Result<Listing, OpenError> {
     let entries = home.fs.list(&home.dir).map_err(Fault::of_call)?;
     let mut files = Vec::new();
     let mut swaps = Vec::new();
+    let mut set_aside = Vec::new();
     for entry in entries {
         let Some((name, suffix)) = entry.name.rsplit_once('.') else {
             continue;
@@ -35,6 +39,7 @@ pub(super) fn tidy(home: &Home) -> Result<Listing, OpenError> {
                 _ => remove(home, &entry.name)?,
             },
             DELETED | CLEANED | "tmp" => remove(home, &entry.name)?,
+            aside::SUFFIX => set_aside.push(entry.name),
             _ => files.extend(FileKind::parse(&entry.name)),
         }
     }
@@ -45,7 +50,14 @@ pub(super) fn tidy(home: &Home) -> Result<Listing, OpenError> {
     files.dedup();
     let logs = files.iter().filter(|(_, kind)| *kind == FileKind::Log);
     let bases = logs.map(|(base, _)| *base).collect();
-    Ok(Listing { bases, files })
+    let exists =
+        |name: &str| FileKind::parse(name).is_none_or(|file| files.binary_search(&file).is_ok());
+    home.checksums.retain(exists).map_err(Fault::of_call)?;
+    Ok(Listing {
+        bases,
+        files,
+        set_aside,
+    })
 }
 
 fn remove(home: &Home, name: &str) -> Result<(), Fault> {

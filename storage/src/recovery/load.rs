@@ -1,5 +1,5 @@
 //! Opening a log that the journal calls clean: sizes and positions are trusted, nothing is scanned but the tail
-//! behind the last index entry.
+//! behind the last index entry of each segment. That shows whether a segment is missing, or shorter than it was sealed.
 
 use std::sync::Arc;
 
@@ -7,15 +7,14 @@ use super::epochs::Epochs;
 use super::leftovers::{self, Listing};
 use super::{Fault, FileKind, Found, LogState, Offset, OpenError, ReadError, Site, epochs};
 use crate::epoch_cache::EpochCache;
-use crate::fs::{File, OpenMode, read_all};
-use crate::index::SegmentIndex;
+use crate::fs::{File, OpenMode};
+use crate::index::{INDEX_BYTES_MAX, IndexEntry, OffsetEntry, SegmentIndex};
 use crate::log::{Growing, Transactions, files, index_limits, observe};
 use crate::producer_state::ProducerStates;
-use crate::segment::scan::{HeaderScan, first_timestamp};
+use crate::segment::checked::CheckedReader;
+use crate::segment::scan::{HeaderScan, ScanError, first_timestamp};
 use crate::segment::{Segment, write_index_files};
-
-/// No index file is larger: 2^31 bytes of log with an entry every few bytes is not a thing.
-const INDEX_BYTES_MAX: u64 = 1 << 30;
+use crate::view::LogView;
 
 /// The log, or `None` if its files are not what the journal says: then it is to be recovered.
 pub(crate) fn load(site: &Site, state: &LogState) -> Result<Option<Found>, OpenError> {
@@ -38,6 +37,7 @@ pub(crate) fn load(site: &Site, state: &LogState) -> Result<Option<Found>, OpenE
     }
     found.epochs = all;
     found.written_epochs = written;
+    check_ends(&found.view())?;
     (found.producers, found.transactions) = files::rebuild_producers(
         &found.view(),
         &site.home,
@@ -68,7 +68,9 @@ pub(crate) fn load_segments(site: &Site, state: &LogState) -> Result<Option<Foun
             rebuild_index(site, base, size)?;
         }
         let home = Arc::clone(&site.home);
-        segments.push(Arc::new(Segment::sealed(base, home, size)));
+        segments.push(Arc::new(
+            Segment::found(base, home, size).map_err(Fault::of_call)?,
+        ));
     }
     let growing = open_active(site, state, active.as_ref())?;
     let home = Arc::clone(&site.home);
@@ -82,7 +84,77 @@ pub(crate) fn load_segments(site: &Site, state: &LogState) -> Result<Option<Foun
         written_epochs: EpochCache::new(),
         producers: ProducerStates::new(state.log_end),
         transactions: Transactions::default(),
+        set_aside: listing.set_aside,
     }))
+}
+
+/// Checks that each segment ends where the next one begins, and the last one at the log end.
+fn check_ends(view: &LogView) -> Result<(), ReadError> {
+    for at in view.segment_at(view.log_start)..view.segments.len() {
+        let Some(segment) = view.visible(at) else {
+            continue;
+        };
+        let (base, end) = (segment.base(), view.end_of(at));
+        let checked = if segment.index.is_none() {
+            let found = sealed_end(segment.segment, segment.size);
+            found.and_then(|found| {
+                if found == end {
+                    Ok(())
+                } else {
+                    Err(ScanError::Corrupt {
+                        position: segment.size,
+                    })
+                }
+            })
+        } else if segment.size > 0 {
+            // The writer's index and timestamps come from the headers of these batches.
+            segment.file().and_then(|file| {
+                let mut reader = CheckedReader::new(
+                    view.expected(at, segment),
+                    &**file,
+                    segment.anchor(end),
+                    16 << 10,
+                );
+                while reader.next()?.is_some() {}
+                Ok(())
+            })
+        } else {
+            Ok(())
+        };
+        checked.map_err(|source| ReadError::Segment { base, source })?;
+    }
+    Ok(())
+}
+
+/// The offset after a sealed segment's last batch. It reads only the last entry of the index, and keeps no file open.
+fn sealed_end(segment: &Segment, size: u64) -> Result<Offset, ScanError> {
+    let open = |kind| segment.home().fs.open(&segment.path(kind), OpenMode::Read);
+    let last_entry = || {
+        let (index, mut bytes) = (open(FileKind::OffsetIndex).ok()?, [0; OffsetEntry::SIZE]);
+        index
+            .read_at(
+                &mut bytes,
+                index
+                    .stat()
+                    .ok()?
+                    .len
+                    .checked_sub(OffsetEntry::SIZE as u64)?,
+            )
+            .ok()?;
+        OffsetEntry::decode(segment.base(), &bytes)
+            .map(|entry| u64::from(entry.position))
+            .filter(|position| *position < size)
+    };
+    let file = open(FileKind::Log).map_err(|source| ScanError::Io {
+        position: 0,
+        source,
+    })?;
+    let mut headers = HeaderScan::new(&*file, last_entry().unwrap_or(0), size);
+    let mut end = segment.base();
+    while let Some((_, header)) = headers.next()? {
+        end = header.next_offset();
+    }
+    Ok(end)
 }
 
 type Split = (Vec<(Offset, u64)>, Option<Arc<dyn File>>);
@@ -154,7 +226,12 @@ fn open_active(
 }
 
 fn read_index(site: &Site, base: Offset, size: u64) -> Option<SegmentIndex> {
-    let read = |kind| read_all(&*site.home.fs, &site.home.path(base, kind), INDEX_BYTES_MAX).ok();
+    let read = |kind: FileKind| {
+        site.home
+            .checksums
+            .read(&kind.name(base), INDEX_BYTES_MAX)
+            .ok()
+    };
     let (offsets, times) = (read(FileKind::OffsetIndex)?, read(FileKind::TimeIndex)?);
     let limits = index_limits(&site.config.segment);
     let index = SegmentIndex::from_bytes(base, limits, &offsets, &times).ok()?;
@@ -170,7 +247,7 @@ fn scan_into(
     file: &dyn File,
     base: Offset,
     size: u64,
-    indexed: Option<crate::index::OffsetEntry>,
+    indexed: Option<OffsetEntry>,
 ) -> Result<(), OpenError> {
     let fault = |source| ReadError::Segment { base, source };
     let from = indexed.map_or(0, |entry| u64::from(entry.position));

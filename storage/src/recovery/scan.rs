@@ -2,18 +2,20 @@
 
 use std::sync::Arc;
 
+use super::intact::next_batch;
 use super::leftovers::{self, Listing};
 use super::{
-    BatchView, Fault, FileKind, LeaderEpoch, LogState, Offset, OpenError, ReadError, ScanError,
+    Fault, FileKind, LeaderEpoch, LogState, Offset, OpenError, ReadError, Recovered, ScanError,
     Site, epochs,
 };
-use crate::batch::LogOrder;
+use crate::batch::{BatchHeader, CheckError, LogOrder};
 use crate::checkpoint::{LEADER_EPOCH_FILE, encode_epochs};
 use crate::epoch_cache::EpochCache;
 use crate::fs::{File, OpenMode};
-use crate::log::{Found, Growing, Transactions, files, observe};
+use crate::log::{Found, Growing, Transactions, aside, files, observe};
 use crate::producer_state::ProducerStates;
-use crate::segment::{Segment, write_index_files};
+use crate::segment::reader::BatchReader;
+use crate::segment::{Segment, placeholder_in, write_index_files};
 use crate::time::WallMillis;
 
 /// What the scan of one segment found.
@@ -27,6 +29,9 @@ struct Scanned {
     growing: Growing,
     epochs: Vec<(LeaderEpoch, Offset)>,
     end: LogOrder,
+    is_hole: bool,
+    /// Whether an intact batch lies behind the damage at which the scan stopped.
+    hides_batches: bool,
 }
 
 /// A whole log, scanned and not yet changed.
@@ -40,25 +45,32 @@ struct Outcome {
     log_end: Offset,
 }
 
-/// Scans an unclean log, cuts it at its last valid batch and makes everything durable. Returns what the journal is
-/// to say of it: clean.
-pub(crate) fn recover(site: &Site, state: &LogState) -> Result<LogState, OpenError> {
-    super::check_metadata(site)?;
+/// Scans an unclean log, cuts it at its last valid batch and makes everything durable. If a segment has to be
+/// salvaged first, the error names it.
+pub(super) fn recover(site: &Site, state: &LogState) -> Result<Recovered, OpenError> {
     let listing = leftovers::tidy(&site.home)?;
     let mut outcome = scan(site, state, &listing)?;
+    let last = outcome.scanned.last();
+    let has_lost_synced =
+        outcome.log_end < state.recovery_point && state.log_start < state.recovery_point;
+    if has_lost_synced || last.is_some_and(|last| last.is_hole) {
+        let (base, position) = last.map_or((state.log_start, 0), |last| (last.base, last.size));
+        return Err(ReadError::Segment {
+            base,
+            source: ScanError::Corrupt { position },
+        }
+        .into());
+    }
+    let is_in_doubt = !outcome.surplus.is_empty() || last.is_some_and(|last| last.hides_batches);
     if outcome.log_end < state.log_start {
         // The log was begun anew behind its end, and the crash came before the old segments were gone.
         outcome.drop_everything(&listing);
         outcome.log_end = state.log_start;
     }
-    let (found, recovery_point) = (outcome.log_end, state.recovery_point);
-    if found < recovery_point {
-        return Err(OpenError::LostSynced {
-            recovery_point,
-            found,
-        });
-    }
-    apply(site, state, outcome)
+    Ok(Recovered {
+        state: apply(site, state, outcome)?,
+        is_in_doubt,
+    })
 }
 
 fn scan(site: &Site, state: &LogState, listing: &Listing) -> Result<Outcome, OpenError> {
@@ -77,6 +89,7 @@ fn scan(site: &Site, state: &LogState, listing: &Listing) -> Result<Outcome, Ope
         log_end: state.log_start,
     };
     let mut order: Option<LogOrder> = None;
+    let written_epochs = epochs::read(&site.home)?;
     // The log start is durable before what lies below goes: a first segment behind it is what a hole left.
     let mut is_broken = listing
         .bases
@@ -97,7 +110,7 @@ fn scan(site: &Site, state: &LogState, listing: &Listing) -> Result<Outcome, Ope
             continue;
         }
         let start = LogOrder::new(base, order.and_then(|order| order.last_epoch()));
-        let scanned = scan_segment(site, base, next, start)?;
+        let scanned = scan_segment(site, (base, next), start, (state, &written_epochs))?;
         order = Some(scanned.end);
         outcome.log_end = scanned.end.next_offset();
         outcome.scanned.push(scanned);
@@ -122,7 +135,17 @@ fn trusted_size(site: &Site, base: Offset, next: Option<Offset>) -> Result<u64, 
     let beyond = beyond
         .map_err(|source| ReadError::Segment { base, source })?
         .flatten();
-    Ok(beyond.map_or(size, |(position, _)| position))
+    match (beyond, next) {
+        // A damaged base offset looks the same, but then the batches before it end too early.
+        (Some((position, _)), Some(next)) => match visible.end_before(position) {
+            Ok(end) if end == next => Ok(position),
+            found => {
+                let source = found.err().unwrap_or(ScanError::Corrupt { position });
+                Err(ReadError::Segment { base, source }.into())
+            }
+        },
+        _ => Ok(size),
+    }
 }
 
 fn open(site: &Site, base: Offset, mode: OpenMode) -> Result<Arc<dyn File>, OpenError> {
@@ -132,73 +155,102 @@ fn open(site: &Site, base: Offset, mode: OpenMode) -> Result<Arc<dyn File>, Open
 
 fn scan_segment(
     site: &Site,
-    base: Offset,
-    next: Option<Offset>,
-    mut order: LogOrder,
+    (base, next): (Offset, Option<Offset>),
+    order: LogOrder,
+    known: (&LogState, &EpochCache),
 ) -> Result<Scanned, OpenError> {
     let file = open(site, base, OpenMode::Existing)?;
     let file_size = file.stat().map_err(Fault::of_call)?.len;
-    let mut growing = Growing::new(base, &site.config.segment);
-    let mut epochs: Vec<(LeaderEpoch, Offset)> = Vec::new();
-    let mut batch = Vec::new();
-    let mut size = 0;
-    while read_batch(&*file, &mut batch, size, file_size).map_err(|source| ReadError::Segment {
+    let mut scanned = Scanned {
         base,
-        source: ScanError::Io {
-            position: size,
-            source,
-        },
-    })? {
-        let Ok(view) = BatchView::parse(&batch) else {
-            break;
-        };
-        let header = *view.header();
-        if next.is_some_and(|next| header.base_offset() >= next) || order.check(&view).is_err() {
-            break;
-        }
-        observe(&mut growing.index, None, &header, size);
-        if growing.first_timestamp.is_none() && header.max_timestamp() > WallMillis::NONE {
-            growing.first_timestamp = Some(header.max_timestamp());
-        }
-        if let Some(epoch) = header.leader_epoch()
-            && epochs.last().is_none_or(|(last, _)| *last != epoch)
-        {
-            epochs.push((epoch, header.base_offset()));
-        }
-        size += header.size() as u64;
-    }
-    growing.size = size;
-    Ok(Scanned {
-        base,
-        file,
-        size,
+        file: Arc::clone(&file),
+        size: 0,
         file_size,
-        growing,
-        epochs,
+        growing: Growing::new(base, &site.config.segment),
+        epochs: Vec::new(),
         end: order,
-    })
+        is_hole: false,
+        hides_batches: false,
+    };
+    let hole = placeholder_in(&*file, file_size).map_err(Fault::of_call)?;
+    if let Some(header) = hole.filter(|header| header.base_offset() == base) {
+        scanned.end = LogOrder::new(
+            header.next_offset(),
+            header.leader_epoch().max(order.last_epoch()),
+        );
+        scanned.is_hole = true;
+        scanned.add(&header);
+    } else {
+        scanned
+            .read(next, known)
+            .map_err(|source| ReadError::Segment { base, source })?;
+    }
+    Ok(scanned)
 }
 
-/// Reads the batch at `position` into `buffer`; false if there is no whole one.
-fn read_batch(
-    file: &dyn File,
-    buffer: &mut Vec<u8>,
-    position: u64,
-    file_size: u64,
-) -> std::io::Result<bool> {
-    let mut head = [0; crate::batch::HEADER_SIZE];
-    if file.read_at(&mut head, position)? < head.len() {
-        return Ok(false);
+impl Scanned {
+    /// Reads up to the first batch that is torn, or that belongs to the next segment. An error means that the segment must be salvaged.
+    fn read(
+        &mut self,
+        next: Option<Offset>,
+        (state, epochs): (&LogState, &EpochCache),
+    ) -> Result<(), ScanError> {
+        let file = Arc::clone(&self.file);
+        let mut reader = BatchReader::new(&*file, self.file_size, 1 << 20);
+        loop {
+            let batch = match reader.next() {
+                Ok(Some(batch)) if next.is_none_or(|next| batch.header().base_offset() < next) => {
+                    batch
+                }
+                Ok(_) => return Ok(()),
+                Err(ScanError::Corrupt { .. }) => {
+                    let is_torn_tail = self.end.next_offset() >= state.recovery_point
+                        && Some(self.end.next_offset()) != next;
+                    self.hides_batches =
+                        is_torn_tail && next_batch(&*file, self.size, self.file_size)?.is_some();
+                    return Ok(());
+                }
+                Err(error) => return Err(error),
+            };
+            let (header, from) = (batch.header(), self.end.next_offset());
+            // The CRC covers neither the base offset nor the epoch, but below the recovery point both are known.
+            let is_synced = (state.log_start..state.recovery_point).contains(&from);
+            let epoch = epochs
+                .epoch_for_offset(header.last_offset())
+                .filter(|_| is_synced);
+            let jumps = is_synced
+                && header.base_offset() > from
+                && header.next_offset() > state.recovery_point;
+            let damaged = ScanError::Corrupt {
+                position: self.size,
+            };
+            if jumps || (epoch.is_some() && epoch != header.leader_epoch()) {
+                return Err(damaged);
+            }
+            match self.end.check(&batch) {
+                Ok(()) => self.add(header),
+                // The damaged one may be the batch before.
+                Err(CheckError::Offset { .. } | CheckError::Epoch { .. }) if self.size > 0 => {
+                    return Err(damaged);
+                }
+                Err(_) => return Ok(()),
+            }
+        }
     }
-    let Ok(header) = crate::batch::BatchHeader::decode(&head) else {
-        return Ok(false);
-    };
-    // A length from torn bytes must not make us allocate more than the file holds.
-    if header.size() as u64 > file_size - position {
-        return Ok(false);
+
+    fn add(&mut self, header: &BatchHeader) {
+        observe(&mut self.growing.index, None, header, self.size);
+        if self.growing.first_timestamp.is_none() && header.max_timestamp() > WallMillis::NONE {
+            self.growing.first_timestamp = Some(header.max_timestamp());
+        }
+        if let Some(epoch) = header.leader_epoch()
+            && self.epochs.last().is_none_or(|(last, _)| *last != epoch)
+        {
+            self.epochs.push((epoch, header.base_offset()));
+        }
+        self.size += header.size() as u64;
+        self.growing.size = self.size;
     }
-    buffer.resize(header.size(), 0);
-    Ok(file.read_at(buffer, position)? == buffer.len())
 }
 
 impl Outcome {
@@ -214,7 +266,8 @@ fn apply(site: &Site, state: &LogState, outcome: Outcome) -> Result<LogState, Op
     let home = &site.home;
     // From the last to the first, so that what another crash leaves is still a prefix.
     for base in outcome.surplus.iter().rev() {
-        tracing::warn!(dir = %home.dir.display(), %base, "segment behind the end of the log");
+        tracing::warn!(dir = %home.dir.display(), %base, "setting aside a segment that lies behind the end of the log");
+        aside::rename(home, *base, site.now)?;
         leftovers::remove_segment(home, *base)?;
     }
     for (base, size) in &outcome.trusted {
@@ -223,11 +276,8 @@ fn apply(site: &Site, state: &LogState, outcome: Outcome) -> Result<LogState, Op
     }
     let epochs = epochs_of(site, state, &outcome)?;
     let text = encode_epochs(&epochs);
-    crate::directory::replace_file(
-        &*home.fs,
-        &home.dir.join(LEADER_EPOCH_FILE),
-        text.as_bytes(),
-    )?;
+    home.checksums
+        .write(&[(LEADER_EPOCH_FILE, text.as_bytes())])?;
     let log_end = outcome.log_end;
     let mut found = Found {
         log_start: state.log_start.min(log_end),
@@ -238,14 +288,23 @@ fn apply(site: &Site, state: &LogState, outcome: Outcome) -> Result<LogState, Op
         epochs,
         producers: ProducerStates::new(log_end),
         transactions: Transactions::default(),
+        set_aside: Vec::new(),
+    };
+    let sealed = |base, size| {
+        Segment::found(base, Arc::clone(home), size)
+            .map(Arc::new)
+            .map_err(Fault::of_call)
     };
     for (base, size) in outcome.trusted {
-        found
-            .segments
-            .push(Arc::new(Segment::sealed(base, Arc::clone(home), size)));
+        found.segments.push(sealed(base, size)?);
     }
     let count = outcome.scanned.len();
     for (at, mut scanned) in outcome.scanned.into_iter().enumerate() {
+        if scanned.hides_batches {
+            let from = scanned.end.next_offset();
+            tracing::warn!(dir = %home.dir.display(), %from, "cutting off records that were not known to be synced and lie behind damage; they are set aside");
+            aside::copy_tail(home, &*scanned.file, (scanned.size, from), site.now)?;
+        }
         cut(&*scanned.file, scanned.size, scanned.file_size)?;
         // Entries of one scan rise, so closing the index can not fail.
         let _ = scanned.growing.index.close();
@@ -258,11 +317,7 @@ fn apply(site: &Site, state: &LogState, outcome: Outcome) -> Result<LogState, Op
             )));
             found.active = scanned.growing;
         } else {
-            found.segments.push(Arc::new(Segment::sealed(
-                scanned.base,
-                Arc::clone(home),
-                scanned.size,
-            )));
+            found.segments.push(sealed(scanned.base, scanned.size)?);
         }
     }
     if count == 0 {

@@ -68,7 +68,13 @@ impl<'a> IndexFiles<'a> {
         let opened = EntryFile::open(self.segment, kind).and_then(|file| {
             let is_good = match checked.get() {
                 Some(is_good) => *is_good,
-                None => file.is_good(is_good_end)?,
+                None => file.is_good(
+                    self.segment
+                        .home
+                        .checksums
+                        .of(&kind.name(self.segment.base))?,
+                    is_good_end,
+                )?,
             };
             Ok((file, is_good))
         });
@@ -90,6 +96,8 @@ impl<'a> IndexFiles<'a> {
             io::ErrorKind::InvalidData | io::ErrorKind::NotFound
         ) {
             checked.get_or_init(|| false);
+            // A salvage makes new indexes.
+            self.segment.suspect(&"an index is missing or damaged");
         }
         let path = self.segment.path(kind);
         tracing::warn!(path = %path.display(), error = %reason, "segment without index");
@@ -147,9 +155,10 @@ impl<E: IndexEntry> EntryFile<E> {
         })
     }
 
-    /// Whether it holds whole entries that rise.
-    fn is_good(&self, is_good_end: impl Fn(E) -> bool) -> io::Result<bool> {
+    /// Whether it holds whole entries that rise, and has the checksum `crc` if one is known.
+    fn is_good(&self, crc: Option<u32>, is_good_end: impl Fn(E) -> bool) -> io::Result<bool> {
         let mut last: Option<E> = None;
+        let mut hasher = crc32fast::Hasher::new();
         for at in 0..self.count {
             match self.get(at, WIDE_BLOCK_COUNT)? {
                 Some(entry) if last.is_none_or(|last| entry.rises_above(last)) => {
@@ -157,8 +166,13 @@ impl<E: IndexEntry> EntryFile<E> {
                 }
                 _ => return Ok(false),
             }
+            if at % WIDE_BLOCK_COUNT == 0 {
+                hasher.update(&self.block.borrow().bytes);
+            }
         }
-        Ok(self.len.is_multiple_of(E::SIZE as u64) && last.is_none_or(is_good_end))
+        Ok(crc.is_none_or(|crc| crc == hasher.finalize())
+            && self.len.is_multiple_of(E::SIZE as u64)
+            && last.is_none_or(is_good_end))
     }
 
     /// The entry of this number; `None` beyond the end and for one that can't be. Reads `block_count` of them if need be.

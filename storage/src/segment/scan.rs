@@ -30,6 +30,19 @@ pub enum ScanError {
     },
 }
 
+impl ScanError {
+    /// Whether the file is damaged, too short or missing. Other errors are failures of the disk or of the process.
+    pub(crate) fn is_damage(&self) -> bool {
+        match self {
+            Self::Corrupt { .. } => true,
+            Self::Io { source, .. } => matches!(
+                source.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof
+            ),
+        }
+    }
+}
+
 /// The headers of the batches in `position..end` of a file.
 #[derive(Debug)]
 pub(crate) struct HeaderScan<'a> {
@@ -39,7 +52,6 @@ pub(crate) struct HeaderScan<'a> {
     chunk: [u8; CHUNK_BYTES],
     chunk_at: u64,
     chunk_len: usize,
-    bytes_read: u64,
 }
 
 impl<'a> HeaderScan<'a> {
@@ -51,13 +63,7 @@ impl<'a> HeaderScan<'a> {
             chunk: [0; CHUNK_BYTES],
             chunk_at: 0,
             chunk_len: 0,
-            bytes_read: 0,
         }
-    }
-
-    /// The bytes read so far.
-    pub(crate) fn bytes_read(&self) -> u64 {
-        self.bytes_read
     }
 
     /// The position and header of the next batch; `None` at the end.
@@ -87,7 +93,7 @@ impl<'a> HeaderScan<'a> {
             .read_at(&mut self.chunk, position)
             .map_err(|source| ScanError::Io { position, source })?;
         self.chunk_at = position;
-        self.bytes_read += self.chunk_len as u64;
+
         let bytes = self.chunk.get(..self.chunk_len).unwrap_or_default();
         BatchHeader::decode(bytes).map_err(|_| ScanError::Corrupt { position })
     }

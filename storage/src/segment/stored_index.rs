@@ -64,7 +64,7 @@ pub(crate) trait Entries {
 }
 
 /// What the index of a segment held when it was last shown, or when the segment ended.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct StoredIndex {
     offsets: OffsetIndexSnapshot,
     times: TimeIndexSnapshot,

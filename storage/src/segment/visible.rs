@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use super::checked::Anchor;
+use super::index_files::IndexFiles;
 use super::scan::{HeaderScan, ScanError};
 use super::stored_index::{Entries, StoredIndex};
 use super::{MaxTimestamp, Segment};
@@ -13,6 +15,7 @@ use crate::fs::File;
 use crate::ids::Offset;
 use crate::index::{IndexLimits, SegmentIndex};
 use crate::time::WallMillis;
+use crate::view::ReadError;
 
 /// The bytes below `size` of a segment.
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +26,35 @@ pub(crate) struct VisibleSegment<'a> {
     pub(crate) index: Option<&'a StoredIndex>,
 }
 
-impl VisibleSegment<'_> {
+impl<'a> VisibleSegment<'a> {
+    /// The entries of whichever index there is.
+    pub(crate) fn entries(&self) -> Box<dyn Entries + 'a> {
+        match (self.index, self.segment.index.load_full()) {
+            (Some(index), _) => Box::new(index.clone()),
+            (None, Some(index)) => Box::new(StoredIndex::clone(&index)),
+            (None, None) => Box::new(IndexFiles::of(self.segment)),
+        }
+    }
+
+    /// The error of a read of this segment. If it shows damage, the segment becomes suspect.
+    pub(crate) fn fault(&self, source: ScanError) -> ReadError {
+        self.segment.judge(&source);
+        ReadError::Segment {
+            base: self.base(),
+            source,
+        }
+    }
+
+    pub(crate) fn start(&self) -> Anchor {
+        Anchor::After(0, self.base())
+    }
+
+    /// A place at or before the batch that holds `offset`.
+    pub(crate) fn anchor(&self, offset: Offset) -> Anchor {
+        self.search(|index| index.floor(offset))
+            .map_or_else(|| self.start(), Anchor::Indexed)
+    }
+
     pub(crate) fn base(&self) -> Offset {
         self.segment.base()
     }
@@ -116,12 +147,9 @@ impl VisibleSegment<'_> {
     }
 
     /// Where a search for `timestamp` starts: no batch before has a record that late.
-    pub(crate) fn position_before(&self, timestamp: WallMillis) -> u64 {
+    pub(crate) fn anchor_before(&self, timestamp: WallMillis) -> Anchor {
         let early = self.search(|index| index.last_before(timestamp));
-        let entry = early.and_then(|early| self.search(|index| index.floor(early.offset)));
-        entry
-            .map_or(0, |entry| u64::from(entry.position))
-            .min(self.size)
+        early.map_or_else(|| self.start(), |early| self.anchor(early.offset))
     }
 
     /// The highest timestamp of a sealed segment: known, or the last entry of its time index, or its log's.

@@ -2,13 +2,16 @@
 //!
 //! Every batch is checked (S4): what a round writes again was read whole.
 
-use crate::batch::{BatchError, BatchHeader, BatchView};
-use crate::fs::File;
+use crate::batch::{BatchError, BatchHeader, BatchView, CRC_START, HEADER_SIZE};
+use crate::fs::{File, read_from_disk};
 use crate::segment::scan::ScanError;
+
+/// The buffer grows to this size on the word of a header alone.
+const UNCHECKED_BYTES_MAX: usize = 16 << 20;
 
 /// The batches of a file's first `size` bytes.
 #[derive(Debug)]
-pub(super) struct BatchReader<'a> {
+pub(crate) struct BatchReader<'a> {
     file: &'a dyn File,
     size: u64,
     /// Where in the file the unread part of the buffer begins.
@@ -20,10 +23,12 @@ pub(super) struct BatchReader<'a> {
     capacity: usize,
     /// Bytes read since somebody asked.
     bytes_read: u64,
+    /// Whether the file was opened to bypass the page cache.
+    is_direct: bool,
 }
 
 impl<'a> BatchReader<'a> {
-    pub(super) fn new(file: &'a dyn File, size: u64, capacity: usize) -> Self {
+    pub(crate) fn new(file: &'a dyn File, size: u64, capacity: usize) -> Self {
         Self {
             file,
             size,
@@ -33,21 +38,47 @@ impl<'a> BatchReader<'a> {
             end: 0,
             capacity: capacity.max(4096),
             bytes_read: 0,
+            is_direct: false,
         }
     }
 
+    /// Reads a file for which [`bypass_cache`](crate::fs::bypass_cache) has succeeded.
+    pub(crate) fn set_direct(&mut self) {
+        self.is_direct = true;
+    }
+
+    /// Where the next batch begins.
+    pub(crate) fn position(&self) -> u64 {
+        self.position
+    }
+
+    /// Continues at `position`.
+    pub(crate) fn seek(&mut self, position: u64) {
+        (self.position, self.start, self.end) = (position, 0, 0);
+    }
+
+    /// The header of the next batch, without moving past it.
+    pub(crate) fn peek(&mut self) -> Result<BatchHeader, ScanError> {
+        if self.end - self.start < HEADER_SIZE {
+            self.fill(HEADER_SIZE)?;
+        }
+        let unread = self.buffer.get(self.start..self.end).unwrap_or_default();
+        let position = self.position;
+        BatchHeader::decode(unread).map_err(|_| ScanError::Corrupt { position })
+    }
+
     /// Whether the batch that was read last is the file's last one.
-    pub(super) fn is_at_end(&self) -> bool {
+    pub(crate) fn is_at_end(&self) -> bool {
         self.position >= self.size
     }
 
     /// The bytes read since this was asked last.
-    pub(super) fn take_bytes_read(&mut self) -> u64 {
+    pub(crate) fn take_bytes_read(&mut self) -> u64 {
         std::mem::take(&mut self.bytes_read)
     }
 
     /// The next batch; `None` at the end.
-    pub(super) fn next(&mut self) -> Result<Option<BatchView<'_>>, ScanError> {
+    pub(crate) fn next(&mut self) -> Result<Option<BatchView<'_>>, ScanError> {
         if self.is_at_end() {
             return Ok(None);
         }
@@ -87,11 +118,45 @@ impl<'a> BatchReader<'a> {
         let unread = self.buffer.get(self.start..self.end).unwrap_or_default();
         // A length from damaged bytes must not make us allocate more than the file holds.
         let needed = match BatchHeader::decode(unread) {
-            Ok(header) if header.size() as u64 <= left => header.size(),
+            Ok(header) if header.size() as u64 <= left && self.is_plausible(&header)? => {
+                header.size()
+            }
             Ok(_) | Err(BatchError::Truncated { .. } | _) => return Ok(None),
         };
         self.fill(needed)?;
         Ok(self.whole_size())
+    }
+
+    /// Checks the CRC of a very large batch piece by piece, so that a damaged length does not allocate up to a whole segment.
+    fn is_plausible(&self, header: &BatchHeader) -> Result<bool, ScanError> {
+        if header.size() <= UNCHECKED_BYTES_MAX {
+            return Ok(true);
+        }
+        let mut chunk = vec![0; 1 << 20];
+        let (mut position, end) = (
+            self.position + CRC_START as u64,
+            self.position + header.size() as u64,
+        );
+        let mut crc = 0;
+        while position < end {
+            chunk.truncate(usize::try_from(end - position).unwrap_or(usize::MAX));
+            let count = self.read_at(&mut chunk, position)?;
+            if count < chunk.len() {
+                return Ok(false);
+            }
+            crc = crc32c::crc32c_append(crc, &chunk);
+            position += count as u64;
+        }
+        Ok(crc == header.crc())
+    }
+
+    fn read_at(&self, buffer: &mut [u8], position: u64) -> Result<usize, ScanError> {
+        let read = if self.is_direct {
+            read_from_disk(self.file, buffer, position)
+        } else {
+            self.file.read_at(buffer, position)
+        };
+        read.map_err(|source| ScanError::Io { position, source })
     }
 
     fn fill(&mut self, count: usize) -> Result<(), ScanError> {
@@ -100,9 +165,13 @@ impl<'a> BatchReader<'a> {
         let kept = unread.len().min(count);
         self.buffer.copy_within(unread, 0);
         self.buffer.resize(count.max(kept), 0);
-        let room = self.buffer.get_mut(kept..).unwrap_or_default();
-        let read = self.file.read_at(room, position + kept as u64);
-        let read = read.map_err(|source| ScanError::Io { position, source })?;
+        let mut buffer = std::mem::take(&mut self.buffer);
+        let read = self.read_at(
+            buffer.get_mut(kept..).unwrap_or_default(),
+            position + kept as u64,
+        );
+        self.buffer = buffer;
+        let read = read?;
         self.bytes_read += read as u64;
         (self.start, self.end) = (0, kept + read);
         Ok(())

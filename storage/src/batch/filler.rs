@@ -1,0 +1,62 @@
+//! Batches without records that stand for a range of offsets.
+//!
+//! A *filler* is a valid empty batch, like those that compaction leaves. A *placeholder* is a filler whose CRC is inverted. It
+//! marks records that are lost, and any reader that does not know placeholders rejects it instead of skipping it in silence.
+
+use std::ops::Range;
+
+use super::header::{Attributes, BatchHeader, HEADER_SIZE};
+use super::view::{BatchView, crc_of};
+use crate::ids::{LeaderEpoch, Offset};
+
+/// The most offsets that one batch, or one segment, can cover.
+pub(crate) const SPAN_MAX: u64 = i32::MAX as u64;
+
+/// A filler for `offsets`, which must not be empty or longer than [`SPAN_MAX`].
+pub(crate) fn filler(offsets: &Range<Offset>, epoch: Option<LeaderEpoch>) -> [u8; HEADER_SIZE] {
+    encode(offsets, epoch, |crc| crc)
+}
+
+/// A placeholder for `offsets`, with the same limits as [`filler`].
+pub(crate) fn placeholder(
+    offsets: &Range<Offset>,
+    epoch: Option<LeaderEpoch>,
+) -> [u8; HEADER_SIZE] {
+    encode(offsets, epoch, |crc| !crc)
+}
+
+fn encode(
+    offsets: &Range<Offset>,
+    epoch: Option<LeaderEpoch>,
+    stored: fn(u32) -> u32,
+) -> [u8; HEADER_SIZE] {
+    let count = offsets.end.since(offsets.start).unwrap_or(1);
+    debug_assert!((1..=SPAN_MAX).contains(&count), "{offsets:?}");
+    let mut header = BatchHeader {
+        base_offset: offsets.start,
+        size: HEADER_SIZE,
+        partition_leader_epoch: LeaderEpoch::to_wire(epoch),
+        crc: 0,
+        attributes: Attributes::default(),
+        last_offset_delta: i32::try_from(count).unwrap_or(i32::MAX) - 1,
+        base_timestamp: -1,
+        max_timestamp: -1,
+        producer_id: -1,
+        producer_epoch: -1,
+        base_sequence: -1,
+        record_count: 0,
+    };
+    // Only a size that does not fit the length field fails to encode.
+    let bytes = |header: &BatchHeader| header.encode().unwrap_or([0; HEADER_SIZE]);
+    header.crc = stored(crc_of(&bytes(&header)));
+    bytes(&header)
+}
+
+/// Whether the batch has no records and no producer, so that it carries nothing but its offsets.
+pub(crate) fn is_filler(header: &BatchHeader) -> bool {
+    header.record_count == 0 && header.producer_id().is_none()
+}
+
+pub(crate) fn is_placeholder(batch: &BatchView<'_>) -> bool {
+    is_filler(batch.header()) && batch.header().crc == !batch.computed_crc()
+}

@@ -1,0 +1,94 @@
+//! Reads a journal from its start, around any damage.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use super::format::{HEADER_BYTES, RECORD_BYTES_MAX};
+use super::{DecodeError, Entry, JournalError, LogKey, LogState, Records, decode_header};
+use crate::clean_shutdown::CleanStop;
+use crate::fs::File;
+
+/// Bytes that are read at once.
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// What a journal says.
+#[derive(Debug)]
+pub(crate) struct Replayed {
+    pub(crate) logs: BTreeMap<LogKey, LogState>,
+    /// Where the last intact record ends.
+    pub(crate) end: u64,
+    /// `None` if the journal is intact but for a torn tail. Otherwise the logs whose last record comes before some damage.
+    pub(crate) outdated: Option<BTreeSet<LogKey>>,
+}
+
+/// Reads every intact record. After a clean stop nothing can be torn, so a journal of another length than the stop's is damaged.
+pub(crate) fn replay(
+    file: &dyn File,
+    path: &Path,
+    stop: Option<CleanStop>,
+) -> Result<Replayed, JournalError> {
+    let io = |source| JournalError::Io {
+        path: path.to_owned(),
+        source,
+    };
+    let mut replayed = Replayed {
+        logs: BTreeMap::new(),
+        end: HEADER_BYTES as u64,
+        outdated: None,
+    };
+    let mut bytes = vec![0; CHUNK_BYTES];
+    let count = file.read_at(&mut bytes[..HEADER_BYTES], 0).map_err(io)?;
+    match decode_header(&bytes[..count]) {
+        Ok(_) => {}
+        Err(DecodeError::NotAJournal) => replayed.note_damage(),
+        Err(error) => return Err(JournalError::of_header(path.to_owned(), error)),
+    }
+    let mut position = replayed.end;
+    loop {
+        let count = file.read_at(&mut bytes, position).map_err(io)?;
+        // A record that begins in the last part of a full chunk may go on in the next one.
+        let limit = if count < CHUNK_BYTES {
+            count
+        } else {
+            count - RECORD_BYTES_MAX
+        };
+        let mut at = 0;
+        while at < limit {
+            let mut records = Records::new(&bytes[at..count]);
+            if let Some(entry) = records.next() {
+                let start = position + at as u64;
+                replayed.add(entry, start, start + records.position());
+            }
+            at += usize::try_from(records.position()).unwrap_or(limit).max(1);
+        }
+        position += at as u64;
+        if count < CHUNK_BYTES {
+            break;
+        }
+    }
+    if stop.is_some_and(|stop| stop.journal_bytes.unwrap_or(position) != replayed.end) {
+        replayed.note_damage();
+    }
+    Ok(replayed)
+}
+
+impl Replayed {
+    fn note_damage(&mut self) {
+        self.outdated = Some(self.logs.keys().copied().collect());
+    }
+
+    fn add(&mut self, entry: Entry, start: u64, end: u64) {
+        if start != self.end {
+            self.note_damage();
+        }
+        self.end = end;
+        let (Entry::Put(key, _) | Entry::Removed(key)) = entry;
+        if let Some(outdated) = &mut self.outdated {
+            outdated.remove(&key);
+        }
+        match entry {
+            Entry::Put(_, state) => self.logs.insert(key, state),
+            Entry::Removed(_) => self.logs.remove(&key),
+        };
+    }
+}

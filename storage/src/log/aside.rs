@@ -1,0 +1,105 @@
+//! Files that are set aside for a day instead of being deleted: damaged segments, and records that were cut off.
+//!
+//! Nothing reads them. They exist so that an operator can still get at the bytes.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::files::ignore_missing;
+use crate::directory::{Directory, Fault};
+use crate::fs::{File, OpenMode, write_all_at};
+use crate::ids::Offset;
+use crate::segment::{FileKind, Home};
+use crate::time::WallMillis;
+
+pub(crate) const SUFFIX: &str = "aside";
+const KEPT_FOR: Duration = Duration::from_hours(24);
+const CHUNK_BYTES: usize = 1 << 20;
+/// A copy is synced after this many bytes, because one sync of a whole segment would look like a disk that hangs.
+const SYNC_BYTES: u64 = 16 << 20;
+
+pub(crate) fn name(base: Offset, now: WallMillis) -> String {
+    format!("{}.{}.{SUFFIX}", FileKind::Log.name(base), now.as_millis())
+}
+
+fn path(home: &Home, base: Offset, now: WallMillis) -> PathBuf {
+    home.dir.join(name(base, now))
+}
+
+/// Sets a segment's log file aside, if it exists. The caller syncs the directory.
+pub(crate) fn rename(home: &Home, base: Offset, now: WallMillis) -> Result<(), Fault> {
+    let renamed = home
+        .fs
+        .rename(&home.path(base, FileKind::Log), &path(home, base, now));
+    ignore_missing(renamed).map_err(Fault::of_call)
+}
+
+/// Sets aside a copy of what `file` holds from `position` on, which are the records from the offset `base` on.
+pub(crate) fn copy_tail(
+    home: &Home,
+    file: &dyn File,
+    (position, base): (u64, Offset),
+    now: WallMillis,
+) -> Result<(), Fault> {
+    let end = file.stat().map_err(Fault::of_call)?.len;
+    if position < end {
+        let copy = home
+            .fs
+            .open(&path(home, base, now), OpenMode::Create)
+            .map_err(Fault::of_call)?;
+        copy_bytes(file, position..end, &*copy)?;
+    }
+    Ok(())
+}
+
+/// Makes `to` a synced copy of some bytes of `from`.
+pub(crate) fn copy_bytes(
+    from: &dyn File,
+    bytes: std::ops::Range<u64>,
+    to: &dyn File,
+) -> Result<(), Fault> {
+    to.set_len(0).map_err(Fault::of_call)?;
+    let mut chunk = vec![0; CHUNK_BYTES];
+    let mut copied = 0;
+    while bytes.start + copied < bytes.end {
+        chunk.truncate(usize::try_from(bytes.end - bytes.start - copied).unwrap_or(usize::MAX));
+        let count = from
+            .read_at(&mut chunk, bytes.start + copied)
+            .map_err(Fault::of_call)?;
+        if count == 0 {
+            break;
+        }
+        write_all_at(to, &chunk[..count], copied).map_err(Fault::of_call)?;
+        copied += count as u64;
+        if copied % SYNC_BYTES == 0 {
+            to.sync().map_err(Fault::Sync)?;
+        }
+    }
+    to.sync().map_err(Fault::Sync)
+}
+
+/// Deletes each of the named files when its day has passed.
+pub(crate) fn expire(directory: &Directory, home: &Arc<Home>, names: Vec<String>) {
+    for name in names {
+        let Some(since) = name
+            .rsplit('.')
+            .nth(1)
+            .and_then(|millis| millis.parse().ok())
+        else {
+            continue;
+        };
+        let age = directory
+            .clock
+            .wall()
+            .millis_since(WallMillis::from_millis(since));
+        let left = KEPT_FOR.saturating_sub(Duration::from_millis(age.try_into().unwrap_or(0)));
+        let home = Arc::clone(home);
+        directory.after(left, move |_| {
+            let path = home.dir.join(name);
+            if let Err(error) = ignore_missing(home.fs.remove(&path)) {
+                tracing::warn!(path = %path.display(), %error, "could not delete a file that was set aside");
+            }
+        });
+    }
+}

@@ -1,0 +1,159 @@
+//! Makes the journal describe the logs that are on the disk, when a directory starts.
+//!
+//! S11: no log is deleted or shortened because a record about it is missing. Where the journal is lost or damaged, the files say
+//! where a log starts, and a scan says where it ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+
+use super::{names, remove};
+use crate::checkpoint::{LOG_START_FILE, LogName, RECOVERY_POINT_FILE, decode_offsets};
+use crate::directory::{Directory, Fault};
+use crate::fs::{DirEntry, read_all};
+use crate::ids::Offset;
+use crate::journal::{FILE_NAME, LogKey, LogState};
+use crate::recovery::{is_garbled, read_metadata};
+use crate::segment::FileKind;
+
+/// A line for each of a million logs with the longest names.
+const CHECKPOINT_BYTES_MAX: u64 = 256 << 20;
+
+/// Kafka's text checkpoints. After a clean stop they are a second copy of the journal's offsets.
+#[derive(Default)]
+struct Checkpoints {
+    starts: BTreeMap<LogName, Offset>,
+    recovery_points: BTreeMap<LogName, Offset>,
+}
+
+pub(super) fn reconcile(
+    directory: &Arc<Directory>,
+    entries: &[DirEntry],
+    was_clean: bool,
+) -> io::Result<()> {
+    let journal = &directory.journal;
+    let outdated = journal.outdated();
+    let checkpoints = if was_clean && outdated.is_some() {
+        Checkpoints::read(directory)
+    } else {
+        Checkpoints::default()
+    };
+    if outdated.is_some() {
+        tracing::error!(path = %directory.path.join(FILE_NAME).display(), "the partition journal is damaged: it is rebuilt from the logs, which are scanned");
+        // The damage stays in the file until the rewrite at the end, so that a crash before it leaves the same work.
+    } else {
+        journal.cut_torn_tail()?;
+    }
+    let mut known: BTreeMap<String, BTreeSet<LogKey>> = BTreeMap::new();
+    for (key, state) in journal.logs() {
+        known
+            .entry(names::log_dir_name(&state.topic, key.partition))
+            .or_default()
+            .insert(key);
+    }
+    for entry in entries.iter().filter(|entry| entry.is_dir) {
+        let keys = known.get(&entry.name);
+        let is_trusted =
+            |keys: &BTreeSet<LogKey>| outdated.is_none_or(|outdated| keys.is_disjoint(outdated));
+        if !keys.is_some_and(is_trusted) {
+            take_up(directory, &entry.name, keys, &checkpoints)?;
+        }
+    }
+    if outdated.is_some() {
+        journal.compact().map_err(Fault::into_source)?;
+    }
+    journal.sync()
+}
+
+/// Writes a record for the log in the subdirectory `name`. `keys` are the logs that the journal has under this name.
+fn take_up(
+    directory: &Arc<Directory>,
+    name: &str,
+    keys: Option<&BTreeSet<LogKey>>,
+    checkpoints: &Checkpoints,
+) -> io::Result<()> {
+    let Some((topic, partition)) = names::parse_log_dir_name(name) else {
+        return Ok(());
+    };
+    let dir = directory.path.join(name);
+    let mut keys = keys.into_iter().flatten().copied();
+    let key = match read_metadata(&*directory.fs, &dir) {
+        Ok(Some(log)) => keys
+            .find(|key| is_garbled(log, key.log))
+            .or(Some(LogKey { log, partition })),
+        Ok(None) | Err(_) => keys.next(),
+    };
+    let Some(key) = key else {
+        // The topic id is on disk before the first byte of a log, so this directory has probably never held one.
+        tracing::warn!(dir = %dir.display(), "ignoring a directory without a readable partition.metadata");
+        return Ok(());
+    };
+    let files = directory.fs.list(&dir)?;
+    let files = files
+        .iter()
+        .filter_map(|entry| FileKind::parse(&entry.name));
+    let bases: BTreeSet<Offset> = files
+        .filter(|(_, kind)| *kind == FileKind::Log)
+        .map(|(base, _)| base)
+        .collect();
+    let (first, last) = (
+        bases.first().copied().unwrap_or_default(),
+        bases.last().copied().unwrap_or_default(),
+    );
+    if first > Offset::ZERO && directory.journal.was_there() {
+        // An intact journal hears of a log, durably, before anything is flushed or removed. So this log lost its beginning in a
+        // power failure. Taken up as it is, it would claim that the beginning was deleted.
+        tracing::error!(dir = %dir.display(), start = %first, "what was not synced is lost at the log's beginning: set aside");
+        remove::set_aside(directory, &dir, topic, key)?;
+        return directory.fs.sync_dir(&directory.path);
+    }
+    tracing::warn!(dir = %dir.display(), "the journal does not describe this log, so it is scanned");
+    let old = directory.journal.state(key);
+    let of_old = |field: fn(&LogState) -> Offset| old.as_ref().map(field).unwrap_or_default();
+    let line = LogName {
+        topic: topic.to_owned(),
+        partition,
+    };
+    let log_start = first
+        .max(of_old(|old| old.log_start))
+        .max(checkpoints.starts.get(&line).copied().unwrap_or_default());
+    // A record that is lost may have told of a truncation, which always begins a new segment.
+    let synced = checkpoints
+        .recovery_points
+        .get(&line)
+        .copied()
+        .unwrap_or_else(|| of_old(|old| old.recovery_point).min(last));
+    let recovery_point = synced.max(log_start);
+    let state = LogState {
+        topic: Arc::from(topic),
+        recovery_point,
+        log_end: recovery_point,
+        log_start,
+        high_watermark: of_old(|old| old.high_watermark).clamp(log_start, recovery_point),
+        last_epoch: None,
+        active_base: last.min(recovery_point),
+        active_size: 0,
+        is_dirty: true,
+    };
+    directory.journal.put(key, state).map(drop)
+}
+
+impl Checkpoints {
+    fn read(directory: &Directory) -> Self {
+        let read = |name| {
+            let bytes = read_all(
+                &*directory.fs,
+                &directory.path.join(name),
+                CHECKPOINT_BYTES_MAX,
+            )
+            .ok();
+            bytes
+                .and_then(|bytes| decode_offsets(&bytes).ok())
+                .unwrap_or_default()
+        };
+        Self {
+            starts: read(LOG_START_FILE),
+            recovery_points: read(RECOVERY_POINT_FILE),
+        }
+    }
+}

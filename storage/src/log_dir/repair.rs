@@ -1,0 +1,228 @@
+//! Repairs of a log's files: the log is closed, its files are changed on a thread of their own, and it is opened again.
+//!
+//! The log counts as open throughout, so nothing else touches it. Readers keep using their views of the old files (S5).
+
+use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+
+use super::recover::recover;
+use super::{Catalog, Config, Done, LogDir, LogStatus, names, open};
+use crate::directory::{Directory, RETRY_AFTER};
+use crate::ids::Offset;
+use crate::journal::LogKey;
+use crate::log::PartitionLog;
+use crate::recovery::{OpenError, Patch, Site};
+use crate::verify::stored_view;
+use crate::view::Scrubbed;
+
+/// How often a log is opened again after a shortage of space or descriptors before it is given up.
+const OPEN_ATTEMPTS: u32 = 10;
+
+/// What is to be done to a log. Each kind also salvages the segments that are suspect.
+#[derive(Clone, Debug)]
+pub enum Repair {
+    /// Keep the intact batches of the suspect segments, and make holes of the rest.
+    Salvage,
+    /// Fill a hole, or a part of one.
+    Patch {
+        /// The offsets to fill.
+        offsets: Range<Offset>,
+        /// All batches that another replica has within them.
+        records: Bytes,
+    },
+    /// Give up the records of all holes, so that readers pass them.
+    Skip,
+}
+
+/// The end of a repair.
+#[derive(Debug)]
+pub struct Repaired {
+    /// The log, open again. An error means that it is offline.
+    pub log: Result<PartitionLog, OpenError>,
+    /// False if the repair does not fit the log, or if the disk has no room for it now.
+    pub is_done: bool,
+}
+
+/// A repair under way.
+struct Job {
+    key: LogKey,
+    config: Config,
+    catalog: Arc<Catalog>,
+    suspects: Vec<Offset>,
+    patches: Vec<Patch>,
+    done: Done<Repaired>,
+}
+
+impl LogDir {
+    /// Repairs an open log, which is handed over. `done` is called on the I/O thread.
+    pub fn repair(&self, log: PartitionLog, repair: Repair, done: Done<Repaired>) {
+        let (catalog, has_threads) = (Arc::clone(&self.catalog), self.tuning.threads > 0);
+        self.directory.queue.post(Box::new(move |directory| {
+            let Some(patches) = plan(directory, &log, &repair) else {
+                return done(Repaired {
+                    log: Ok(log),
+                    is_done: false,
+                });
+            };
+            let view = log.view();
+            let mut suspects = Vec::new();
+            for segment in view.segments.iter().filter(|segment| segment.is_suspect()) {
+                // Readers of earlier views must not open another file under this name.
+                let _ = segment.file();
+                segment.disown_index_files();
+                suspects.push(segment.base());
+            }
+            let job = Job {
+                key: log.key(),
+                config: Arc::clone(log.config()),
+                catalog,
+                suspects,
+                patches,
+                done,
+            };
+            if let Err(fault) = log.close() {
+                directory.handle(fault);
+            }
+            job.start(directory, has_threads);
+        }));
+    }
+
+    /// Like [`LogView::scrub`](crate::LogView::scrub), for a closed log, which stays closed. `None` means that the log is open, or
+    /// has to be opened because something is wrong with it.
+    pub fn scrub(&self, key: LogKey, from: Offset, bytes_max: u64) -> Option<Scrubbed> {
+        let state = self
+            .log(key)
+            .filter(|state| !state.is_dirty && matches!(self.status(key), LogStatus::Closed))?;
+        let dir = self
+            .path()
+            .join(names::log_dir_name(&state.topic, key.partition));
+        let view = stored_view(&self.directory.fs, dir, &state)?;
+        let scrubbed = view.scrub(from, bytes_max);
+        (!scrubbed.is_damaged && view.holes().next().is_none()).then_some(scrubbed)
+    }
+}
+
+/// The patches of a repair, or `None` if it cannot be done now.
+fn plan(directory: &Directory, log: &PartitionLog, repair: &Repair) -> Option<Vec<Patch>> {
+    let view = log.view();
+    let suspects = view
+        .segments
+        .iter()
+        .enumerate()
+        .filter(|(_, segment)| segment.is_suspect());
+    let mut bytes: u64 = suspects.map(|(at, _)| view.size_of(at)).sum();
+    let patches = match repair {
+        Repair::Salvage => Vec::new(),
+        Repair::Patch { offsets, records } => {
+            bytes += records.len() as u64;
+            vec![Patch::new(&view, offsets.clone(), records)?]
+        }
+        Repair::Skip => {
+            let skip = |hole: Range<Offset>| {
+                Patch::new(
+                    &view,
+                    hole.clone(),
+                    &log.markers_for(&hole, directory.clock.wall()),
+                )
+            };
+            view.holes().map(skip).collect::<Option<_>>()?
+        }
+    };
+    let has_room = directory
+        .fs
+        .space(&directory.path)
+        .is_ok_and(|space| space.available > bytes + directory.ballast_bytes);
+    (has_room && !directory.is_full() && !directory.is_offline()).then_some(patches)
+}
+
+impl Job {
+    /// Copying a segment takes seconds, which the I/O thread must not spend on one log.
+    fn start(self, directory: &Arc<Directory>, has_threads: bool) {
+        let job = Arc::new(Mutex::new(Some(self)));
+        let directory = Arc::clone(directory);
+        let work = move || {
+            let job = job.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let Some(job) = job else { return };
+            let outcome = job.change_files(&directory);
+            if let Err(error) = &outcome {
+                tracing::error!(log = %job.key, error = error as &dyn std::error::Error, "could not repair a log");
+                open::draw_consequence(&directory, error);
+            }
+            directory.queue.post(Box::new(move |directory| {
+                job.reopen(directory, outcome.is_ok(), OPEN_ATTEMPTS);
+            }));
+        };
+        let thread = std::thread::Builder::new().name("log-repair".to_owned());
+        if !has_threads || thread.spawn(work.clone()).is_err() {
+            work();
+        }
+    }
+
+    fn change_files(&self, directory: &Arc<Directory>) -> Result<(), OpenError> {
+        if let Some(failure) = directory.failure() {
+            return Err(OpenError::Offline(failure));
+        }
+        let state = directory
+            .journal
+            .state(self.key)
+            .ok_or(OpenError::Unknown)?;
+        let name = names::log_dir_name(&state.topic, self.key.partition);
+        let site = Site::new(directory, self.key, &name, Arc::clone(&self.config));
+        for patch in &self.patches {
+            // The records may be ones that this replica's cleaner had already dropped.
+            directory.cleaned.lower(self.key, patch.start());
+            directory.cleaned.write(directory)?;
+            patch.apply(&site)?;
+        }
+        if state.is_dirty || !self.suspects.is_empty() {
+            recover(
+                directory,
+                &self.catalog,
+                (self.key, &self.config),
+                &self.suspects,
+            )?;
+        }
+        Ok(())
+    }
+
+    fn reopen(self, directory: &Arc<Directory>, is_done: bool, attempts: u32) {
+        let log = directory.failure().map_or_else(
+            || self.open(directory),
+            |failure| Err(OpenError::Offline(failure)),
+        );
+        match &log {
+            Ok(log) if !is_done => {
+                let view = log.view();
+                let unsalvaged = view
+                    .segments
+                    .iter()
+                    .filter(|segment| self.suspects.contains(&segment.base()));
+                unsalvaged.for_each(|segment| segment.suspect(&"it could not be salvaged yet"));
+            }
+            Ok(_) => {}
+            Err(error) => {
+                open::draw_consequence(directory, error);
+                if error.is_passing() && attempts > 1 {
+                    return directory.after(RETRY_AFTER, move |directory| {
+                        self.reopen(directory, is_done, attempts - 1);
+                    });
+                }
+                self.catalog.set(self.key, LogStatus::Unrecovered);
+            }
+        }
+        (self.done)(Repaired { log, is_done });
+    }
+
+    fn open(&self, directory: &Arc<Directory>) -> Result<PartitionLog, OpenError> {
+        if directory
+            .journal
+            .state(self.key)
+            .is_some_and(|state| state.is_dirty)
+        {
+            recover(directory, &self.catalog, (self.key, &self.config), &[])?;
+        }
+        open::open_closed(directory, &self.catalog, self.key, &self.config)
+    }
+}

@@ -1,0 +1,292 @@
+//! Finds out which batches of a damaged segment are intact, and which offsets are lost. It changes nothing.
+//!
+//! - A batch is intact if its CRC is right and its base offset and epoch fit its neighbours, the index and the log's epochs.
+//! - Damage that begins at or above the recovery point is a torn tail, and nothing after it counts. Damage below it is a hole.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::batch::{BatchHeader, BatchView, HEADER_SIZE, LogOrder};
+use crate::epoch_cache::EpochCache;
+use crate::fs::File;
+use crate::ids::{LeaderEpoch, Offset};
+use crate::segment::checked::IndexCursor;
+use crate::segment::reader::BatchReader;
+use crate::segment::scan::ScanError;
+use crate::segment::visible::VisibleSegment;
+use crate::segment::{Home, Segment};
+
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// What is known of a segment without reading it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Outline<'a> {
+    pub(crate) base: Offset,
+    /// The base offset of the next segment, if there is one.
+    pub(crate) next: Option<Offset>,
+    pub(crate) recovery_point: Offset,
+    pub(crate) epochs: &'a EpochCache,
+}
+
+/// Intact batches that lie one after the other in the file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Piece {
+    pub(crate) bytes: Range<u64>,
+    pub(crate) offsets: Range<Offset>,
+}
+
+/// Lost offsets, and the epoch of the batch before them.
+pub(crate) type Hole = (Range<Offset>, Option<LeaderEpoch>);
+
+/// What a segment's file really holds.
+#[derive(Debug, Default)]
+pub(crate) struct Contents {
+    pub(crate) pieces: Vec<Piece>,
+    pub(crate) holes: Vec<Hole>,
+    /// Whether several batches in a row contradict the log's epochs. Then the epochs are wrong, and not the batches.
+    pub(crate) are_epochs_wrong: bool,
+}
+
+/// Batches of one epoch with no gap between their bytes or their offsets.
+#[derive(Clone, Debug)]
+struct Run {
+    bytes: Range<u64>,
+    offsets: Range<Offset>,
+    epoch: Option<LeaderEpoch>,
+    is_single: bool,
+    /// The last offset that the index has for the first batch, if it has one.
+    indexed: Option<Offset>,
+    /// Whether a neighbour, the index or an end of the segment confirms the offsets.
+    is_confirmed: bool,
+}
+
+/// Reads the whole of `file`, which has `size` bytes. A segment without a file is given as `None`.
+pub(crate) fn survey(
+    home: &Arc<Home>,
+    outline: Outline<'_>,
+    file: Option<(&dyn File, u64)>,
+) -> Result<Contents, ScanError> {
+    let mut runs = match file {
+        Some((file, size)) => read_runs(home, outline.base, file, size)?,
+        None => Vec::new(),
+    };
+    confirm(&mut runs, outline);
+    let are_epochs_wrong = runs
+        .iter()
+        .any(|run| !run.is_single && outline.has_other_epoch(run));
+    let mut kept = Vec::new();
+    for run in runs {
+        let is_in_other_epoch = !are_epochs_wrong && outline.has_other_epoch(&run);
+        if !is_in_other_epoch && outline.has_room_for(&run, kept.last()) {
+            keep(&mut kept, run);
+        }
+    }
+    Ok(Contents {
+        are_epochs_wrong,
+        ..arrange(&kept, outline)
+    })
+}
+
+fn read_runs(
+    home: &Arc<Home>,
+    base: Offset,
+    file: &dyn File,
+    size: u64,
+) -> Result<Vec<Run>, ScanError> {
+    let segment = Arc::new(Segment::sealed(base, Arc::clone(home), size));
+    let mut index = IndexCursor::new(VisibleSegment {
+        segment: &segment,
+        size,
+        index: None,
+    });
+    let mut reader = BatchReader::new(file, size, CHUNK_BYTES);
+    let mut runs: Vec<Run> = Vec::new();
+    loop {
+        let position = reader.position();
+        let header = match reader.next() {
+            Ok(Some(batch)) => *batch.header(),
+            Ok(None) => return Ok(runs),
+            Err(ScanError::Corrupt { .. }) => {
+                reader.seek(next_batch(file, position, size)?.unwrap_or(size));
+                continue;
+            }
+            Err(error) => return Err(error),
+        };
+        let (bytes, offsets) = (
+            position..reader.position(),
+            header.base_offset()..header.next_offset(),
+        );
+        let epoch = header.leader_epoch();
+        match runs.last_mut() {
+            Some(run)
+                if (run.bytes.end, run.offsets.end, run.epoch)
+                    == (position, offsets.start, epoch) =>
+            {
+                (run.bytes.end, run.offsets.end, run.is_single) = (bytes.end, offsets.end, false);
+            }
+            _ => runs.push(Run {
+                bytes,
+                offsets,
+                epoch,
+                is_single: true,
+                indexed: index.last_offset_at(position),
+                is_confirmed: false,
+            }),
+        }
+    }
+}
+
+/// The position of the first intact batch after the damaged one at `damaged`.
+pub(super) fn next_batch(
+    file: &dyn File,
+    damaged: u64,
+    size: u64,
+) -> Result<Option<u64>, ScanError> {
+    let is_intact = |position| {
+        let mut reader = BatchReader::new(file, size, 0);
+        reader.seek(position);
+        match reader.next() {
+            Ok(batch) => Ok(batch.is_some_and(|batch| is_well_formed(&batch))),
+            Err(ScanError::Corrupt { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
+    };
+    let mut chunk = vec![0; CHUNK_BYTES];
+    let mut start = damaged;
+    loop {
+        let count = file
+            .read_at(&mut chunk, start)
+            .map_err(|source| ScanError::Io {
+                position: start,
+                source,
+            })?;
+        for (position, bytes) in (start..).zip(chunk[..count].windows(HEADER_SIZE)) {
+            let Ok(header) = BatchHeader::decode(bytes) else {
+                continue;
+            };
+            let end = position + header.size() as u64;
+            if position == damaged {
+                // The damaged batch's own length is tried first, because its records may themselves contain batches.
+                if end == size {
+                    return Ok(None);
+                }
+                if end < size && is_intact(end)? {
+                    return Ok(Some(end));
+                }
+            } else if end <= size && is_plausible(&header) && is_intact(position)? {
+                return Ok(Some(position));
+            }
+        }
+        if count < CHUNK_BYTES {
+            return Ok(None);
+        }
+        start += (CHUNK_BYTES - HEADER_SIZE + 1) as u64;
+    }
+}
+
+/// A cheap test that random bytes almost never pass, so that the search computes few CRCs.
+fn is_plausible(header: &BatchHeader) -> bool {
+    let is_counted =
+        (0..=i64::from(header.last_offset_delta()) + 1).contains(&header.record_count().into());
+    is_counted && header.attributes().bits() >> 7 == 0 && header.base_offset().get() >> 56 == 0
+}
+
+fn is_well_formed(batch: &BatchView<'_>) -> bool {
+    LogOrder::new(Offset::ZERO, None).check(batch).is_ok()
+}
+
+fn confirm(runs: &mut [Run], outline: Outline<'_>) {
+    let end = outline.next.unwrap_or(outline.recovery_point);
+    for at in 0..runs.len() {
+        let run = &runs[at];
+        let start_before = at
+            .checked_sub(1)
+            .map_or(outline.base, |before| runs[before].offsets.end);
+        let end_after = runs.get(at + 1).map_or(end, |after| after.offsets.start);
+        let is_indexed = run.indexed.map(Offset::next) == Some(run.offsets.end);
+        runs[at].is_confirmed = !run.is_single
+            || is_indexed
+            || run.offsets.start == start_before
+            || run.offsets.end == end_after;
+    }
+}
+
+impl Outline<'_> {
+    fn has_other_epoch(&self, run: &Run) -> bool {
+        // The checkpoint does not describe what lies above the recovery point.
+        let known = self
+            .epochs
+            .epoch_for_offset(run.offsets.start)
+            .filter(|_| run.offsets.start < self.recovery_point);
+        known.is_some() && known != run.epoch
+    }
+
+    /// Whether the run's offsets are possible in this segment, after the run `before`.
+    fn has_room_for(&self, run: &Run, before: Option<&Run>) -> bool {
+        let is_inside =
+            run.offsets.start >= self.base && self.next.is_none_or(|next| run.offsets.end <= next);
+        // Some batch ends exactly at the recovery point, so no gap can lead across it.
+        let (position, offset) = before.map_or((0, self.base), |before| {
+            (before.bytes.end, before.offsets.end)
+        });
+        let jumps = position == run.bytes.start
+            && offset < self.recovery_point
+            && self.recovery_point < run.offsets.end;
+        is_inside && (run.is_confirmed || (run.indexed.is_none() && !jumps))
+    }
+}
+
+/// Adds a run. Where it contradicts the one before, whichever of the two is not confirmed is dropped.
+fn keep(kept: &mut Vec<Run>, run: Run) {
+    while let Some(last) = kept.last() {
+        let overlaps = run.offsets.start < last.offsets.end;
+        if !overlaps && last.epoch <= run.epoch {
+            break;
+        }
+        let is_last_right = if overlaps {
+            last.is_confirmed
+        } else {
+            !last.is_single
+        };
+        if is_last_right {
+            return;
+        }
+        kept.pop();
+        if overlaps && !run.is_confirmed {
+            return;
+        }
+    }
+    kept.push(run);
+}
+
+fn arrange(runs: &[Run], outline: Outline<'_>) -> Contents {
+    let mut contents = Contents::default();
+    let (mut position, mut offset, mut epoch) = (0, outline.base, None);
+    for run in runs {
+        let follows = run.bytes.start == position;
+        if !follows && offset >= outline.recovery_point {
+            return contents;
+        }
+        if !follows && offset < run.offsets.start {
+            contents.holes.push((offset..run.offsets.start, epoch));
+        }
+        match contents.pieces.last_mut() {
+            Some(piece) if follows => {
+                (piece.bytes.end, piece.offsets.end) = (run.bytes.end, run.offsets.end);
+            }
+            _ => {
+                let start = if follows { offset } else { run.offsets.start };
+                contents.pieces.push(Piece {
+                    bytes: run.bytes.clone(),
+                    offsets: start..run.offsets.end,
+                });
+            }
+        }
+        (position, offset, epoch) = (run.bytes.end, run.offsets.end, run.epoch);
+    }
+    let end = outline.next.unwrap_or(outline.recovery_point);
+    if offset < end && offset < outline.recovery_point {
+        contents.holes.push((offset..end, epoch));
+    }
+    contents
+}

@@ -1,0 +1,113 @@
+//! Fills a hole, or a part of it, with batches, on a closed log.
+//!
+//! The batches become a segment of their own, so no other segment is read or written. What is left of the hole on either side stays
+//! a hole. A crash between the steps leaves a placeholder that overlaps the next segment, and the next opening shortens it.
+
+use std::ops::Range;
+
+use super::salvage::{age_of, inherit_indexes, remove_indexes, write_segment};
+use super::{Fault, FileKind, Offset, OpenError, Site, epochs};
+use crate::batch::{Batches, LogOrder, filler, is_filler, placeholder};
+use crate::fs::write_all_at;
+use crate::ids::LeaderEpoch;
+use crate::log::files::remove_snapshots_above;
+use crate::view::LogView;
+
+/// Batches that were checked against the hole that they are for.
+#[derive(Debug)]
+pub(crate) struct Patch {
+    /// The offsets of the placeholder, and its epoch.
+    hole: (Range<Offset>, Option<LeaderEpoch>),
+    /// The offsets that are filled.
+    offsets: Range<Offset>,
+    bytes: Vec<u8>,
+    /// Whether the batches belong to other epochs than the log had assumed for the hole.
+    has_other_epochs: bool,
+}
+
+impl Patch {
+    /// `records` are all the batches that exist within `offsets`. Returns `None` if no hole contains these offsets, or if a batch is
+    /// damaged, out of order or outside of them.
+    pub(crate) fn new(view: &LogView, offsets: Range<Offset>, records: &[u8]) -> Option<Self> {
+        let at = view.segment_at(offsets.start);
+        let hole = view
+            .segments
+            .get(at)
+            .filter(|segment| segment.is_hole())?
+            .base()..view.end_of(at);
+        if offsets.is_empty() || offsets.end > hole.end {
+            return None;
+        }
+        // The first batch may begin below the log start.
+        let offsets = if offsets.start <= view.log_start {
+            hole.start
+        } else {
+            offsets.start
+        }..offsets.end;
+        let epoch = view.epoch_at(hole.start.max(view.log_start));
+        let mut patch = Self {
+            hole: (hole, epoch),
+            offsets,
+            bytes: Vec::with_capacity(records.len()),
+            has_other_epochs: false,
+        };
+        let mut order = LogOrder::new(patch.offsets.start, None);
+        for batch in Batches::new(records) {
+            let batch = batch.ok()?;
+            // Fillers only say where another replica's segments end, and they may reach beyond the hole.
+            if !is_filler(batch.header()) {
+                order.check(&batch).ok()?;
+                patch.has_other_epochs |= batch.header().leader_epoch() != epoch;
+                patch.bytes.extend_from_slice(batch.bytes());
+            }
+        }
+        let rest = order.next_offset()..patch.offsets.end;
+        if !rest.is_empty() {
+            patch
+                .bytes
+                .extend_from_slice(&filler(&rest, order.last_epoch().or(epoch)));
+        }
+        (rest.start <= rest.end).then_some(patch)
+    }
+
+    pub(crate) fn apply(&self, site: &Site) -> Result<(), OpenError> {
+        let (home, (hole, epoch), offsets) = (&site.home, &self.hole, &self.offsets);
+        let sync_names = || home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir);
+        let modified = age_of(home, Some(hole.start))?.unwrap_or(site.now);
+        let write = |base: Offset, bytes: &[u8]| {
+            if base == hole.start {
+                remove_indexes(home, base)?;
+            } else {
+                inherit_indexes(home, hole.start, base)?;
+            }
+            sync_names()?;
+            write_segment(home, &home.path(base, FileKind::Log), modified, |file| {
+                write_all_at(file, bytes, 0).map_err(Fault::of_call)
+            })?;
+            sync_names()
+        };
+        if self.has_other_epochs {
+            epochs::discard(home)?;
+        }
+        if site.config.compaction.is_enabled {
+            // The other replica's cleaner may have dropped more or fewer aborted transactions than this one's.
+            remove_snapshots_above(home, hole.start)?;
+        }
+        if offsets.end < hole.end {
+            write(offsets.end, &placeholder(&(offsets.end..hole.end), *epoch))?;
+        }
+        write(offsets.start, &self.bytes)?;
+        if hole.start < offsets.start {
+            write(
+                hole.start,
+                &placeholder(&(hole.start..offsets.start), *epoch),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// The first offset that is filled.
+    pub(crate) fn start(&self) -> Offset {
+        self.offsets.start
+    }
+}

@@ -1,0 +1,250 @@
+//! Turns a damaged segment into intact segments and holes, on a closed log.
+//!
+//! - S10: the log keeps its end and its epochs, and no intact batch below the recovery point is dropped.
+//! - S5: the damaged file is not changed. Its intact pieces are copied into new files, and it is set aside.
+//! - The later pieces get their names first. After a crash the damaged file then merely overlaps them, and is salvaged again.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::intact::{self, Contents, Hole, Outline, Piece};
+use super::{
+    Fault, FileKind, Home, LeaderEpoch, LogState, Offset, OpenError, ReadError, Site, epochs,
+    leftovers,
+};
+use crate::batch::{SPAN_MAX, placeholder};
+use crate::compact::swap::SWAP;
+use crate::epoch_cache::EpochCache;
+use crate::fs::{File, OpenMode, bypass_cache, write_all_at};
+use crate::log::files::ignore_missing;
+use crate::log::{aborted_files, aside};
+use crate::segment::reader::BatchReader;
+use crate::segment::write_file;
+use crate::time::WallMillis;
+
+/// What a new segment consists of.
+enum Part<'a> {
+    Copy(&'a dyn File, Range<u64>),
+    Hole(Range<Offset>, Option<LeaderEpoch>),
+}
+
+/// Salvages the segment that begins at `base`, whose file may be missing. Its indexes are left to be rebuilt.
+pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<(), OpenError> {
+    let home = &site.home;
+    let next = leftovers::tidy(home)?
+        .bases
+        .into_iter()
+        .find(|other| *other > base);
+    let file = open(home, base)?;
+    let stat = file
+        .as_ref()
+        .map(|file| file.stat())
+        .transpose()
+        .map_err(Fault::of_call)?;
+    let size = stat.map_or(0, |stat| stat.len);
+    let mut epochs = epochs::read(home)?;
+    let outline = Outline {
+        base,
+        next,
+        recovery_point: state.recovery_point,
+        epochs: &epochs,
+    };
+    let contents = intact::survey(home, outline, file.as_deref().map(|file| (file, size)));
+    let Contents {
+        pieces,
+        holes,
+        are_epochs_wrong,
+    } = contents.map_err(|source| ReadError::Segment { base, source })?;
+    if are_epochs_wrong {
+        epochs::discard(home)?;
+        epochs.clear();
+    }
+    // The page cache may still hold the right bytes of a file that is damaged on the disk. The copy then repairs it.
+    let is_whole = matches!(&pieces[..], [Piece { bytes, .. }] if *bytes == (0..size))
+        && is_intact_on_disk(home, base, size)?;
+    let copies = pieces.iter().filter(|_| !is_whole).zip(file.iter().cycle());
+    let mut parts: Vec<_> = copies
+        .map(|(piece, file)| {
+            (
+                piece.offsets.start,
+                Part::Copy(&**file, piece.bytes.clone()),
+            )
+        })
+        .collect();
+    for hole in &holes {
+        let lost = hole.0.start.max(state.log_start)..hole.0.end;
+        if !lost.is_empty() {
+            tracing::error!(dir = %home.dir.display(), first = %lost.start, last = lost.end.get() - 1, "records are damaged or missing in this replica");
+        }
+        parts.extend(placeholders(hole, &epochs));
+    }
+    let end = pieces.last().map_or(base, |piece| piece.offsets.end);
+    if let Some((hole, _)) = holes
+        .last()
+        .filter(|(hole, _)| next.is_none() && hole.end > end)
+    {
+        // Appends go to a segment after the hole.
+        home.fs
+            .open(&home.path(hole.end, FileKind::Log), OpenMode::Create)
+            .map_err(Fault::of_call)?;
+    }
+    let modified = match stat {
+        Some(stat) => stat.modified,
+        None => age_of(home, next)?.unwrap_or(site.now),
+    };
+    let replaced = (!is_whole && size > 0).then_some(site.now);
+    put_in_place(home, base, parts, (modified, replaced))?;
+    if is_whole {
+        tracing::info!(dir = %home.dir.display(), %base, "the segment's records are intact, and its indexes are rebuilt");
+    }
+    Ok(())
+}
+
+fn open(home: &Home, base: Offset) -> Result<Option<Arc<dyn File>>, Fault> {
+    match home
+        .fs
+        .open(&home.path(base, FileKind::Log), OpenMode::Read)
+    {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        file => file.map(Some).map_err(Fault::of_call),
+    }
+}
+
+/// When a segment was last written. Retention removes a hole by the time of its file.
+pub(super) fn age_of(home: &Home, base: Option<Offset>) -> Result<Option<WallMillis>, Fault> {
+    let file = base.map(|base| open(home, base)).transpose()?.flatten();
+    file.map(|file| Ok(file.stat().map_err(Fault::of_call)?.modified))
+        .transpose()
+}
+
+/// Whether the disk holds the same batches as the page cache.
+fn is_intact_on_disk(home: &Home, base: Offset, size: u64) -> Result<bool, Fault> {
+    let (Some(cached), Some(stored)) = (open(home, base)?, open(home, base)?) else {
+        return Ok(false);
+    };
+    if !bypass_cache(&*stored) {
+        return Ok(true);
+    }
+    let (mut cached, mut stored) = (
+        BatchReader::new(&*cached, size, 1 << 20),
+        BatchReader::new(&*stored, size, 1 << 20),
+    );
+    stored.set_direct();
+    loop {
+        match (cached.next(), stored.next()) {
+            (Ok(None), Ok(None)) => return Ok(true),
+            (Ok(Some(one)), Ok(Some(other))) if one.header() == other.header() => {}
+            _ => return Ok(false),
+        }
+    }
+}
+
+/// One placeholder for each leader epoch of a hole, so that the epochs can still be rebuilt from the batches.
+fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offset, Part<'a>)> {
+    let mut parts = Vec::new();
+    let mut start = offsets.start;
+    while start < offsets.end {
+        let next_epoch = epochs
+            .entries()
+            .iter()
+            .map(|entry| entry.start)
+            .find(|next| *next > start);
+        let end = offsets
+            .end
+            .min(start.saturating_add(SPAN_MAX))
+            .min(next_epoch.unwrap_or(Offset::MAX));
+        parts.push((
+            start,
+            Part::Hole(start..end, epochs.epoch_for_offset(start).max(*before)),
+        ));
+        start = end;
+    }
+    parts
+}
+
+/// Writes the parts of the segment at `base`. With a time, the segment's own file is set aside.
+fn put_in_place(
+    home: &Home,
+    base: Offset,
+    mut parts: Vec<(Offset, Part<'_>)>,
+    (modified, replaced): (WallMillis, Option<WallMillis>),
+) -> Result<(), Fault> {
+    let sync_names = || home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir);
+    let path = home.path(base, FileKind::Log);
+    let swap = path.with_added_extension(SWAP);
+    parts.sort_by_key(|(start, _)| std::cmp::Reverse(*start));
+    for (start, part) in &parts {
+        if *start == base {
+            // After a crash the swap file replaces the damaged one, so the later pieces must be durable before it.
+            sync_names()?;
+        } else {
+            inherit_indexes(home, base, *start)?;
+        }
+        let name = if *start == base {
+            swap.clone()
+        } else {
+            home.path(*start, FileKind::Log)
+        };
+        write_segment(home, &name, modified, |file| match part {
+            Part::Copy(from, bytes) => aside::copy_bytes(*from, bytes.clone(), file),
+            Part::Hole(offsets, epoch) => {
+                write_all_at(file, &placeholder(offsets, *epoch), 0).map_err(Fault::of_call)
+            }
+        })?;
+    }
+    remove_indexes(home, base)?;
+    sync_names()?;
+    let has_first = parts.last().is_some_and(|(start, _)| *start == base);
+    if let Some(now) = replaced {
+        aside::rename(home, base, now)?;
+        if !has_first {
+            // Nothing of it is left, and its name still says where the log ends.
+            home.fs
+                .open(&path, OpenMode::Create)
+                .map_err(Fault::of_call)?;
+        }
+    }
+    if has_first {
+        home.fs.rename(&swap, &path).map_err(Fault::of_call)?;
+    }
+    sync_names()
+}
+
+/// Writes a log file under a temporary name, syncs it, and gives it the name `path`.
+pub(super) fn write_segment(
+    home: &Home,
+    path: &std::path::Path,
+    modified: WallMillis,
+    fill: impl FnOnce(&dyn File) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    let temporary = path.with_added_extension("tmp");
+    let file = home
+        .fs
+        .open(&temporary, OpenMode::Create)
+        .map_err(Fault::of_call)?;
+    file.set_len(0).map_err(Fault::of_call)?;
+    fill(&*file)?;
+    file.set_modified(modified).map_err(Fault::of_call)?;
+    file.sync().map_err(Fault::Sync)?;
+    home.fs.rename(&temporary, path).map_err(Fault::of_call)
+}
+
+/// Prepares the indexes of a segment at `start` that takes over a part of the one at `base`. It gets a copy of the transaction
+/// index, of which each segment uses only its own entries.
+pub(super) fn inherit_indexes(home: &Home, base: Offset, start: Offset) -> Result<(), Fault> {
+    remove_indexes(home, start)?;
+    match aborted_files::read(home, base).map_err(Fault::of_call)? {
+        Some(bytes) => write_file(home, start, FileKind::TransactionIndex, &bytes),
+        None => remove(home, start, FileKind::TransactionIndex),
+    }
+}
+
+pub(super) fn remove_indexes(home: &Home, base: Offset) -> Result<(), Fault> {
+    remove(home, base, FileKind::OffsetIndex)?;
+    remove(home, base, FileKind::TimeIndex)
+}
+
+fn remove(home: &Home, base: Offset, kind: FileKind) -> Result<(), Fault> {
+    ignore_missing(home.fs.remove(&home.path(base, kind))).map_err(Fault::of_call)
+}

@@ -1,0 +1,178 @@
+//! Reads a segment's batches and checks everything about them that can be checked (S9).
+//!
+//! The CRC covers neither a batch's base offset nor its leader epoch. The base offset is confirmed by the neighbouring batches, or
+//! by the offset index where compaction has left a gap. The epoch is confirmed by the log's epochs. A batch is fully confirmed
+//! only once the next one has been read, or [`CheckedReader::finish`] has succeeded.
+
+use super::reader::BatchReader;
+use super::scan::ScanError;
+use super::stored_index::Entries;
+use super::visible::VisibleSegment;
+use crate::batch::{BatchHeader, BatchView};
+use crate::epoch_cache::EpochCache;
+use crate::fs::File;
+use crate::ids::Offset;
+use crate::index::{OffsetEntry, partition_point};
+
+/// What a segment's batches are checked against.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Expected<'a> {
+    pub(crate) segment: VisibleSegment<'a>,
+    /// The offset after the segment's last batch.
+    pub(crate) end: Offset,
+    pub(crate) epochs: &'a EpochCache,
+}
+
+/// A position at which a batch is known to begin.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Anchor {
+    /// The batch before this position ends at this offset, or the segment begins there.
+    After(u64, Offset),
+    /// The offset index has an entry for the batch.
+    Indexed(OffsetEntry),
+}
+
+impl Anchor {
+    pub(crate) fn position(self) -> u64 {
+        match self {
+            Self::After(position, _) => position,
+            Self::Indexed(entry) => entry.position.into(),
+        }
+    }
+
+    /// No batch before the anchor has this offset or a later one.
+    pub(crate) fn offset(self) -> Offset {
+        match self {
+            Self::After(_, offset) | Self::Indexed(OffsetEntry { offset, .. }) => offset,
+        }
+    }
+}
+
+/// Looks up rising positions in a segment's offset index.
+pub(crate) struct IndexCursor<'a> {
+    segment: VisibleSegment<'a>,
+    /// The index and the number of the next entry. Most reads meet no gap and never open it.
+    open: Option<(Box<dyn Entries + 'a>, usize)>,
+}
+
+impl<'a> IndexCursor<'a> {
+    pub(crate) fn new(segment: VisibleSegment<'a>) -> Self {
+        Self {
+            segment,
+            open: None,
+        }
+    }
+
+    /// The last offset of the batch at `position`, if the index has an entry for it.
+    pub(crate) fn last_offset_at(&mut self, position: u64) -> Option<Offset> {
+        let is_before = |entry: &OffsetEntry| u64::from(entry.position) < position;
+        let (index, at) = self.open.get_or_insert_with(|| {
+            let index = self.segment.entries();
+            let at = partition_point(index.offset_count(), |at| {
+                index.offset_at(at).as_ref().is_some_and(is_before)
+            });
+            (index, at)
+        });
+        while index.offset_at(*at).as_ref().is_some_and(is_before) {
+            *at += 1;
+        }
+        let entry = index.offset_at(*at)?;
+        (u64::from(entry.position) == position).then_some(entry.offset)
+    }
+}
+
+/// The batches of a segment from an anchor on.
+pub(crate) struct CheckedReader<'a> {
+    batches: BatchReader<'a>,
+    order: Order<'a>,
+}
+
+struct Order<'a> {
+    expected: Expected<'a>,
+    next: Anchor,
+    index: IndexCursor<'a>,
+}
+
+impl<'a> CheckedReader<'a> {
+    /// Reads `file`, which is the segment's, in pieces of `capacity` bytes.
+    pub(crate) fn new(
+        expected: Expected<'a>,
+        file: &'a dyn File,
+        from: Anchor,
+        capacity: usize,
+    ) -> Self {
+        let mut batches = BatchReader::new(file, expected.segment.size, capacity);
+        batches.seek(from.position());
+        let index = IndexCursor::new(expected.segment);
+        Self {
+            batches,
+            order: Order {
+                expected,
+                next: from,
+                index,
+            },
+        }
+    }
+
+    pub(crate) fn batches(&mut self) -> &mut BatchReader<'a> {
+        &mut self.batches
+    }
+
+    /// Where the next batch begins.
+    pub(crate) fn place(&self) -> Anchor {
+        self.order.next
+    }
+
+    /// The next batch, or `None` at the segment's end.
+    pub(crate) fn next(&mut self) -> Result<Option<BatchView<'_>>, ScanError> {
+        let position = self.batches.position();
+        let batch = self.batches.next()?;
+        let is_right = match &batch {
+            Some(batch) => self.order.pass(position, batch.header()),
+            None => self.order.is_complete(),
+        };
+        if is_right {
+            Ok(batch)
+        } else {
+            Err(ScanError::Corrupt { position })
+        }
+    }
+
+    /// Confirms the base offset of the batch that was read last. Nothing else confirms it if a gap precedes it.
+    pub(crate) fn finish(&mut self) -> Result<(), ScanError> {
+        let position = self.batches.position();
+        let is_right = if self.batches.is_at_end() {
+            self.order.is_complete()
+        } else {
+            self.batches.peek()?.base_offset() >= self.order.next.offset()
+        };
+        if is_right {
+            Ok(())
+        } else {
+            Err(ScanError::Corrupt { position })
+        }
+    }
+}
+
+impl Order<'_> {
+    fn pass(&mut self, position: u64, header: &BatchHeader) -> bool {
+        let (base, last) = (header.base_offset(), header.last_offset());
+        let is_in_place = match self.next {
+            Anchor::Indexed(entry) => entry.offset == last,
+            Anchor::After(_, next) if base > next => self
+                .index
+                .last_offset_at(position)
+                .is_none_or(|indexed| indexed == last),
+            Anchor::After(_, next) => base == next,
+        };
+        self.next = Anchor::After(position + header.size() as u64, header.next_offset());
+        let epoch = self.expected.epochs.epoch_for_offset(last);
+        is_in_place
+            && last < self.expected.end
+            && (epoch.is_none() || epoch == header.leader_epoch())
+    }
+
+    fn is_complete(&self) -> bool {
+        matches!(self.next, Anchor::After(_, next) if next == self.expected.end)
+    }
+}

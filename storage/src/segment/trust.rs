@@ -1,0 +1,88 @@
+//! Which bytes of a segment may go to a reader without a check: those that this process has lately written or verified (S9).
+//!
+//! Being in the page cache proves nothing, because read-ahead caches damaged pages too. A page that was used a few seconds ago is
+//! very unlikely to have been evicted and read again, and a caller that notices a disk read revokes all trust in the segment.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+
+use crate::ids::Offset;
+use crate::time::MonoMillis;
+
+/// How long bytes are trusted at most.
+const LATELY: Duration = Duration::from_secs(10);
+
+/// The moment at which some bytes were known to be right.
+#[derive(Clone, Copy, Debug)]
+struct Stamp {
+    at: MonoMillis,
+    revocations: u64,
+}
+
+/// The trust in one segment.
+#[derive(Debug, Default)]
+pub(crate) struct Trust {
+    revocations: AtomicU64,
+    verified: ArcSwapOption<(Verified, Stamp)>,
+}
+
+/// The bytes that were verified last.
+#[derive(Clone, Debug)]
+pub(crate) struct Verified {
+    pub(crate) bytes: Range<u64>,
+    /// Every record of the segment with one of these offsets is in `bytes`.
+    pub(crate) offsets: Range<Offset>,
+}
+
+/// The positions from which on the active segment was written lately. The newer one replaces the older one every half period.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Written([Option<(u64, Stamp)>; 2]);
+
+impl Trust {
+    pub(crate) fn revoke(&self) {
+        self.revocations.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn stamp(&self, at: MonoMillis) -> Stamp {
+        Stamp {
+            at,
+            revocations: self.revocations.load(Ordering::Relaxed),
+        }
+    }
+
+    fn holds(&self, stamp: Stamp, now: MonoMillis, period: Duration) -> bool {
+        now.since(stamp.at) < period
+            && stamp.revocations == self.revocations.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn verified(&self, now: MonoMillis) -> Option<Verified> {
+        let last = self.verified.load();
+        let (verified, stamp) = last.as_deref()?;
+        self.holds(*stamp, now, LATELY).then(|| verified.clone())
+    }
+
+    pub(crate) fn note_verified(&self, verified: Verified, now: MonoMillis) {
+        self.verified
+            .store(Some(Arc::new((verified, self.stamp(now)))));
+    }
+}
+
+impl Written {
+    /// Notes a write at `position`.
+    pub(crate) fn note(&mut self, trust: &Trust, position: u64, now: MonoMillis) {
+        let [_, newer] = self.0;
+        if !newer.is_some_and(|(_, stamp)| trust.holds(stamp, now, LATELY / 2)) {
+            self.0 = [newer, Some((position, trust.stamp(now)))];
+        }
+    }
+
+    /// Whether everything from `position` on was written lately.
+    pub(crate) fn covers(&self, trust: &Trust, position: u64, now: MonoMillis) -> bool {
+        let mut marks = self.0.iter().flatten();
+        marks.any(|(from, stamp)| *from <= position && trust.holds(*stamp, now, LATELY))
+    }
+}

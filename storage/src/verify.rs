@@ -1,0 +1,365 @@
+//! Checks the files of a data directory that no node is using. It changes nothing.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::checkpoint::{CLEANER_FILE, LEADER_EPOCH_FILE};
+use crate::checksums::{self, Checksums};
+use crate::clean_shutdown::CleanStop;
+use crate::fs::{Fs, OpenMode};
+use crate::ids::{LogId, Offset};
+use crate::index::INDEX_BYTES_MAX;
+use crate::journal::{self, JournalError, LogKey, LogState};
+use crate::log::aborted_files::FLAG;
+use crate::log_dir::names;
+use crate::producer_state::ProducerStates;
+use crate::recovery::intact::{self, Outline};
+use crate::recovery::{epochs, read_metadata};
+use crate::segment::{FileKind, Home, Segment};
+use crate::time::WallMillis;
+use crate::view::LogView;
+use crate::{meta_properties, partition_metadata};
+
+/// Something that is wrong with a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// The file or directory.
+    pub path: PathBuf,
+    /// The offsets whose records are lost in this copy. `None` if the file can be rebuilt.
+    pub lost: Option<Range<Offset>>,
+    /// What is wrong, as a phrase that can follow the path.
+    pub problem: String,
+}
+
+/// How much was checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    /// The number of logs.
+    pub logs: usize,
+    /// The bytes of their segments.
+    pub bytes: u64,
+}
+
+/// Why a directory could not be checked.
+#[derive(Debug, thiserror::Error)]
+pub enum VerifyError {
+    /// It is something else.
+    #[error("{0} is neither a data directory of ottla nor the directory of a log")]
+    NotOurs(PathBuf),
+    /// A node is using it.
+    #[error(
+        "{0} is in use by a running node: stop the node, or run `ottla log verify` without a directory to start a scrub"
+    )]
+    InUse(PathBuf),
+    /// Its journal was written by a later release, or cannot be read.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    /// A file cannot be read.
+    #[error("read {path}")]
+    Io {
+        /// The file, or the directory that holds it.
+        path: PathBuf,
+        /// The system's reason.
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
+}
+
+fn unreadable<E: std::error::Error + Send + Sync + 'static>(
+    path: &Path,
+) -> impl Fn(E) -> VerifyError {
+    move |source| VerifyError::Io {
+        path: path.to_owned(),
+        source: Box::new(source),
+    }
+}
+
+/// Checks a data directory, or the directory of one log, and passes each finding to `each`.
+///
+/// # Errors
+/// [`VerifyError`]. Damage is not an error.
+pub fn directory(
+    fs: &Arc<dyn Fs>,
+    path: &Path,
+    mut each: impl FnMut(Finding),
+) -> Result<Summary, VerifyError> {
+    let entries = fs.list(path).map_err(unreadable(path))?;
+    let has = |name: &str| entries.iter().any(|entry| entry.name == name);
+    let is_data = has(journal::FILE_NAME) || has(meta_properties::FILE);
+    if !is_data
+        && !has(partition_metadata::FILE)
+        && !entries
+            .iter()
+            .any(|entry| FileKind::parse(&entry.name).is_some())
+    {
+        return Err(VerifyError::NotOurs(path.to_owned()));
+    }
+    let data = if is_data {
+        path.to_owned()
+    } else {
+        path.join("..")
+    };
+    let lock = data.join(names::LOCK);
+    let lock = fs.open(&lock, OpenMode::Read).and_then(|_| fs.lock(&lock));
+    if lock
+        .as_ref()
+        .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    {
+        return Err(VerifyError::InUse(path.to_owned()));
+    }
+    let mut checker = Checker {
+        fs,
+        each: &mut each,
+        summary: Summary::default(),
+    };
+    let (mut states, is_journal_intact) = read_journal(&**fs, &data)?;
+    if !is_data {
+        let name = path.file_name().and_then(|name| name.to_str());
+        checker.log(path, name.and_then(|name| states.get(name)))?;
+        return Ok(checker.summary);
+    }
+    if !is_journal_intact {
+        checker.report(
+            data.join(journal::FILE_NAME),
+            None,
+            "is damaged or missing; the node rebuilds it from the logs",
+        );
+    }
+    checker.guarded(&Checksums::new(Arc::clone(fs), path), path, CLEANER_FILE)?;
+    for entry in entries
+        .iter()
+        .filter(|entry| entry.is_dir && names::parse_log_dir_name(&entry.name).is_some())
+    {
+        checker.log(&path.join(&entry.name), states.remove(&entry.name).as_ref())?;
+    }
+    for (name, (_, state)) in states {
+        let lost = Some(state.log_start..state.recovery_point).filter(|lost| !lost.is_empty());
+        checker.report(path.join(name), lost, "is missing");
+    }
+    Ok(checker.summary)
+}
+
+type States = BTreeMap<String, (LogKey, LogState)>;
+
+/// The logs whose records can be trusted, by the name of their directory, and whether the journal is intact.
+fn read_journal(fs: &dyn Fs, data: &Path) -> Result<(States, bool), VerifyError> {
+    let path = data.join(journal::FILE_NAME);
+    let file = match fs.open(&path, OpenMode::Read) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((States::new(), false)),
+        file => file.map_err(unreadable(&path))?,
+    };
+    let stop = CleanStop::read(fs, data).map_err(unreadable(data))?;
+    let journal::Replayed { logs, outdated, .. } = journal::replay(&*file, &path, stop)?;
+    let current = logs.into_iter().filter(|(key, _)| {
+        outdated
+            .as_ref()
+            .is_none_or(|outdated| !outdated.contains(key))
+    });
+    let named = current.map(|(key, state)| {
+        (
+            names::log_dir_name(&state.topic, key.partition),
+            (key, state),
+        )
+    });
+    Ok((named.collect(), outdated.is_none()))
+}
+
+struct Checker<'a> {
+    fs: &'a Arc<dyn Fs>,
+    each: &'a mut dyn FnMut(Finding),
+    summary: Summary,
+}
+
+impl Checker<'_> {
+    fn report(&mut self, path: PathBuf, lost: Option<Range<Offset>>, problem: &str) {
+        (self.each)(Finding {
+            path,
+            lost,
+            problem: problem.to_owned(),
+        });
+    }
+
+    /// Checks a file against its entry in `checksums`, if it has one.
+    fn guarded(
+        &mut self,
+        checksums: &Checksums,
+        dir: &Path,
+        name: &str,
+    ) -> Result<(), VerifyError> {
+        let path = dir.join(name);
+        if checksums.of(name).map_err(unreadable(dir))?.is_none() {
+            return Ok(());
+        }
+        match checksums.read(name, INDEX_BYTES_MAX) {
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.report(path, None, "is missing; the node rebuilds it");
+            }
+            Err(error) if checksums::is_damage(&error) => self.report(
+                path,
+                None,
+                "does not match its checksum; the node rebuilds it",
+            ),
+            Err(error) => return Err(unreadable(&path)(error)),
+        }
+        Ok(())
+    }
+
+    fn log(&mut self, dir: &Path, known: Option<&(LogKey, LogState)>) -> Result<(), VerifyError> {
+        self.summary.logs += 1;
+        let home = Arc::new(Home::new(Arc::clone(self.fs), dir.to_owned()));
+        let found: Option<LogId> = read_metadata(&**self.fs, dir).ok().flatten();
+        if found.is_none() || known.is_some_and(|(key, _)| Some(key.log) != found) {
+            self.report(
+                dir.join(partition_metadata::FILE),
+                None,
+                "is damaged or missing",
+            );
+        }
+        let files = segment_files(&home).map_err(unreadable(dir))?;
+        let bases: Vec<Offset> = files
+            .iter()
+            .filter(|(_, kind)| *kind == FileKind::Log)
+            .map(|(base, _)| *base)
+            .collect();
+        let indexes = bases
+            .iter()
+            .flat_map(|base| crate::compact::swap::INDEX_KINDS.map(|kind| kind.name(*base)));
+        for name in indexes.chain([LEADER_EPOCH_FILE, FLAG].map(str::to_owned)) {
+            self.guarded(&home.checksums, dir, &name)?;
+        }
+        for (offset, _) in files
+            .iter()
+            .filter(|(_, kind)| *kind == FileKind::ProducerSnapshot)
+        {
+            self.snapshot(&home, *offset)?;
+        }
+        self.segments(&home, bases, known.map(|(_, state)| state))
+    }
+
+    fn snapshot(&mut self, home: &Home, offset: Offset) -> Result<(), VerifyError> {
+        let path = home.path(offset, FileKind::ProducerSnapshot);
+        let bytes =
+            crate::fs::read_all(&*home.fs, &path, INDEX_BYTES_MAX).map_err(unreadable(&path))?;
+        if ProducerStates::decode(&bytes, offset, WallMillis::ZERO, std::time::Duration::ZERO)
+            .is_err()
+        {
+            self.report(path, None, "is damaged; the node rebuilds it");
+        }
+        Ok(())
+    }
+
+    fn segments(
+        &mut self,
+        home: &Arc<Home>,
+        mut bases: Vec<Offset>,
+        state: Option<&LogState>,
+    ) -> Result<(), VerifyError> {
+        let epochs = epochs::read(home).map_err(unreadable(&home.dir))?;
+        let log_start = state
+            .map(|state| state.log_start)
+            .or_else(|| bases.first().copied())
+            .unwrap_or_default();
+        if bases.first().is_none_or(|first| *first > log_start) {
+            bases.insert(0, log_start);
+        }
+        // Without the journal, only the sealed segments are known to have been complete.
+        let recovery_point = state
+            .map(|state| state.recovery_point)
+            .or_else(|| bases.last().copied())
+            .unwrap_or_default();
+        for (at, base) in bases.iter().copied().enumerate() {
+            let path = home.path(base, FileKind::Log);
+            let file = match home.fs.open(&path, OpenMode::Read) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+                file => Some(file.map_err(unreadable(&path))?),
+            };
+            let size = file
+                .as_ref()
+                .map(|file| file.stat())
+                .transpose()
+                .map_err(unreadable(&path))?
+                .map_or(0, |stat| stat.len);
+            self.summary.bytes += size;
+            let outline = Outline {
+                base,
+                next: bases.get(at + 1).copied(),
+                recovery_point,
+                epochs: &epochs,
+            };
+            let contents = intact::survey(home, outline, file.as_deref().map(|file| (file, size)))
+                .map_err(unreadable(&path))?;
+            let intact_bytes: u64 = contents
+                .pieces
+                .iter()
+                .map(|piece| piece.bytes.end - piece.bytes.start)
+                .sum();
+            let problem = if intact_bytes < size {
+                "is damaged"
+            } else {
+                "is missing or too short, or the next segment is missing"
+            };
+            for (hole, _) in contents
+                .holes
+                .iter()
+                .filter(|(hole, _)| hole.end > log_start)
+            {
+                self.report(
+                    path.clone(),
+                    Some(hole.start.max(log_start)..hole.end),
+                    problem,
+                );
+            }
+            if contents.holes.is_empty()
+                && intact_bytes < size
+                && state.is_none_or(|state| !state.is_dirty)
+            {
+                self.report(path, None, "ends with bytes that are not an intact batch");
+            }
+        }
+        Ok(())
+    }
+}
+
+fn segment_files(home: &Home) -> io::Result<Vec<(Offset, FileKind)>> {
+    let entries = home.fs.list(&home.dir)?;
+    Ok(entries
+        .iter()
+        .filter_map(|entry| FileKind::parse(&entry.name))
+        .collect())
+}
+
+/// A view of a closed log, in which every segment counts as sealed. `None` if the files do not begin where the journal says.
+pub(crate) fn stored_view(fs: &Arc<dyn Fs>, dir: PathBuf, state: &LogState) -> Option<LogView> {
+    let home = Arc::new(Home::new(Arc::clone(fs), dir));
+    let mut segments = Vec::new();
+    for (base, _) in segment_files(&home)
+        .ok()?
+        .into_iter()
+        .filter(|(base, kind)| *kind == FileKind::Log && *base < state.log_end)
+    {
+        let size = fs
+            .open(&home.path(base, FileKind::Log), OpenMode::Read)
+            .ok()?
+            .stat()
+            .ok()?
+            .len;
+        segments.push(Arc::new(
+            Segment::found(base, Arc::clone(&home), size).ok()?,
+        ));
+    }
+    let epochs = Arc::new(epochs::read(&home).ok()?);
+    segments.push(Arc::new(Segment::growing(state.log_end, home, None)));
+    let has_start = segments
+        .first()
+        .is_some_and(|first| first.base() <= state.log_start);
+    has_start.then(|| LogView {
+        log_start: state.log_start,
+        log_end: state.log_end,
+        epochs,
+        segments: segments.into(),
+        ..LogView::unwritten(None)
+    })
+}

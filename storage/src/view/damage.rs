@@ -1,0 +1,158 @@
+//! What a view shows of damage, and the scrub that looks for damage which no reader has met yet.
+
+use std::io;
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+
+use super::{LogView, ReadError};
+use crate::checksums::is_damage;
+use crate::fs::{OpenMode, bypass_cache};
+use crate::ids::Offset;
+use crate::index::INDEX_BYTES_MAX;
+use crate::segment::checked::{Anchor, CheckedReader, Expected};
+use crate::segment::scan::ScanError;
+use crate::segment::{FileKind, Segment};
+
+/// What one step of a scrub has done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Scrubbed {
+    /// The offset at which the next step continues, or `None` at the end of the log.
+    pub next: Option<Offset>,
+    /// The bytes that were read.
+    pub bytes: u64,
+    /// Whether a segment failed a check. It is then suspect, and the next step continues after it.
+    pub is_damaged: bool,
+}
+
+impl LogView {
+    /// The ranges of offsets whose records this replica has lost, in ascending order. Neighbouring ranges are not merged.
+    pub fn holes(&self) -> impl Iterator<Item = Range<Offset>> {
+        (0..self.segments.len()).filter_map(|at| self.hole_at(at))
+    }
+
+    fn hole_at(&self, at: usize) -> Option<Range<Offset>> {
+        let segment = self.segments.get(at).filter(|segment| segment.is_hole())?;
+        Some(segment.base().max(self.log_start)..self.end_of(at)).filter(|hole| !hole.is_empty())
+    }
+
+    pub(super) fn refuse_hole(&self, at: usize) -> Result<(), ReadError> {
+        self.hole_at(at).map_or(Ok(()), |hole| {
+            let last = Offset::from_wire(hole.end.get() - 1).unwrap_or_default();
+            Err(ReadError::Lost {
+                first: hole.start,
+                last,
+            })
+        })
+    }
+
+    /// Whether a segment has failed a check, so that the log must be salvaged.
+    pub fn is_suspect(&self) -> bool {
+        self.segments.iter().any(|segment| segment.is_suspect())
+    }
+
+    /// Makes later reads verify their bytes, however lately those were written or verified.
+    pub fn distrust(&self) {
+        self.segments
+            .iter()
+            .for_each(|segment| segment.trust.revoke());
+    }
+
+    /// Verifies about `bytes_max` bytes of one segment, from the batch that holds `from` on. It reads the disk and not the page
+    /// cache, where the file system allows that. Damage is reported as it is for any other read.
+    pub fn scrub(&self, from: Offset, bytes_max: u64) -> Scrubbed {
+        let from = from.max(self.log_start);
+        let at = self.segment_at(from);
+        let mut scrubbed = Scrubbed {
+            next: Some(self.end_of(at)),
+            bytes: 0,
+            is_damaged: false,
+        };
+        let segment = self
+            .visible(at)
+            .filter(|segment| from < self.log_end && !segment.segment.is_hole());
+        if let Some(segment) = segment {
+            // While file work is under way, the segment's names may still belong to other files.
+            let is_settled = || segment.segment.home().jobs.load(Ordering::Acquire) == 0;
+            let was_settled = is_settled();
+            let is_first_step = from <= segment.base().max(self.log_start);
+            let indexes = if is_first_step && segment.index.is_none() {
+                check_indexes(segment.segment)
+            } else {
+                Ok(())
+            };
+            let anchor = if is_first_step {
+                segment.start()
+            } else {
+                segment.anchor(from)
+            };
+            match indexes
+                .and_then(|()| read_from_disk(self.expected(at, segment), anchor, from, bytes_max))
+            {
+                Ok(reached) => {
+                    scrubbed.bytes = reached.position() - anchor.position();
+                    scrubbed.next = Some(reached.offset());
+                }
+                Err(error) if error.is_damage() && was_settled && is_settled() => {
+                    segment.segment.suspect(&error);
+                    scrubbed.is_damaged = true;
+                }
+                Err(error) => {
+                    let error = &error as &dyn std::error::Error;
+                    tracing::info!(path = %segment.segment.path(FileKind::Log).display(), error, "the scrub leaves out a segment that it cannot read now");
+                }
+            }
+        }
+        scrubbed.next = scrubbed.next.filter(|next| *next < self.log_end);
+        scrubbed
+    }
+}
+
+/// Verifies the batches from `anchor` on, at least as far as the offset `through`, and returns where it stopped.
+fn read_from_disk(
+    expected: Expected<'_>,
+    anchor: Anchor,
+    through: Offset,
+    bytes_max: u64,
+) -> Result<Anchor, ScanError> {
+    let segment = expected.segment.segment;
+    // The open descriptor would still read a file that has been removed.
+    let file = segment
+        .home()
+        .fs
+        .open(&segment.path(FileKind::Log), OpenMode::Read);
+    let file = file.map_err(|source| ScanError::Io {
+        position: 0,
+        source,
+    })?;
+    let capacity = usize::try_from(bytes_max.min(1 << 20)).unwrap_or_default();
+    let mut reader = CheckedReader::new(expected, &*file, anchor, capacity);
+    if bypass_cache(&*file) {
+        reader.batches().set_direct();
+    }
+    while reader.next()?.is_some() {
+        let place = reader.place();
+        if place.offset() > through && place.position() - anchor.position() >= bytes_max {
+            break;
+        }
+    }
+    reader.finish()?;
+    Ok(reader.place())
+}
+
+fn check_indexes(segment: &Segment) -> Result<(), ScanError> {
+    for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
+        let read = segment
+            .home()
+            .checksums
+            .read(&kind.name(segment.base()), INDEX_BYTES_MAX);
+        read.map_err(|source: io::Error| {
+            let position = 0;
+            if is_damage(&source) {
+                ScanError::Corrupt { position }
+            } else {
+                ScanError::Io { position, source }
+            }
+        })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,93 @@
+//! The check that a range of a segment gets before it goes to a reader (S9).
+
+use super::{FileRange, LogView};
+use crate::ids::Offset;
+use crate::segment::checked::{Anchor, CheckedReader, Expected};
+use crate::segment::scan::ScanError;
+use crate::segment::trust::Verified;
+
+/// Bytes that are read at once: little enough to stay in the processor's cache until the CRC has been computed.
+const CHUNK_BYTES: u64 = 256 << 10;
+
+/// The batch at which a read begins, according to headers that are not verified.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Start {
+    pub(super) position: u64,
+    pub(super) base: Offset,
+    pub(super) is_at_tail: bool,
+}
+
+impl LogView {
+    /// Whether `range`, which was found for `offset`, is known to be right. With `verifies` it is read if necessary.
+    pub(super) fn check(
+        &self,
+        expected: Expected<'_>,
+        (offset, start): (Offset, Start),
+        range: &FileRange,
+        verifies: bool,
+    ) -> Result<bool, ScanError> {
+        if range.is_empty() && range.has_more {
+            // The reader has no room for the first batch, and will come back for it.
+            return Ok(true);
+        }
+        // If the range is empty, the first batch claims to reach the reader's upper bound. A false claim would stop the reader for ever.
+        let end = start.position + range.len.max(1);
+        let segment = expected.segment;
+        let (trust, now) = (&segment.segment.trust, segment.segment.home().now());
+        let is_written =
+            |now| segment.index.is_some() && self.active.written.covers(trust, start.position, now);
+        // A first batch that begins after `offset` may mean that a damaged header made the lookup skip the right one.
+        if start.base <= offset && now.is_some_and(is_written) {
+            return Ok(true);
+        }
+        let known = now.and_then(|now| trust.verified(now));
+        let known = known
+            .filter(|known| known.offsets.start <= offset && known.bytes.start <= start.position);
+        if known.as_ref().is_some_and(|known| end <= known.bytes.end) {
+            return Ok(true);
+        }
+        if !verifies {
+            return Ok(false);
+        }
+        let from = match known {
+            Some(known) if known.bytes.end == start.position && known.offsets.end <= offset => {
+                Anchor::After(known.bytes.end, known.offsets.end)
+            }
+            _ => segment.anchor(offset),
+        };
+        let verified = verify(expected, from, start.position, end)?;
+        if let Some(now) = now {
+            trust.note_verified(verified, now);
+        }
+        Ok(true)
+    }
+}
+
+/// Verifies the batches from an anchor up to the position `end`. One of them must begin at `start`.
+fn verify(
+    expected: Expected<'_>,
+    from: Anchor,
+    start: u64,
+    end: u64,
+) -> Result<Verified, ScanError> {
+    let file = expected.segment.file()?;
+    let wanted = end.saturating_sub(from.position()) + crate::batch::HEADER_SIZE as u64;
+    let capacity = usize::try_from(wanted.min(CHUNK_BYTES)).unwrap_or_default();
+    let mut reader = CheckedReader::new(expected, &**file, from, capacity);
+    let mut has_met_start = false;
+    while reader.place().position() < end {
+        has_met_start |= reader.place().position() == start;
+        if reader.next()?.is_none() {
+            break;
+        }
+    }
+    reader.finish()?;
+    if !has_met_start {
+        return Err(ScanError::Corrupt { position: start });
+    }
+    let to = reader.place();
+    Ok(Verified {
+        bytes: from.position()..to.position(),
+        offsets: from.offset()..to.offset(),
+    })
+}
