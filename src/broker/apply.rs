@@ -116,6 +116,7 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
 
 /// Applies one change.
 pub fn apply(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
+    here.replicas.set_feature_level(image.feature_level());
     delete(here, delta);
     configure(here, delta, image);
     create_and_lead(here, delta, image);

@@ -178,7 +178,7 @@ impl ToErrorCode for ReadError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
-            Self::Segment { .. } | Self::Longer => ErrorCode::KafkaStorageError,
+            Self::Segment { .. } | Self::Lost { .. } | Self::Longer => ErrorCode::KafkaStorageError,
             Self::Records { .. } => ErrorCode::CorruptMessage,
         }
     }

@@ -21,6 +21,7 @@ const FLOWS: [(Metric, Metric, Flow); 7] = [
 
 pub(super) fn of_node(page: &mut Page, counters: &Counters) {
     let Counters {
+        repairs: _,
         isr,
         elections,
         fences,

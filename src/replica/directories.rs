@@ -10,17 +10,20 @@
 //!   whoever still needs the log asks again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::time::Duration;
 
 use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
+use ottla_metadata::record::REPAIR_SINCE;
 use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_storage::journal::{LogKey, LogState};
 use ottla_storage::log::{LogConfig, PartitionLog};
-use ottla_storage::log_dir::{Done, LogDir, LogStatus, RemoveError};
+use ottla_storage::log_dir::{Done, LogDir, LogStatus, RemoveError, Repair, Repaired};
 use ottla_storage::{DirectoryId, LeaderEpoch, LogView, OpenError};
 
 use super::placement::InDoubt;
+use super::repair::Damaged;
 use super::{OpenFailure, OpenedLog, Replica, ReplicaKey};
 
 /// The log directories of a node.
@@ -34,6 +37,8 @@ pub(crate) struct Directories {
     hanging: Mutex<BTreeSet<DirectoryId>>,
     /// What readers see of logs that were never written: many partitions share one.
     unwritten: Mutex<BTreeMap<Option<LeaderEpoch>, Weak<LogView>>>,
+    pub(crate) damaged: Damaged,
+    feature_level: AtomicU16,
 }
 
 /// What comes of the wish to open a log.
@@ -111,11 +116,22 @@ impl Directories {
             wished: Mutex::default(),
             hanging: Mutex::default(),
             unwritten: Mutex::default(),
+            damaged: Damaged::default(),
+            feature_level: AtomicU16::new(0),
         })
     }
 
     pub(crate) fn all(&self) -> &[Arc<LogDir>] {
         &self.dirs
+    }
+
+    pub(crate) fn set_feature_level(&self, level: u16) {
+        self.feature_level.store(level, Ordering::Relaxed);
+    }
+
+    /// Whether the metadata record the unclean elections that were chosen.
+    pub(crate) fn knows_unclean_elections(&self) -> bool {
+        self.feature_level.load(Ordering::Relaxed) >= REPAIR_SINCE
     }
 
     pub(crate) fn in_doubt(&self) -> &InDoubt {
@@ -328,6 +344,9 @@ impl Directories {
         if replica.assigned_directory() != home.id() {
             self.doubt(replica.key());
         }
+        replica
+            .is_in_doubt
+            .store(home.is_in_doubt(log.key()), Ordering::Relaxed);
         let state = home.log(log.key());
         OpenedLog {
             high_watermark: state.map_or_else(|| log.log_start(), |s| s.high_watermark),
@@ -351,6 +370,36 @@ impl Directories {
                 Err(failure)
             }
             None => Err(OpenFailure::Unavailable),
+        }
+    }
+
+    /// Has an open log repaired. The replica hears when it is open again.
+    pub(crate) fn repair(
+        self: &Arc<Self>,
+        replica: Arc<Replica>,
+        log: PartitionLog,
+        repair: Repair,
+    ) {
+        let Some(home) = replica.directory().and_then(|id| self.find(id)) else {
+            return replica.repaired(Err(OpenFailure::Offline), false);
+        };
+        let (directories, dir) = (self.clone(), home.clone());
+        let done = move |Repaired { log, is_done }| {
+            let opened = log.map(|log| directories.found(&dir, &replica, log)).map_err(|error| {
+        let (log, error) = (log_key(replica.key()), &error as &dyn std::error::Error);
+        tracing::error!(%log, error, "could not open a log after a repair: it is offline");
+        OpenFailure::Offline
+    });
+            replica.repaired(opened, is_done);
+        };
+        home.repair(log, repair, Box::new(done));
+    }
+
+    /// Closes a log that has gone offline by itself, so that it can still be deleted.
+    pub(crate) fn let_go(&self, replica: &Replica, log: PartitionLog) {
+        let home = replica.directory().and_then(|id| self.find(id));
+        if home.is_some_and(|dir| dir.failure().is_none()) {
+            self.close(replica, log, || ());
         }
     }
 

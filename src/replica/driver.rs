@@ -34,6 +34,7 @@ mod append;
 mod follow;
 mod log;
 mod publish;
+mod repair;
 mod waiting;
 
 use append::ToAppend;
@@ -41,6 +42,7 @@ use log::{Disposal, Log, bounds};
 use waiting::Waiting;
 
 pub(crate) use log::{Closing, Departure};
+pub(crate) use repair::Order;
 
 /// Everything that can happen to a partition, in the order of its queue.
 #[derive(Debug)]
@@ -57,6 +59,10 @@ pub(crate) enum Event {
     Depart(Departure),
     /// The I/O thread has opened the log, or could not.
     Opened(Box<Result<OpenedLog, OpenFailure>>),
+    /// Somebody wants a hole to be filled.
+    Repair(Box<Order>),
+    /// The I/O thread has opened the log after a repair, and says whether the repair was done.
+    Repaired(Box<Result<OpenedLog, OpenFailure>>, bool),
     /// The metadata says which part this broker plays.
     Play(Part),
     /// A follower has asked for records.
@@ -134,6 +140,7 @@ pub(crate) struct Driver {
     shown_bounds: (Offset, Offset),
     /// The last view's last stable offset.
     shown_stable: Offset,
+    damage: repair::Damage,
 }
 
 /// What a turn collects, kept for its allocations.
@@ -160,6 +167,7 @@ impl combining::Writer<Event> for Driver {
             self.take_in(now, event);
         }
         self.append_group(now);
+        self.tend(now);
         self.publish();
         self.answer();
         self.resume_later();
@@ -196,6 +204,7 @@ impl Driver {
             shown: None,
             shown_bounds: (Offset::ZERO, Offset::ZERO),
             shown_stable: Offset::ZERO,
+            damage: repair::Damage::default(),
         }
     }
 
@@ -216,6 +225,11 @@ impl Driver {
             Event::Make => self.make(now),
             Event::Depart(taker) => self.depart(&taker),
             Event::Opened(result) => self.opened(now, *result),
+            Event::Repair(order) => self.order_repair(now, *order),
+            Event::Repaired(result, is_done) => {
+                self.opened(now, *result);
+                self.repaired(now, is_done);
+            }
             Event::Play(part) => match &self.log {
                 Log::Open(log) => {
                     let bounds = bounds(log);
@@ -475,6 +489,10 @@ impl Driver {
 
     fn play(&mut self, now: MonoMillis, part: Part, bounds: LogBounds) {
         self.turn.is_changed = true;
+        self.damage.is_stale = true;
+        if let Part::Follow(following) = &part {
+            self.carry_alignment(following);
+        }
         let high_watermark = self.opened_high_watermark;
         let event = match part {
             Part::Lead(leadership) => effect::Event::Lead {

@@ -14,6 +14,7 @@ mod driver;
 pub mod following;
 pub mod isr_change;
 pub mod placement;
+pub mod repair;
 pub mod replicas;
 pub mod request;
 mod settings;
@@ -106,6 +107,9 @@ pub struct Replica {
     assigned_directory: Mutex<DirectoryId>,
     /// Where the log is, or will be made.
     directory: Mutex<Option<DirectoryId>>,
+    trouble: Mutex<repair::Trouble>,
+    /// Whether the recovery of its log could not tell damage from a torn tail.
+    is_in_doubt: AtomicBool,
 }
 
 impl Replica {
@@ -146,6 +150,8 @@ impl Replica {
                 no_open_before: AtomicU64::new(0),
                 assigned_directory: Mutex::new(assigned_directory),
                 directory: Mutex::default(),
+                trouble: Mutex::default(),
+                is_in_doubt: AtomicBool::new(false),
             }
         })
     }
@@ -269,6 +275,11 @@ impl Replica {
     /// The log was opened, or could not be.
     pub(crate) fn opened(&self, result: Result<OpenedLog, OpenFailure>) {
         self.post(Event::Opened(Box::new(result)));
+    }
+
+    /// The log is open again after a repair, or could not be opened.
+    pub(crate) fn repaired(&self, result: Result<OpenedLog, OpenFailure>, is_done: bool) {
+        self.post(Event::Repaired(Box::new(result), is_done));
     }
 
     /// The metadata says which part this broker plays.

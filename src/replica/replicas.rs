@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ottla_config::{StorageConfig, TopicConfig};
-use ottla_metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
-use ottla_metadata::{BrokerId, ImageVersion, PartitionImage, PartitionIndex, TopicId};
+use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
+use ottla_metadata::{
+    BrokerId, ImageVersion, PartitionImage, PartitionIndex, RecoveryState, TopicId,
+};
 use ottla_storage::journal::LogKey;
 use ottla_storage::log::LogConfig;
 use ottla_storage::log_dir::{LogDir, LogStatus};
@@ -198,7 +200,14 @@ impl Replicas {
             || self.directory_moves.switching().is_some_and(is_stuck)
             || matches!(**replica.view(), View::Refused(Refusal::Offline))
             || matches!(dir.status(log_key(key)), LogStatus::Offline(_));
-        Some(if is_lost { DIRECTORY_LOST } else { home })
+        let trouble = replica.trouble();
+        let is_damaged = trouble.is_damage()
+            || (!trouble.is_known && replica.assigned_directory() == DIRECTORY_DAMAGED);
+        Some(match (is_lost, is_damaged) {
+            (true, _) => DIRECTORY_LOST,
+            (false, true) => DIRECTORY_DAMAGED,
+            (false, false) => home,
+        })
     }
 
     /// The directories whose calls do not come back are these now; returns those of which that is new.
@@ -226,6 +235,11 @@ impl Replicas {
     /// What storage calls a partition.
     pub fn log_key(key: ReplicaKey) -> LogKey {
         log_key(key)
+    }
+
+    /// Tells the replicas the cluster's feature level, on which it depends whether they refuse to cut off committed records.
+    pub fn set_feature_level(&self, level: u16) {
+        self.directories.set_feature_level(level);
     }
 
     /// Makes the replicas that are new and tells each what the metadata says of it.
@@ -257,6 +271,10 @@ impl Replicas {
         if self.lies_in(key).is_some_and(|found| found != assigned) {
             self.directories.doubt(key);
         }
+        if assigned == DIRECTORY_DAMAGED {
+            // Only an open log is repaired, or found to be whole.
+            replica.ask_open();
+        }
         if partition.leader == Some(self.me) {
             replica.play(Part::Lead(leadership(partition)));
             self.order(FetchOrder::Stop(key));
@@ -266,6 +284,9 @@ impl Replicas {
             leader: partition.leader,
             leader_epoch: partition.leader_epoch,
             partition_epoch: partition.partition_epoch,
+            unclean_epoch: partition.unclean_epoch,
+            is_recovering: partition.recovery_state == RecoveryState::Recovering,
+            is_replaced: assigned == DIRECTORY_DAMAGED && partition.leader.is_some(),
         }));
         self.order(match partition.leader {
             Some(leader) => FetchOrder::Follow {

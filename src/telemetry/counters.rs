@@ -39,6 +39,8 @@ pub struct Counters {
     pub fences: Fences,
     /// Logs of this node that were truncated, by reason.
     pub truncations: Truncations,
+    /// Damage in the logs of this node, and what became of it.
+    pub repairs: Repairs,
     /// Of the cleaner of this node's logs.
     pub cleaner: Arc<CleanerCounters>,
     /// Records and bytes by topic.
@@ -93,6 +95,17 @@ pub struct Truncations {
     pub restarted: Counter,
     /// The offsets that went, of all of them.
     pub offsets: Counter,
+}
+
+/// Records that this node's replicas had lost.
+#[derive(Debug, Default)]
+pub struct Repairs {
+    /// Ranges of offsets that were found to be damaged or missing.
+    pub damaged_ranges: Counter,
+    /// Bytes that were copied from other replicas to fill them.
+    pub repaired_bytes: Counter,
+    /// Offsets that an operator gave up.
+    pub skipped_offsets: Counter,
 }
 
 impl Counters {

@@ -6,7 +6,8 @@
 //!   earlier registration, or of a broker that holds no replica, counts for nothing (KIP-903).
 //! - Rights are those of each request, not of its session. Who asks as a follower and may not is refused every partition,
 //!   and has none of a follower's privileges in quotas and sessions.
-//! - Records are named as ranges of files and never pass through this process's memory here.
+//! - Records are named as ranges of files and never pass through this process's memory here. The log reads them only to verify
+//!   those that it has not lately written or verified (S9).
 //! - A fetch that waits reads everything anew when it is woken: what it was told to expect is a hint.
 //! - As in Kafka, a partition that nobody knows, or that the client may not read, does not keep it from waiting for the
 //!   others; every other fault is told at once. A follower's fetch of an unknown partition does not wait either: the follower may
@@ -171,8 +172,14 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
 fn serve(cx: Context, admitted: Admitted) -> Reply {
     read::note_progress(&admitted);
     if !cold::is_expected(&cx) {
-        let reading = read::read(&admitted);
-        if !cold::is_cold(&reading) {
+        let reading = read::locate(&admitted);
+        let is_from_disk = cold::distrust_if_from_disk(&reading);
+        if !(is_from_disk && reading.ranges().any(FileRange::has_more)) {
+            let reading = if reading.is_checked() && !is_from_disk {
+                reading
+            } else {
+                read::read(&admitted)
+            };
             return answer_or_park(cx, admitted, reading);
         }
         cold::expect_more(&cx);

@@ -44,6 +44,12 @@ pub(crate) struct Following {
     pub(crate) leader: Option<BrokerId>,
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) partition_epoch: PartitionEpoch,
+    /// The epoch of the last unclean election that an operator or the topic's setting chose.
+    pub(crate) unclean_epoch: Option<LeaderEpoch>,
+    /// Whether the leader was elected from outside the ISR and the ELR, and may lack records.
+    pub(crate) is_recovering: bool,
+    /// Whether the controller knows that this replica is damaged, and lets another one lead. It is then not eligible.
+    pub(crate) is_replaced: bool,
 }
 
 /// A follower's fetch, as the leader sees it: everything below `offset` is in the follower's log.
@@ -251,6 +257,8 @@ pub(crate) enum Cut {
     Diverged,
     /// It goes on where the leader's log ends.
     OutOfRange,
+    /// Its own records are lost from there on.
+    Lost,
 }
 
 /// The effects of a turn, in order.

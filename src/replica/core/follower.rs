@@ -10,6 +10,15 @@ use ottla_storage::ids::{LeaderEpoch, Offset};
 use super::effect::{Cut, Effect, Effects, Following, LeaderState, LogBounds, Settings};
 use super::high_watermark::HighWatermark;
 
+/// What a follower does with records that it is told to cut off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Cut,
+    /// They may have been committed, so they are kept in a file for a day.
+    SetAside,
+    Refuse,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Follower {
     following: Following,
@@ -139,6 +148,27 @@ impl Follower {
             effects.push(Effect::Truncate { to, why });
         } else if start > self.bounds.end {
             effects.push(Effect::Restart { at: start });
+        }
+    }
+
+    /// R9: committed records are cut off only after an unclean election that somebody chose. Without `is_guarded` the metadata do not
+    /// record such elections, and the leader has to be believed.
+    pub(crate) fn judge_cut(
+        &self,
+        (to, why): (Offset, Cut),
+        last_epoch: Option<LeaderEpoch>,
+        is_guarded: bool,
+    ) -> Verdict {
+        let is_overruled = last_epoch < self.following.unclean_epoch;
+        let is_committed = to.max(self.bounds.start) < self.high_watermark;
+        if why == Cut::Lost {
+            Verdict::Cut
+        } else if is_committed && is_guarded && !is_overruled {
+            Verdict::Refuse
+        } else if is_committed || is_overruled || self.following.is_recovering {
+            Verdict::SetAside
+        } else {
+            Verdict::Cut
         }
     }
 

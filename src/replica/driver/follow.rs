@@ -11,13 +11,15 @@ use ottla_storage::log::{FollowerAppendError, PrepareError, TruncateError, Write
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::counters::Counter;
 
-use super::super::core::effect::{self, Cut};
+use super::super::core::effect::{self, Cut, Following};
+use super::super::core::follower::{Follower, Verdict};
 use super::super::following::{Answer, FromLeader};
 use super::log::{Disposal, Log, bounds};
 use super::{Driver, LogBounds};
 
 impl Driver {
     pub(super) fn hear_leader(&mut self, now: MonoMillis, from: FromLeader) {
+        let has_hole_at_end = self.hole_at_end().is_some();
         let Some(follower) = self.core.follower() else {
             return;
         };
@@ -37,8 +39,14 @@ impl Driver {
                 if follower.must_restart(state.log_start, log.view().last_epoch()) {
                     return self.restart(now, state.log_start);
                 }
+                let trouble = &mut self.damage.trouble;
+                if trouble.aligned != Some(leader_epoch) || trouble.conflict.is_some() {
+                    (trouble.aligned, trouble.conflict) = (Some(leader_epoch), None);
+                    self.damage.is_stale = true;
+                }
                 let mut result = Ok(0);
-                if !records.is_empty() {
+                // A hole at the end is about to be cut off, and replication then fills it.
+                if !records.is_empty() && !has_hole_at_end {
                     let appended = log.append_as_follower(&records, self.clock.wall());
                     result = appended.map(|appended| appended.bytes);
                 }
@@ -94,22 +102,55 @@ impl Driver {
         }
     }
 
+    /// A follower stays aligned when its leader begins the next epoch. A fetch session would not say so again for an idle partition.
+    pub(super) fn carry_alignment(&mut self, next: &Following) {
+        let before = self.core.follower().map(Follower::following);
+        let goes_on = before.is_some_and(|before| {
+            before.leader == next.leader
+                && before.leader_epoch.next() == Some(next.leader_epoch)
+                && self.damage.trouble.aligned == Some(before.leader_epoch)
+        });
+        if goes_on {
+            self.damage.trouble.aligned = Some(next.leader_epoch);
+        }
+    }
+
     pub(super) fn truncate(&mut self, now: MonoMillis, to: Offset, why: Cut) {
-        let Log::Open(log) = &mut self.log else {
+        let (Log::Open(log), Some(follower)) = (&mut self.log, self.core.follower()) else {
             return;
         };
-        let from = log.log_end();
-        match log.truncate_to(to, self.clock.wall()) {
+        let (from, wall) = (log.log_end(), self.clock.wall());
+        let is_guarded = self.directories.knows_unclean_elections();
+        let truncated = match follower.judge_cut((to, why), log.view().last_epoch(), is_guarded) {
+            Verdict::Cut => log.truncate_to(to, wall),
+            Verdict::SetAside => log.truncate_and_set_aside(to, wall),
+            Verdict::Refuse => return self.refuse_cut(to),
+        };
+        match truncated {
             Ok(to) => {
                 let counters = &self.counters.truncations;
                 let (counter, why) = match why {
                     Cut::Diverged => (&counters.diverged, "the leader's epochs end elsewhere"),
                     Cut::OutOfRange => (&counters.out_of_range, "the leader's log ends there"),
+                    Cut::Lost => (
+                        &counters.out_of_range,
+                        "the records from there on are damaged, and are fetched again",
+                    ),
                 };
                 self.truncated((from, to), to..from, counter, why);
                 self.moved(now);
             }
             Err(error) => self.not_truncated(now, &error),
+        }
+    }
+
+    fn refuse_cut(&mut self, to: Offset) {
+        self.damage.is_stale = true;
+        if self.damage.trouble.conflict.replace(to).is_none()
+            && let Some(replica) = self.replica.upgrade()
+        {
+            let (topic, partition) = (replica.topic(), replica.key().partition.get());
+            tracing::error!(%topic, partition, from = %to, "the leader lacks records that this replica knows to be committed, so this replica keeps them and stops following; choose a history with `ottla partition elect`");
         }
     }
 
@@ -156,7 +197,9 @@ impl Driver {
 
     /// What passes left the log as it was: the next fetch brings the same answer.
     fn not_truncated(&mut self, now: MonoMillis, error: &TruncateError) {
-        if matches!(error, TruncateError::Truncating | TruncateError::Shortage) {
+        let is_salvaged_first = matches!(&self.log, Log::Open(log) if log.view().is_suspect());
+        if is_salvaged_first || matches!(error, TruncateError::Truncating | TruncateError::Shortage)
+        {
             return;
         }
         let error = error as &dyn std::error::Error;

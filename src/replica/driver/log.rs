@@ -36,7 +36,7 @@ pub(super) enum Log {
     /// It is being made, for a write that waits.
     Making,
     Open(Box<PartitionLog>),
-    /// It is on its way to another directory; readers see it as it was.
+    /// It is being repaired, or is on its way to another directory; readers see it as it was.
     Moving(Arc<LogView>),
     /// It is on its way here, and goes on from here at once.
     Doomed(Disposal),
@@ -57,7 +57,7 @@ impl Log {
 /// What to do with the log once the partition has ended here, also if it is still being opened then.
 #[derive(Debug)]
 pub(super) enum Disposal {
-    /// Its directory is offline: nothing.
+    /// It is offline: its files stay.
     Keep,
     Delete,
     Close(Closing),
@@ -139,13 +139,31 @@ impl Driver {
         }
     }
 
-    /// The log is open again, in the one directory or the other.
+    fn take_log(&mut self, mut log: PartitionLog) {
+        log.set_config(self.config.log.clone());
+        // Until the broker has heard from the other replicas, any of them may still need a tombstone or a marker.
+        log.hold_deletes();
+        // A log that was made or scanned just now does not know an epoch in which nothing was written.
+        if let Standing::Leads(state) = self.core.standing() {
+            log.assign_epoch(state.leader_epoch);
+        }
+        self.log = Log::Open(Box::new(log));
+        self.damage.is_stale = true;
+    }
+
+    fn bounds(&self) -> LogBounds {
+        match &self.log {
+            Log::Open(log) => bounds(log),
+            _ => LogBounds::default(),
+        }
+    }
+
+    /// The log is open again, after a move or a repair.
     fn arrived(&mut self, now: MonoMillis, result: Result<OpenedLog, OpenFailure>) {
         match result {
-            Ok(OpenedLog { mut log, .. }) => {
-                log.set_config(self.config.log.clone());
-                let bounds = bounds(&log);
-                self.log = Log::Open(Box::new(log));
+            Ok(OpenedLog { log, .. }) => {
+                self.take_log(log);
+                let bounds = self.bounds();
                 self.moved(now);
                 self.play_waiting(now, bounds);
             }
@@ -160,12 +178,8 @@ impl Driver {
     fn made(&mut self, now: MonoMillis, result: Result<OpenedLog, OpenFailure>) {
         self.turn.is_changed = true;
         match result {
-            Ok(OpenedLog { mut log, .. }) => {
-                log.set_config(self.config.log.clone());
-                if let Standing::Leads(state) = self.core.standing() {
-                    log.assign_epoch(state.leader_epoch);
-                }
-                self.log = Log::Open(Box::new(log));
+            Ok(OpenedLog { log, .. }) => {
+                self.take_log(log);
                 self.moved(now);
             }
             // What waits is refused, and what comes later tries again.
@@ -198,13 +212,12 @@ impl Driver {
         };
         match result {
             Ok(OpenedLog {
-                mut log,
+                log,
                 high_watermark,
             }) => {
                 self.turn.is_changed = true;
-                log.set_config(self.config.log.clone());
-                let bounds = bounds(&log);
-                self.log = Log::Open(Box::new(log));
+                self.take_log(log);
+                let bounds = self.bounds();
                 self.opened_high_watermark = high_watermark;
                 self.play_waiting(now, bounds);
             }
@@ -227,7 +240,8 @@ impl Driver {
     pub(super) fn log_event(&mut self, now: MonoMillis, event: LogEvent) {
         match event {
             LogEvent::Flushed { .. } => self.moved(now),
-            LogEvent::FlushFailed | LogEvent::RecoveryFailed | LogEvent::Damaged => {
+            LogEvent::Damaged => self.damage.is_stale = true,
+            LogEvent::FlushFailed | LogEvent::RecoveryFailed => {
                 self.end(now, effect::Event::Offline, Disposal::Keep);
             }
             LogEvent::Recovered { .. } => match &mut self.log {
@@ -252,6 +266,7 @@ impl Driver {
     /// Nothing leads back from here: what waits is refused, and the log is let go.
     pub(super) fn end(&mut self, now: MonoMillis, event: effect::Event, disposal: Disposal) {
         self.turn.is_changed = true;
+        self.damage.is_stale = true;
         self.part = None;
         self.decide(now, event);
         match std::mem::replace(&mut self.log, Log::Gone) {
@@ -263,6 +278,8 @@ impl Driver {
                 self.log = Log::Doomed(disposal);
             }
             Log::Doomed(earlier) => self.log = Log::Doomed(later_of(earlier, disposal)),
+            // An offline log still goes with its topic.
+            Log::Gone if matches!(disposal, Disposal::Delete) => self.dispose(None, disposal),
             Log::Gone => {}
         }
     }
@@ -272,7 +289,8 @@ impl Driver {
             return;
         };
         match (log, disposal) {
-            (_, Disposal::Keep) | (None, Disposal::Close(_)) => {}
+            (None, Disposal::Keep | Disposal::Close(_)) => {}
+            (Some(log), Disposal::Keep) => self.directories.let_go(&replica, log),
             (Some(log), Disposal::Close(closing)) => {
                 self.directories.close(&replica, log, move || drop(closing));
             }

@@ -35,9 +35,14 @@ pub(super) fn expect_more(cx: &Context) {
     cx.connection.learned.cold_fetches.set(EXPECTED_COUNT);
 }
 
-/// Whether the reader is behind, and finding its records seems to have needed the disk.
-pub(super) fn is_cold(reading: &Reading) -> bool {
-    ranges(reading).any(FileRange::has_more) && has_read_from_disk()
+/// Whether finding the records seems to have needed the disk. They are then verified, however lately they were written.
+pub(super) fn distrust_if_from_disk(reading: &Reading) -> bool {
+    let was_looked_up = |range: &FileRange| !range.is_empty() && !range.is_at_tail();
+    let is_from_disk = reading.ranges().any(was_looked_up) && has_read_from_disk();
+    if is_from_disk {
+        reading.ranges().for_each(FileRange::distrust);
+    }
+    is_from_disk
 }
 
 /// Whether this thread has caused disk reads since it last asked; never, on a kernel that does not count them.
@@ -57,7 +62,7 @@ fn has_read_from_disk() -> bool {
     bytes.is_some_and(|bytes| SEEN.replace(bytes) < bytes)
 }
 
-/// Brings what the fetch would get now into the page cache, if a thread is to be had.
+/// Brings what the fetch would get now into the page cache and verifies it, if a thread is to be had.
 pub(super) async fn load(cx: &Context, admitted: Admitted) {
     let Ok(permit) = LOADERS.try_acquire() else {
         return;
@@ -67,11 +72,17 @@ pub(super) async fn load(cx: &Context, admitted: Admitted) {
     let _ = std::thread::Builder::new()
         .name("cold-read".to_owned())
         .spawn(move || {
+            let reading = read::locate(&admitted);
             if let Ok(null) = File::options().write(true).open("/dev/null") {
-                ranges(&read::read(&admitted)).for_each(|range| read_through(range, &null));
+                reading
+                    .ranges()
+                    .for_each(|range| read_through(range, &null));
             }
+            let is_from_disk = distrust_if_from_disk(&reading);
+            // The log remembers what was verified, so the core does not have to read it.
+            drop(read::read(&admitted));
             drop(permit);
-            let _ = done.send(has_read_from_disk());
+            let _ = done.send(is_from_disk);
         });
     if tokio::time::timeout(PATIENCE, loaded).await == Ok(Ok(true)) {
         expect_more(cx);
@@ -91,11 +102,4 @@ fn read_through(range: &FileRange, null: &File) {
             return;
         }
     }
-}
-
-fn ranges(reading: &Reading) -> impl Iterator<Item = &FileRange> {
-    reading
-        .partitions
-        .iter()
-        .filter_map(|read| read.range.as_ref())
 }

@@ -4,7 +4,7 @@ use ottla_metadata::{BrokerId, ImageVersion};
 use ottla_replica::request::FollowerFetch;
 use ottla_replica::view::{Followed, Led, View};
 use ottla_storage::index::AbortedTransaction;
-use ottla_storage::{FileRange, LeaderEpoch, LogView, Offset, ReadLimits};
+use ottla_storage::{FileRange, LeaderEpoch, LogView, Offset, ReadError, ReadLimits};
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::fetch::EpochEndOffset;
@@ -89,6 +89,17 @@ pub(super) struct Reading {
 }
 
 impl Reading {
+    pub(super) fn ranges(&self) -> impl Iterator<Item = &FileRange> {
+        self.partitions
+            .iter()
+            .filter_map(|read| read.range.as_ref())
+    }
+
+    /// Whether all records may go to the reader as they are.
+    pub(super) fn is_checked(&self) -> bool {
+        self.ranges().all(FileRange::is_checked)
+    }
+
     /// Whether this is what the client wants to hear now.
     pub(super) fn is_due(&self, fetch: &Fetch) -> bool {
         let is_enough = self.bytes >= fetch.min_bytes || fetch.max_wait.is_zero();
@@ -147,8 +158,20 @@ impl PartitionRead {
     }
 }
 
+/// How far a look at a log goes: [`LogView::read`] or [`LogView::locate`].
+type Look = fn(&LogView, Offset, ReadLimits) -> Result<FileRange, ReadError>;
+
 /// Reads every partition as it is now, within the request's bytes.
 pub(super) fn read(admitted: &Admitted) -> Reading {
+    look_at(admitted, LogView::read)
+}
+
+/// Like [`read`], but verifies no records. The result may be sent only if [`Reading::is_checked`] says so.
+pub(super) fn locate(admitted: &Admitted) -> Reading {
+    look_at(admitted, LogView::locate)
+}
+
+fn look_at(admitted: &Admitted, look: Look) -> Reading {
     let mut reading = Reading {
         partitions: Vec::with_capacity(admitted.targets.len()),
         bytes: 0,
@@ -157,7 +180,7 @@ pub(super) fn read(admitted: &Admitted) -> Reading {
         is_opening: false,
     };
     for target in &admitted.targets {
-        let found = read_target(target, &admitted.fetch, &mut reading);
+        let found = read_target(target, &admitted.fetch, &mut reading, look);
         if !target.is_unknown {
             reading.awaited_count += 1;
             reading.bytes += found.range.as_ref().map_or(0, FileRange::len);
@@ -179,7 +202,7 @@ fn is_opening(read: &PartitionRead) -> bool {
     read.error_code == OPENING
 }
 
-fn read_target(target: &Target, fetch: &Fetch, reading: &mut Reading) -> PartitionRead {
+fn read_target(target: &Target, fetch: &Fetch, reading: &mut Reading, look: Look) -> PartitionRead {
     let replica = match &target.replica {
         Ok(replica) => replica,
         Err(code) => return PartitionRead::error(*code),
@@ -193,7 +216,8 @@ fn read_target(target: &Target, fetch: &Fetch, reading: &mut Reading) -> Partiti
     };
     match &**replica.view() {
         View::Led(led) => {
-            let mut read = read_led(led, &target.ask, reader).unwrap_or_else(PartitionRead::error);
+            let mut read = read_moment(&led.into(), &target.ask, reader, look)
+                .unwrap_or_else(PartitionRead::error);
             // Whoever is in sync has all that is committed, but for what it has deleted before others did.
             let start = led.state.common_start.get();
             let is_there = (start..=read.high_watermark).contains(&target.ask.fetch_offset);
@@ -211,7 +235,8 @@ fn read_target(target: &Target, fetch: &Fetch, reading: &mut Reading) -> Partiti
         }
         View::Refused(refusal) => PartitionRead::error(refusal.code()),
         View::Followed(followed) if target.is_followed => {
-            read_moment(&followed.into(), &target.ask, reader).unwrap_or_else(PartitionRead::error)
+            read_moment(&followed.into(), &target.ask, reader, look)
+                .unwrap_or_else(PartitionRead::error)
         }
         View::Followed(_) => PartitionRead::error(ErrorCode::NotLeaderOrFollower),
         View::Closed => {
@@ -228,13 +253,14 @@ fn read_target(target: &Target, fetch: &Fetch, reading: &mut Reading) -> Partiti
 /// # Errors
 /// The code that the fetch of the partition is answered with.
 pub fn read_led(led: &Led, ask: &PartitionAsk, reader: Reader) -> Result<PartitionRead, ErrorCode> {
-    read_moment(&led.into(), ask, reader)
+    read_moment(&led.into(), ask, reader, LogView::read)
 }
 
 fn read_moment(
     moment: &Moment<'_>,
     ask: &PartitionAsk,
     reader: Reader,
+    look: Look,
 ) -> Result<PartitionRead, ErrorCode> {
     check_epoch(moment.leader_epoch, ask.current_leader_epoch)?;
     let mut read = PartitionRead::of(moment);
@@ -263,15 +289,22 @@ fn read_moment(
         },
         is_one_batch_due: reader.is_one_batch_due,
     };
-    let found = log.read(offset, limits).and_then(|range| {
+    let found = look(log, offset, limits).and_then(|range| {
         if reader.is_read_committed && !reader.is_follower {
             read.aborted = log.aborted_in(offset, &range)?;
         }
         Ok(range)
     });
+    // A follower waits at the leader's hole. The answer tells it that its log agrees so far, so it may lend what it has.
+    if reader.is_follower && matches!(found, Err(ReadError::Lost { .. })) {
+        return Ok(read);
+    }
     let range = found.map_err(|error| {
         let code = error.code();
-        if code != ErrorCode::OffsetOutOfRange {
+        // Damage is logged once, by the log that finds it.
+        if !matches!(error, ReadError::OutOfRange { .. } | ReadError::Lost { .. })
+            && !log.is_suspect()
+        {
             let error = &error as &dyn std::error::Error;
             tracing::error!(offset = offset.get(), error, "could not read a log");
         }

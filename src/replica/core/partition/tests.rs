@@ -243,6 +243,9 @@ impl World {
             leader: BrokerId::from_wire(2),
             leader_epoch: epoch(leader_epoch),
             partition_epoch: PartitionEpoch::from_wire(i32::from(leader_epoch)).unwrap(),
+            unclean_epoch: None,
+            is_recovering: false,
+            is_replaced: false,
         };
         self.handle(Event::Follow {
             following,

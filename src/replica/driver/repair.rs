@@ -1,0 +1,258 @@
+//! The driver's side of damage: it has suspect segments salvaged, has holes filled, and publishes what is left.
+//!
+//! During a repair the log is closed, as it is during a move between directories: readers see it as it was, and writes wait.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use ottla_metadata::ids::DIRECTORY_DAMAGED;
+use ottla_storage::Offset;
+use ottla_storage::log_dir::Repair;
+use ottla_storage::time::MonoMillis;
+use tokio::sync::oneshot;
+
+use super::super::core::effect::{Cut, Effect};
+use super::super::core::partition::Standing;
+use super::super::repair::{Lent, Need, Trouble, merged};
+use super::{Driver, Log};
+
+/// How long a leader waits for the controller to replace it before it closes its log for a salvage.
+const HANDOVER_PATIENCE: Duration = Duration::from_secs(2);
+/// The pause after a salvage that could not be done, for example on a full disk.
+const SALVAGE_PAUSE: Duration = Duration::from_secs(10);
+
+/// A repair that somebody waits for.
+#[derive(Debug)]
+pub(crate) enum Order {
+    Patch {
+        need: Need,
+        lent: Lent,
+        done: oneshot::Sender<bool>,
+    },
+    Skip {
+        holes: Vec<Range<Offset>>,
+        done: oneshot::Sender<Vec<Range<Offset>>>,
+    },
+}
+
+/// What the driver knows of its log's damage.
+#[derive(Debug, Default)]
+pub(super) struct Damage {
+    pub(super) trouble: Trouble,
+    /// Whether `trouble` or the log may have changed since `trouble` was published.
+    pub(super) is_stale: bool,
+    suspect_since: Option<MonoMillis>,
+    no_salvage_before: MonoMillis,
+    running: Option<Order>,
+}
+
+impl Driver {
+    /// Does what the damage calls for, at the end of a turn. An intact replica pays one comparison.
+    pub(super) fn tend(&mut self, now: MonoMillis) {
+        if !self.damage.is_stale && !self.damage.trouble.is_damage() {
+            return;
+        }
+        self.look_at_log();
+        if self.damage.trouble.is_suspect {
+            self.salvage_if_due(now);
+        } else if let Some(start) = self.hole_at_end()
+            && self
+                .core
+                .follower()
+                .is_some_and(|follower| follower.following().is_replaced)
+        {
+            // Replication brings these records back, with its throttles and without rewriting any file.
+            self.damage.trouble.former_end = self
+                .damage
+                .trouble
+                .holes
+                .last()
+                .map_or(start, |hole| hole.end);
+            self.truncate(now, start, Cut::Lost);
+            self.look_at_log();
+        }
+        self.publish_trouble();
+    }
+
+    fn look_at_log(&mut self) {
+        let trouble = &mut self.damage.trouble;
+        match &self.log {
+            Log::Open(log) => {
+                let view = log.view();
+                let holes: Vec<_> = view.holes().collect();
+                let is_known = |hole: &Range<Offset>| {
+                    trouble
+                        .holes
+                        .iter()
+                        .any(|old| old.start <= hole.start && hole.end <= old.end)
+                };
+                let new = merged(
+                    holes
+                        .iter()
+                        .filter(|hole| !is_known(hole))
+                        .cloned()
+                        .collect(),
+                );
+                self.counters.repairs.damaged_ranges.add(new.len() as u64);
+                (trouble.is_known, trouble.is_suspect, trouble.holes) =
+                    (true, view.is_suspect(), holes);
+            }
+            Log::Unwritten(_) | Log::Making => trouble.is_known = true,
+            Log::Doomed(_) | Log::Gone => *trouble = Trouble::default(),
+            _ => {}
+        }
+        if self.core.follower().is_none() {
+            trouble.conflict = None;
+        }
+    }
+
+    fn publish_trouble(&mut self) {
+        self.damage.is_stale = false;
+        let Some(replica) = self.replica.upgrade() else {
+            return;
+        };
+        let trouble = &self.damage.trouble;
+        let old = std::mem::replace(&mut *replica.trouble(), trouble.clone());
+        if old != *trouble && (old.is_damage() || trouble.is_damage()) {
+            self.directories
+                .damaged
+                .set(replica.key(), trouble.is_damage());
+        }
+        let is_news = (old.is_known, old.is_damage()) != (trouble.is_known, trouble.is_damage());
+        if is_news
+            && (old.is_damage()
+                || trouble.is_damage()
+                || replica.assigned_directory() == DIRECTORY_DAMAGED)
+        {
+            self.directories.doubt(replica.key());
+        }
+    }
+
+    /// Where the holes begin that reach the log's end.
+    pub(super) fn hole_at_end(&self) -> Option<Offset> {
+        let Log::Open(log) = &self.log else {
+            return None;
+        };
+        let holes = &self.damage.trouble.holes;
+        holes.last().filter(|hole| hole.end == log.log_end())?;
+        merged(holes.clone()).pop().map(|hole| hole.start)
+    }
+
+    fn salvage_if_due(&mut self, now: MonoMillis) {
+        let since = *self.damage.suspect_since.get_or_insert(now);
+        // The controller replaces a damaged leader, if it can, in the same change in which it notes the damage.
+        let is_noted = self
+            .replica
+            .upgrade()
+            .is_some_and(|replica| replica.assigned_directory() == DIRECTORY_DAMAGED);
+        let may_close = !self.leads()
+            || (is_noted && self.damage.is_stale)
+            || now.since(since) >= HANDOVER_PATIENCE;
+        if may_close && now >= self.damage.no_salvage_before {
+            self.begin_repair(Repair::Salvage);
+        }
+    }
+
+    pub(super) fn order_repair(&mut self, now: MonoMillis, order: Order) {
+        let trouble = &self.damage.trouble;
+        let aligned = match self.core.standing() {
+            Standing::Leads(state) => Some(state.leader_epoch),
+            Standing::Follows { following, .. } => trouble
+                .aligned
+                .filter(|epoch| *epoch == following.leader_epoch),
+            Standing::Refuses(_) => None,
+        };
+        let repair = match &order {
+            Order::Patch { need, .. } if Some(need.leader_epoch) != aligned => None,
+            Order::Patch {
+                need,
+                lent: Lent::Records { records, end },
+                ..
+            } => (*end <= need.offsets.end).then(|| Repair::Patch {
+                offsets: need.offsets.start..*end,
+                records: records.clone(),
+            }),
+            Order::Patch {
+                need,
+                lent: Lent::Deleted { log_start },
+                ..
+            } => {
+                let to = need
+                    .offsets
+                    .end
+                    .min(*log_start)
+                    .min(self.core.high_watermark().unwrap_or_default());
+                let is_done = to > need.offsets.start && matches!(self.log, Log::Open(_));
+                if is_done {
+                    self.execute(now, Effect::AdvanceLogStart { to });
+                }
+                return self.finish(order, is_done);
+            }
+            Order::Patch { .. } => None,
+            Order::Skip { holes, .. } => {
+                let is_as_shown = !holes.is_empty()
+                    && !trouble.is_suspect
+                    && merged(trouble.holes.clone()) == *holes;
+                (self.leads() && is_as_shown).then_some(Repair::Skip)
+            }
+        };
+        if repair.is_some_and(|repair| self.begin_repair(repair)) {
+            self.damage.running = Some(order);
+        } else {
+            self.finish(order, false);
+        }
+    }
+
+    /// Hands the log to its directory. Returns false if it is not open.
+    fn begin_repair(&mut self, repair: Repair) -> bool {
+        let (Log::Open(log), Some(replica)) = (&self.log, self.replica.upgrade()) else {
+            return false;
+        };
+        let moving = Log::Moving(log.view());
+        if let Log::Open(log) = std::mem::replace(&mut self.log, moving) {
+            self.directories.repair(replica, *log, repair);
+        }
+        self.turn.is_changed = true;
+        true
+    }
+
+    /// The log has just been opened again after a repair.
+    pub(super) fn repaired(&mut self, now: MonoMillis, is_done: bool) {
+        self.damage.suspect_since = None;
+        self.look_at_log();
+        self.publish_trouble();
+        match self.damage.running.take() {
+            Some(order) => self.finish(order, is_done),
+            None if !is_done => {
+                self.damage.no_salvage_before = now.saturating_add(SALVAGE_PAUSE);
+                if let Some(replica) = self.replica.upgrade() {
+                    tracing::warn!(topic = %replica.topic(), partition = %replica.key().partition, "a damaged segment cannot be salvaged now; the disk needs room for a copy of it");
+                }
+            }
+            None => {}
+        }
+    }
+
+    /// Counts a repair and answers whoever still waits for it.
+    fn finish(&self, order: Order, is_done: bool) {
+        let counters = &self.counters.repairs;
+        match order {
+            Order::Patch { lent, done, .. } => {
+                if let (true, Lent::Records { records, .. }) = (is_done, lent) {
+                    counters.repaired_bytes.add(records.len() as u64);
+                }
+                let _ = done.send(is_done);
+            }
+            Order::Skip { holes, done } => {
+                let skipped = if is_done { holes } else { Vec::new() };
+                counters.skipped_offsets.add(
+                    skipped
+                        .iter()
+                        .filter_map(|hole| hole.end.since(hole.start))
+                        .sum(),
+                );
+                let _ = done.send(skipped);
+            }
+        }
+    }
+}
