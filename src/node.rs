@@ -48,6 +48,7 @@ mod names;
 mod probe;
 mod quorum;
 mod systemd;
+mod upkeep;
 
 use data_plane::DataPlane;
 use desk::Desk;
@@ -354,7 +355,7 @@ impl Node {
             )
             .map_err(StartError::Thread)?
         };
-        let data_plane = DataPlane::start(&broker, &counters.cleaner)?;
+        let data_plane = DataPlane::start(&broker, &counters.cleaner, &disks.storage)?;
         lifecycle.ready();
         let live = live(broker.clone(), lifecycle.state());
         let mut node = Self {

@@ -53,6 +53,7 @@ pub(crate) mod list_partition_reassignments;
 pub(crate) mod list_transactions;
 mod loggers;
 pub(crate) mod metadata;
+pub(super) mod named_logs;
 pub(crate) mod offset_commit;
 pub(crate) mod offset_delete;
 pub(crate) mod offset_fetch;

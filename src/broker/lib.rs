@@ -35,6 +35,8 @@ pub mod purgatory;
 pub mod quota;
 mod recently_live;
 pub mod relay;
+pub mod repair;
+pub mod scrub;
 mod timer;
 pub mod transactions;
 pub mod unclean_recovery;
@@ -129,6 +131,8 @@ pub struct Broker {
     backlog_lookups: Arc<Semaphore>,
     recently_live: RecentlyLive,
     all_topics: handler::metadata::AllTopics,
+    losses: repair::Losses,
+    scrubber: scrub::Scrubber,
 }
 
 impl Broker {
@@ -187,6 +191,8 @@ impl Broker {
             backlog_lookups: Arc::new(Semaphore::new(backlog::LOOKUPS_MAX)),
             recently_live: RecentlyLive::default(),
             all_topics: handler::metadata::AllTopics::default(),
+            losses: repair::Losses::default(),
+            scrubber: scrub::Scrubber::default(),
         }
     }
 

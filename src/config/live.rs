@@ -43,6 +43,10 @@ pub struct LiveConfig {
     pub assignment_interval: Duration,
     /// Requests that take this long are logged.
     pub slow_request_ms: u64,
+    /// The time between the starts of two scheduled passes of the scrubber; `None` if they are turned off.
+    pub scrub_interval: Option<Duration>,
+    /// The bytes per second that the scrubber reads.
+    pub scrub_rate: u64,
 }
 
 impl LiveConfig {
@@ -68,6 +72,10 @@ impl LiveConfig {
             directory_rate: rate(&typed, "replica.alter.log.dirs.io.max.bytes.per.second"),
             is_balanced: typed.flag("balance.enable"),
             slow_request_ms: typed.number("request.slow.ms").unwrap_or(u64::MAX),
+            scrub_interval: Some(typed.millis("log.scrub.interval.ms")).filter(|it| !it.is_zero()),
+            scrub_rate: typed
+                .number("log.scrub.bytes.per.second")
+                .unwrap_or(u64::MAX),
             assignment_interval: typed.millis("group.consumer.assignment.interval.ms"),
         }
     }
@@ -161,6 +169,8 @@ mod tests {
         "log.cleaner.io.buffer.size",
         "log.cleaner.io.max.bytes.per.second",
         "log.cleaner.threads",
+        "log.scrub.bytes.per.second",
+        "log.scrub.interval.ms",
         "max.connections",
         "max.connections.per.ip",
         "replica.alter.log.dirs.io.max.bytes.per.second",

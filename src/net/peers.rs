@@ -63,7 +63,9 @@ impl Peers for PeerPool {
         let slot = slots.entry((address.clone(), api)).or_default().clone();
         let security = self.security.clone();
         // A task of its own: a caller that gives up must not leave half a frame on a connection that others share.
-        let task = self.runtime.spawn(call(slot, address, security, encode));
+        let task = self
+            .runtime
+            .spawn(call(slot, address, limits(api), security, encode));
         Box::pin(async {
             let answer = task.await.map_err(|_| "this node stops".to_owned())?;
             answer.map_err(|error| error.to_string())
@@ -71,19 +73,31 @@ impl Peers for PeerPool {
     }
 }
 
+fn limits(api: ApiKey) -> PeerLimits {
+    match api {
+        // The response holds at least one batch, whatever size the topic allows.
+        ApiKey::ReadLogRange => PeerLimits {
+            response_bytes: i32::MAX as usize,
+            ..LIMITS
+        },
+        _ => LIMITS,
+    }
+}
+
 async fn call(
     slot: Arc<Slot>,
     (host, port): Address,
+    limits: PeerLimits,
     security: Arc<ClientSecurity>,
     encode: Encode,
 ) -> Result<Bytes, PeerError> {
     // Those behind an attempt that takes long give up with it, and do not each make one of their own.
-    let after = LIMITS.connect;
+    let after = limits.connect;
     let locked = tokio::time::timeout(after, slot.lock()).await;
     let mut slot = locked.map_err(|_| PeerError::Timeout { after })?;
     let connection = match slot.take().filter(|it| !it.is_broken()) {
         Some(connection) => connection,
-        None => Arc::new(PeerConnection::open((&host, port), LIMITS, &security).await?),
+        None => Arc::new(PeerConnection::open((&host, port), limits, &security).await?),
     };
     *slot = Some(connection.clone());
     drop(slot);

@@ -12,6 +12,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ottla_storage::compact::CleanerCounters;
+use ottla_storage::fs::Fs;
 use tokio::sync::{oneshot, watch};
 
 use super::StartError;
@@ -19,6 +20,7 @@ use super::cleaner::Cleaner;
 use super::connection_rules;
 use super::marker_sender::MarkerSender;
 use super::memory::usable_bytes;
+use super::upkeep::Upkeep;
 use crate::broker::context::ConnectionContext;
 use crate::broker::core::Core;
 use crate::broker::dispatch::Dispatcher;
@@ -43,6 +45,7 @@ pub(super) struct DataPlane {
     broker: Arc<Broker>,
     cleaner: Arc<Cleaner>,
     markers: MarkerSender,
+    upkeep: Upkeep,
     quota: Arc<ConnectionQuota>,
     servers: Vec<Server>,
     stop_applying: oneshot::Sender<()>,
@@ -55,12 +58,14 @@ impl DataPlane {
     pub(super) fn start(
         broker: &Arc<Broker>,
         cleaned: &Arc<CleanerCounters>,
+        fs: &Arc<dyn Fs>,
     ) -> Result<Self, StartError> {
         apply::set_strays_aside(broker.here(), &broker.metadata.image());
         broker.replicas.recover().map_err(StartError::Thread)?;
         broker.coordinators.start().map_err(StartError::Thread)?;
         broker.transactions.start().map_err(StartError::Thread)?;
         let markers = MarkerSender::start(broker).map_err(StartError::Thread)?;
+        let upkeep = Upkeep::start(broker, fs).map_err(StartError::Thread)?;
         let mut settings = broker.live.subscribe();
         let now = settings.borrow_and_update().clone();
         let cleaner = Cleaner::start(broker, &now, cleaned).map_err(StartError::Thread)?;
@@ -84,6 +89,7 @@ impl DataPlane {
             broker: broker.clone(),
             cleaner,
             markers,
+            upkeep,
             quota,
             servers: Vec::new(),
             stop_applying,
@@ -123,6 +129,7 @@ impl DataPlane {
         // Members may wait for minutes; they find the next coordinator.
         self.broker.coordinators.stop();
         self.broker.transactions.stop();
+        self.upkeep.stop();
         self.markers.stop();
         Server::stop_all(self.servers);
         // Logs are closed next: a round under way would only be in the way.

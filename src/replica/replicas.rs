@@ -149,6 +149,11 @@ impl Replicas {
         self.map.all.load().values().cloned().collect()
     }
 
+    /// The counters in which the replicas count their repairs, among other things.
+    pub fn counters(&self) -> &Counters {
+        &self.outbound.counters
+    }
+
     /// The log directories.
     pub fn directories(&self) -> &[Arc<LogDir>] {
         self.directories.all()

@@ -338,6 +338,11 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                 }
             )
         }
+        ApiKey::RepairLogs => read!(
+            repair_logs::RepairLogsRequest,
+            RepairLogsResponse,
+            |asked, told| log_repairs(&asked, &told)
+        ),
         _ => return None,
     })
 }
@@ -369,6 +374,35 @@ fn or_whole(parts: Vec<Target>, whole: String, error: ErrorCode) -> Vec<Target> 
     } else {
         parts
     }
+}
+
+fn log_repairs(
+    asked: &m::repair_logs::RepairLogsRequest,
+    told: &m::repair_logs::RepairLogsResponse<'_>,
+) -> Vec<Target> {
+    let action = match (asked.skip_lost, asked.force) {
+        (false, _) => "scrub",
+        (true, false) => "skip lost offsets",
+        (true, true) => "force skip lost offsets",
+    };
+    let mut targets = Vec::new();
+    for one in &told.topics {
+        for log in &one.partitions {
+            let skipped = log.skipped.iter();
+            let skipped =
+                joined(skipped.map(|it| format!("{}-{}", it.start_offset, it.end_offset - 1)));
+            let detail = format!("partition {} {action} {skipped}", log.partition_index);
+            targets.push(target(
+                topic(&one.name),
+                detail.trim_end().to_owned(),
+                log.error_code,
+            ));
+        }
+    }
+    if targets.is_empty() {
+        targets.push(target(cluster(), action.to_owned(), told.error_code));
+    }
+    targets
 }
 
 fn joined(parts: impl Iterator<Item = String>) -> String {

@@ -1,50 +1,65 @@
-//! `DescribeLogs`: what this broker's replicas hold.
+//! `DescribeLogs`: what this broker's replicas hold, where they are damaged, and how far the scrubber is.
+//!
+//! The handler reads no log and never waits. If a log has to be opened first, the client asks again.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use ottla_metadata::MetadataImage;
-use ottla_replica::Replicas;
-use ottla_replica::view::View;
-use ottla_storage::LeaderEpoch;
+use ottla_metadata::{BrokerEpoch, MetadataImage};
+use ottla_replica::repair::Condition;
+use ottla_replica::{Replica, Replicas};
+use ottla_storage::log_dir::LogStatus;
+use ottla_storage::time::WallMillis;
+use ottla_storage::{LeaderEpoch, Offset};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_logs::{
-    DescribeLogsRequest, DescribeLogsResponse, DescribedLog, DescribedLogTopic,
+    DescribeLogsRequest, DescribeLogsResponse, DescribedLog, DescribedLogTopic, LogHole, ScrubPass,
 };
-use uuid::Uuid;
 
+use super::named_logs::{PARTITIONS_MAX, by_topic, find_replica, topic_name, unavailable};
 use crate::Broker;
 use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
-use crate::partitions::{Named, find_partition, find_topic};
+use crate::scrub::Pass;
+
+/// The most replicas in the response to a request that names none.
+const TROUBLED_MAX: usize = 10_000;
+/// The most holes that are listed for one replica.
+const HOLES_MAX: usize = 100;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle(
     cx: &Context,
     request: DescribeLogsRequest,
 ) -> DescribeLogsResponse<'static> {
-    let mut response = DescribeLogsResponse::default();
     if !permits(cx, Operation::ClusterAction, Resource::Cluster)
         && !authorize(cx, Operation::Describe, Resource::Cluster)
     {
-        response.error_code = ErrorCode::ClusterAuthorizationFailed;
-        return response;
+        return DescribeLogsResponse {
+            error_code: ErrorCode::ClusterAuthorizationFailed,
+            ..DescribeLogsResponse::default()
+        };
     }
-    response.broker_epoch = cx
-        .broker
-        .epoch()
-        .map_or(-1, ottla_metadata::BrokerEpoch::get);
-    let image = cx.broker.metadata.image();
-    let mut wanted: BTreeMap<Uuid, BTreeSet<i32>> = BTreeMap::new();
-    for topic in request.topics.unwrap_or_default() {
-        wanted
-            .entry(topic.topic_id)
-            .or_default()
-            .extend(topic.partitions);
-    }
-    for (topic_id, partitions) in wanted {
-        let name = find_topic(&image, Named::Id(topic_id)).map(|topic| topic.name().to_string());
+    let broker = &*cx.broker;
+    // Read first: if it shows a finished pass, then the replicas below show everything that the pass found.
+    let scrub = broker.scrub_status();
+    let (wanted, is_truncated) = if let Some(topics) = &request.topics {
+        let named = topics.iter().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|index| (topic.topic_id, *index))
+        });
+        by_topic(named, PARTITIONS_MAX)
+    } else {
+        let keys = broker.replicas.damaged().into_iter().map(|it| it.key());
+        by_topic(
+            keys.map(|key| (key.topic.uuid(), key.partition.get())),
+            TROUBLED_MAX,
+        )
+    };
+    let image = broker.metadata.image();
+    let topics = wanted.into_iter().map(|(topic_id, partitions)| {
         let partitions = partitions.into_iter().map(|partition_index| {
-            let described = describe(&cx.broker, &image, topic_id, partition_index, request.open);
+            let described = find_replica(broker, &image, topic_id, partition_index)
+                .and_then(|replica| describe(broker, &image, &replica, request.open));
             DescribedLog {
                 partition_index,
                 ..described.unwrap_or_else(|error_code| DescribedLog {
@@ -53,60 +68,117 @@ pub(crate) async fn handle(
                 })
             }
         });
-        response.topics.push(DescribedLogTopic {
+        DescribedLogTopic {
             topic_id,
-            name: name.unwrap_or_default().into(),
+            name: topic_name(&image, topic_id).into(),
             partitions: partitions.collect(),
-        });
+        }
+    });
+    let repairs = &broker.replicas.counters().repairs;
+    DescribeLogsResponse {
+        broker_epoch: BrokerEpoch::to_wire(broker.epoch()),
+        repaired_bytes: wide(repairs.repaired_bytes.get()),
+        skipped_offsets: wide(repairs.skipped_offsets.get()),
+        scheduled_scrub: scrub_pass(&scrub.scheduled),
+        requested_scrub: scrub_pass(&scrub.requested),
+        is_truncated,
+        topics: topics.collect(),
+        ..DescribeLogsResponse::default()
     }
-    response
 }
 
 fn describe(
     broker: &Broker,
     image: &MetadataImage,
-    topic_id: Uuid,
-    partition: i32,
+    replica: &Replica,
     open: bool,
 ) -> Result<DescribedLog, ErrorCode> {
-    let topic = find_topic(image, Named::Id(topic_id)).map_err(|missing| missing.error_code())?;
-    let (index, known) =
-        find_partition(topic, partition).map_err(|missing| missing.error_code())?;
-    let replica = broker.replicas.find(topic.id(), index);
-    let replica = replica.ok_or(ErrorCode::NotLeaderOrFollower)?;
-    let view = replica.view_owned();
-    let (leader_epoch, high_watermark, log) = match &*view {
-        View::Led(led) => (led.state.leader_epoch, led.high_watermark(), &led.log),
-        View::Followed(it) => (it.leader_epoch, it.high_watermark, &it.log),
-        View::Refused(ottla_replica::request::Refusal::Offline) => {
-            return Err(ErrorCode::KafkaStorageError);
+    if open {
+        replica.ask_open();
+    }
+    let condition = match (replica.condition(), unavailable(replica)) {
+        (Some(condition), _) => condition,
+        (None, code @ ErrorCode::ReplicaNotAvailable) if !open => {
+            closed(broker, image, replica).ok_or(code)?
         }
-        View::Closed | View::Refused(_) if open => {
-            replica.ask_open();
-            return Err(ErrorCode::ReplicaNotAvailable);
-        }
-        View::Closed | View::Refused(_) => {
-            let dir = broker.replicas.home_of(&replica);
-            let dir = dir.filter(|dir| broker.replicas.answers(dir));
-            let state = dir.and_then(|dir| dir.log(Replicas::log_key(replica.key())));
-            let state = state.filter(|state| !state.is_dirty);
-            let state = state.ok_or(ErrorCode::ReplicaNotAvailable)?;
-            return Ok(DescribedLog {
-                leader_epoch: known.leader_epoch.get(),
-                last_epoch: LeaderEpoch::to_wire(state.last_epoch),
-                log_start_offset: state.log_start.get(),
-                high_watermark: state.high_watermark.get(),
-                log_end_offset: state.log_end.get(),
-                ..DescribedLog::default()
-            });
-        }
+        (None, code) => return Err(code),
     };
+    let holes = broker.judged_holes(replica.key(), &condition.holes);
+    let listed = holes
+        .iter()
+        .take(HOLES_MAX)
+        .map(|(offsets, is_lost)| LogHole {
+            start_offset: offsets.start.get(),
+            end_offset: offsets.end.get(),
+            is_lost: *is_lost,
+        });
     Ok(DescribedLog {
-        leader_epoch: leader_epoch.get(),
-        last_epoch: LeaderEpoch::to_wire(log.last_epoch()),
-        log_start_offset: log.log_start().get(),
-        high_watermark: high_watermark.get(),
-        log_end_offset: log.log_end().get(),
+        leader_epoch: condition.leader_epoch.get(),
+        last_epoch: LeaderEpoch::to_wire(condition.last_epoch),
+        log_start_offset: condition.log_start.get(),
+        high_watermark: condition.high_watermark.get(),
+        log_end_offset: condition.log_end.get(),
+        cleaned_to: broker.replicas.cleaned_to(replica).get(),
+        is_suspect: condition.is_suspect,
+        is_in_doubt: condition.is_in_doubt,
+        conflict_offset: Offset::to_wire(condition.conflict),
+        hole_count: narrow(holes.len()),
+        holes: listed.collect(),
         ..DescribedLog::default()
     })
+}
+
+/// What the journal says about a log that was closed in order. `None` if only the open log can tell.
+fn closed(broker: &Broker, image: &MetadataImage, replica: &Replica) -> Option<Condition> {
+    let (key, replicas) = (replica.key(), &broker.replicas);
+    let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
+    let dir = replicas
+        .home_of(replica)
+        .filter(|dir| replicas.answers(dir))?;
+    let log = Replicas::log_key(key);
+    let is_whole = replicas.lies_in(key) == Some(dir.id());
+    if !is_whole || !matches!(dir.status(log), LogStatus::Closed) {
+        return None;
+    }
+    let unwritten = Condition {
+        leader_epoch: partition.leader_epoch,
+        last_epoch: None,
+        log_start: Offset::ZERO,
+        high_watermark: Offset::ZERO,
+        log_end: Offset::ZERO,
+        holes: Vec::new(),
+        is_suspect: false,
+        is_in_doubt: false,
+        conflict: None,
+    };
+    let Some(state) = dir.log(log) else {
+        return Some(unwritten);
+    };
+    (!state.is_dirty).then_some(Condition {
+        last_epoch: state.last_epoch,
+        log_start: state.log_start,
+        high_watermark: state.high_watermark,
+        log_end: state.log_end,
+        ..unwritten
+    })
+}
+
+fn scrub_pass(pass: &Pass) -> ScrubPass {
+    ScrubPass {
+        is_running: pass.is_running,
+        logs_total: narrow(pass.logs_total),
+        logs_done: narrow(pass.logs_done),
+        logs_damaged: narrow(pass.logs_damaged),
+        logs_unread: narrow(pass.logs_unread),
+        bytes_done: wide(pass.bytes_done),
+        finished_ms: pass.finished.map_or(-1, WallMillis::as_millis),
+    }
+}
+
+fn narrow(count: impl TryInto<i32>) -> i32 {
+    count.try_into().unwrap_or(i32::MAX)
+}
+
+fn wide(count: u64) -> i64 {
+    i64::try_from(count).unwrap_or(i64::MAX)
 }

@@ -1,14 +1,58 @@
-//! `ReadLogRange`: the batches that another replica needs to fill a hole in its log.
+//! `ReadLogRange`: the batches that another replica needs to fill a hole in its log. A worker thread reads them.
 
+use ottla_replica::repair::Need;
+use ottla_storage::{LeaderEpoch, Offset};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::read_log_range::{ReadLogRangeRequest, ReadLogRangeResponse};
 
+use super::named_logs::{find_replica, unavailable};
+use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
+use crate::repair::lending::{self, PIECE_BYTES_MAX};
 
-#[allow(clippy::unused_async, reason = "every handler is called the same way")]
-pub(crate) async fn handle(_: &Context, _: ReadLogRangeRequest) -> ReadLogRangeResponse<'static> {
-    ReadLogRangeResponse {
-        error_code: ErrorCode::UnsupportedVersion,
-        ..ReadLogRangeResponse::default()
+pub(crate) async fn handle(
+    cx: &Context,
+    request: ReadLogRangeRequest,
+) -> ReadLogRangeResponse<'static> {
+    read(cx, &request)
+        .await
+        .unwrap_or_else(|error_code| ReadLogRangeResponse {
+            error_code,
+            ..ReadLogRangeResponse::default()
+        })
+}
+
+async fn read(
+    cx: &Context,
+    request: &ReadLogRangeRequest,
+) -> Result<ReadLogRangeResponse<'static>, ErrorCode> {
+    if !authorize(cx, Operation::ClusterAction, Resource::Cluster) {
+        return Err(ErrorCode::ClusterAuthorizationFailed);
     }
+    let need = need(request).ok_or(ErrorCode::InvalidRequest)?;
+    let image = cx.broker.metadata.image();
+    let replica = find_replica(
+        &cx.broker,
+        &image,
+        request.topic_id,
+        request.partition_index,
+    )?;
+    replica.ask_open();
+    let bytes_max = request.max_bytes.clamp(1, PIECE_BYTES_MAX).unsigned_abs();
+    let lender = replica.clone();
+    // Only the threads for long work may wait for the disk.
+    let read =
+        move |work_max| (work_max == usize::MAX).then(|| lender.lend(&need, bytes_max.into()));
+    let lent = cx.broker.workers.finish(read).await;
+    lent.map(lending::response)
+        .ok_or_else(|| unavailable(&replica))
+}
+
+fn need(request: &ReadLogRangeRequest) -> Option<Need> {
+    let offsets = Offset::from_wire(request.start_offset)?..Offset::from_wire(request.end_offset)?;
+    let leader_epoch = LeaderEpoch::from_wire(request.leader_epoch)?;
+    (!offsets.is_empty()).then_some(Need {
+        leader_epoch,
+        offsets,
+    })
 }

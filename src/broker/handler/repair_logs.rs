@@ -1,14 +1,111 @@
-//! `RepairLogs`: starts a scrub, or skips the offsets that no replica has any more.
+//! `RepairLogs`: starts a scrub on this broker, or skips the lost offsets of partitions that it leads.
 
 use ottla_wire::error_code::ErrorCode;
-use ottla_wire::messages::repair_logs::{RepairLogsRequest, RepairLogsResponse};
+use ottla_wire::messages::repair_logs::{
+    RepairLogsRequest, RepairLogsResponse, RepairedLog, RepairedLogTopic, SkippedOffsets,
+};
+use uuid::Uuid;
 
+use super::named_logs::{PARTITIONS_MAX, by_topic, find_replica, topic_name, unavailable};
+use crate::Broker;
+use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
+use crate::partitions::{Named, find_leader_now};
+use crate::repair::skip;
 
-#[allow(clippy::unused_async, reason = "every handler is called the same way")]
-pub(crate) async fn handle(_: &Context, _: RepairLogsRequest) -> RepairLogsResponse<'static> {
+pub(crate) async fn handle(
+    cx: &Context,
+    request: RepairLogsRequest,
+) -> RepairLogsResponse<'static> {
+    if !authorize(cx, Operation::Alter, Resource::Cluster) {
+        let message = "this request needs the Alter permission on the cluster";
+        return refused(ErrorCode::ClusterAuthorizationFailed, message.to_owned());
+    }
+    let broker = &*cx.broker;
+    let Some(topics) = &request.topics else {
+        if request.skip_lost {
+            let message = "a request to skip lost offsets must name its partitions";
+            return refused(ErrorCode::InvalidRequest, message.to_owned());
+        }
+        broker.scrubber.request_all();
+        return RepairLogsResponse::default();
+    };
+    let named = topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|index| (topic.topic_id, *index))
+    });
+    let (wanted, has_more) = by_topic(named, PARTITIONS_MAX);
+    if has_more {
+        let message = format!("a request may name at most {PARTITIONS_MAX} partitions");
+        return refused(ErrorCode::InvalidRequest, message);
+    }
+    let image = broker.metadata.image();
+    let mut response = RepairLogsResponse::default();
+    let mut to_scrub = Vec::new();
+    for (topic_id, indexes) in wanted {
+        let mut partitions = Vec::new();
+        for partition_index in indexes {
+            let outcome = if request.skip_lost {
+                skip_lost(broker, topic_id, partition_index, request.force).await
+            } else {
+                find_replica(broker, &image, topic_id, partition_index).map(|replica| {
+                    to_scrub.push(replica.key());
+                    RepairedLog::default()
+                })
+            };
+            partitions.push(RepairedLog {
+                partition_index,
+                ..outcome.unwrap_or_else(|error_code| RepairedLog {
+                    error_code,
+                    ..RepairedLog::default()
+                })
+            });
+        }
+        response.topics.push(RepairedLogTopic {
+            topic_id,
+            name: topic_name(&image, topic_id).into(),
+            partitions,
+        });
+    }
+    if !request.skip_lost {
+        broker.scrubber.request(to_scrub);
+    }
+    response
+}
+
+async fn skip_lost(
+    broker: &Broker,
+    topic: Uuid,
+    partition: i32,
+    force: bool,
+) -> Result<RepairedLog<'static>, ErrorCode> {
+    let replica = find_leader_now(broker, Named::Id(topic), partition).await?;
+    if unavailable(&replica) == ErrorCode::KafkaStorageError {
+        return Err(ErrorCode::KafkaStorageError);
+    }
+    let mut log = RepairedLog::default();
+    match skip::lost(broker, &replica, force).await {
+        Ok(skipped) => {
+            log.skipped
+                .extend(skipped.iter().map(|offsets| SkippedOffsets {
+                    start_offset: offsets.start.get(),
+                    end_offset: offsets.end.get(),
+                }));
+        }
+        Err(error) => {
+            log.error_code = error.code();
+            log.error_message = Some(error.to_string().into());
+        }
+    }
+    Ok(log)
+}
+
+fn refused(error_code: ErrorCode, message: String) -> RepairLogsResponse<'static> {
     RepairLogsResponse {
-        error_code: ErrorCode::UnsupportedVersion,
+        error_code,
+        error_message: Some(message.into()),
         ..RepairLogsResponse::default()
     }
 }

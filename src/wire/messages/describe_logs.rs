@@ -67,6 +67,8 @@ pub struct DescribeLogsResponse<'a> {
     pub throttle_time_ms: i32,
     pub error_code: ErrorCode,
     pub broker_epoch: i64,
+    pub repaired_bytes: i64,
+    pub skipped_offsets: i64,
     pub scheduled_scrub: ScrubPass,
     pub requested_scrub: ScrubPass,
     pub is_truncated: bool,
@@ -79,6 +81,8 @@ impl Default for DescribeLogsResponse<'_> {
             throttle_time_ms: 0,
             error_code: ErrorCode::None,
             broker_epoch: -1,
+            repaired_bytes: 0,
+            skipped_offsets: 0,
             scheduled_scrub: ScrubPass::default(),
             requested_scrub: ScrubPass::default(),
             is_truncated: false,
@@ -94,6 +98,8 @@ impl<'a> DescribeLogsResponse<'a> {
         m.throttle_time_ms = r.i32()?;
         m.error_code = r.error_code()?;
         m.broker_epoch = r.i64()?;
+        m.repaired_bytes = r.i64()?;
+        m.skipped_offsets = r.i64()?;
         m.scheduled_scrub = ScrubPass::decode(r, v)?;
         m.requested_scrub = ScrubPass::decode(r, v)?;
         m.is_truncated = r.bool()?;
@@ -107,6 +113,8 @@ impl<'a> DescribeLogsResponse<'a> {
         w.throttle_time(self.throttle_time_ms);
         w.error_code(self.error_code);
         w.i64(self.broker_epoch);
+        w.i64(self.repaired_bytes);
+        w.i64(self.skipped_offsets);
         self.scheduled_scrub.encode(w, v);
         self.requested_scrub.encode(w, v);
         w.bool(self.is_truncated);

@@ -1,0 +1,59 @@
+//! How `DescribeLogs`, `ReadLogRange` and `RepairLogs` find the replicas that a request names.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_metadata::MetadataImage;
+use ottla_replica::Replica;
+use ottla_replica::request::Refusal;
+use ottla_replica::view::View;
+use ottla_wire::error_code::ErrorCode;
+use uuid::Uuid;
+
+use crate::Broker;
+use crate::partitions::{Named, find_partition, find_topic};
+
+/// The most partitions that one request may name.
+pub(crate) const PARTITIONS_MAX: usize = 100_000;
+
+/// Partitions by the id of their topic, each once.
+pub(super) type ByTopic = BTreeMap<Uuid, BTreeSet<i32>>;
+
+/// The first `limit` of `partitions`, and whether there were more.
+pub(super) fn by_topic(
+    mut partitions: impl Iterator<Item = (Uuid, i32)>,
+    limit: usize,
+) -> (ByTopic, bool) {
+    let mut topics = ByTopic::new();
+    for (topic, partition) in partitions.by_ref().take(limit) {
+        topics.entry(topic).or_default().insert(partition);
+    }
+    (topics, partitions.next().is_some())
+}
+
+/// The name of a topic, or an empty one if there is no such topic.
+pub(super) fn topic_name(image: &MetadataImage, topic: Uuid) -> String {
+    let topic = find_topic(image, Named::Id(topic));
+    topic.map(|it| it.name().to_string()).unwrap_or_default()
+}
+
+/// This broker's replica of a partition, whether it leads or follows.
+pub(super) fn find_replica(
+    broker: &Broker,
+    image: &MetadataImage,
+    topic: Uuid,
+    partition: i32,
+) -> Result<Arc<Replica>, ErrorCode> {
+    let topic = find_topic(image, Named::Id(topic)).map_err(|missing| missing.error_code())?;
+    let (index, _) = find_partition(topic, partition).map_err(|missing| missing.error_code())?;
+    let replica = broker.replicas.find(topic.id(), index);
+    replica.ok_or(ErrorCode::NotLeaderOrFollower)
+}
+
+/// The error code for a replica that cannot answer now.
+pub(super) fn unavailable(replica: &Replica) -> ErrorCode {
+    match **replica.view() {
+        View::Refused(Refusal::Offline) => ErrorCode::KafkaStorageError,
+        _ => ErrorCode::ReplicaNotAvailable,
+    }
+}

@@ -1,0 +1,184 @@
+//! Fills the holes in this broker's logs with batches from the other replicas, and names the offsets that none of them has.
+//!
+//! - The task sleeps while no replica is damaged.
+//! - A replica is tried again, with a growing pause, for as long as it is damaged. This includes offsets that count as lost,
+//!   because an operator may restore a copy.
+//! - Only [`skip`] gives offsets up, and only on request.
+
+mod attempt;
+pub(crate) mod lending;
+mod ranges;
+mod search;
+pub(crate) mod skip;
+mod turns;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use ottla_metadata::{BrokerId, MetadataImage};
+use ottla_replica::repair::Condition;
+use ottla_replica::{Replica, ReplicaKey};
+use ottla_storage::Offset;
+use ottla_telemetry::clock;
+use tokio::task::JoinSet;
+
+use super::Broker;
+use turns::Turns;
+
+/// The number of replicas that are repaired at the same time. Each holds one piece in memory.
+const ATTEMPTS_MAX: usize = 4;
+
+/// A replica of this broker that is suspect, has holes or has a conflict.
+#[derive(Clone, Debug)]
+pub struct Troubled {
+    /// The partition.
+    pub key: ReplicaKey,
+    /// The topic's name.
+    pub topic: Arc<str>,
+    /// `None` while the log is closed, for example to be salvaged.
+    pub condition: Option<Condition>,
+    /// The offsets in its holes that no other replica has, in ascending order.
+    pub lost: Vec<Range<Offset>>,
+}
+
+/// The lost offsets of each damaged replica, as far as the repair task has found them.
+#[derive(Debug, Default)]
+pub(super) struct Losses(Mutex<BTreeMap<ReplicaKey, Vec<Range<Offset>>>>);
+
+impl Losses {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ReplicaKey, Vec<Range<Offset>>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds `found` to a replica's losses, and returns the part of it that is new. A loss stays known while its hole exists,
+    /// even if the replicas that confirmed it stop answering.
+    fn note(
+        &self,
+        key: ReplicaKey,
+        found: &[Range<Offset>],
+        holes: &[Range<Offset>],
+    ) -> Vec<Range<Offset>> {
+        let mut all = self.lock();
+        let known = all.entry(key).or_default();
+        let both = ranges::merged(known.iter().chain(found).cloned());
+        let lost = ranges::within(holes, &both);
+        let new = ranges::without(&lost, known);
+        *known = lost;
+        new
+    }
+}
+
+impl Broker {
+    /// The replicas of this broker that have trouble. The cost does not depend on the number of healthy ones.
+    pub fn troubled_replicas(&self) -> Vec<Troubled> {
+        let troubled = |replica: Arc<Replica>| {
+            let (key, condition) = (replica.key(), replica.condition());
+            let lost = match &condition {
+                Some(condition) => ranges::within(&condition.holes, &self.lost(key)),
+                None => self.losses.lock().get(&key).cloned().unwrap_or_default(),
+            };
+            Troubled {
+                key,
+                topic: replica.topic().clone(),
+                condition,
+                lost,
+            }
+        };
+        self.replicas.damaged().into_iter().map(troubled).collect()
+    }
+
+    /// A replica's holes, divided so that each part is either lost (`true`) or may still be repaired.
+    pub(crate) fn judged_holes(
+        &self,
+        key: ReplicaKey,
+        holes: &[Range<Offset>],
+    ) -> Vec<(Range<Offset>, bool)> {
+        if holes.is_empty() {
+            return Vec::new();
+        }
+        ranges::divided(holes, &self.lost(key))
+    }
+
+    /// The offsets that no other replica has. If there is no other replica, that is all of them.
+    fn lost(&self, key: ReplicaKey) -> Vec<Range<Offset>> {
+        if donors(&self.metadata.load(), key, self.id).is_some_and(|all| all.is_empty()) {
+            return std::iter::once(Offset::ZERO..Offset::MAX).collect();
+        }
+        self.losses.lock().get(&key).cloned().unwrap_or_default()
+    }
+}
+
+/// The other replicas of a partition: the leader, then those in sync, then the rest. `None` if the partition is not `me`'s.
+fn donors(image: &MetadataImage, key: ReplicaKey, me: BrokerId) -> Option<Vec<BrokerId>> {
+    let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
+    let mut others = partition.replicas.clone();
+    others.remove(others.iter().position(|id| *id == me)?);
+    others.sort_by_key(|id| (partition.leader != Some(*id), !partition.isr.contains(id)));
+    Some(others)
+}
+
+/// Repairs replicas until it is dropped. It needs a `LocalSet`, and must not run on a data core.
+pub async fn run(broker: Arc<Broker>) {
+    let (mut turns, mut attempts) = (Turns::default(), JoinSet::new());
+    refresh(&broker, &mut turns);
+    loop {
+        let now = clock::mono();
+        while attempts.len() < ATTEMPTS_MAX
+            && let Some((key, failures)) = turns.take_due(now)
+        {
+            let broker = broker.clone();
+            attempts.spawn_local(async move {
+                let replica = broker.replicas.find(key.topic, key.partition);
+                match replica {
+                    Some(replica) => (key, Some(attempt::run(&broker, &replica, failures).await)),
+                    None => (key, None),
+                }
+            });
+        }
+        let due = turns.next_due().filter(|_| attempts.len() < ATTEMPTS_MAX);
+        tokio::select! {
+            () = broker.replicas.damage_changed() => refresh(&broker, &mut turns),
+            () = tokio::time::sleep(due.unwrap_or(now).since(now)), if due.is_some() => {}
+            Some(Ok((key, has_repaired))) = attempts.join_next() => {
+                turns.ended(key, has_repaired == Some(true), clock::mono());
+                // The replica was deleted.
+                if has_repaired.is_none() {
+                    refresh(&broker, &mut turns);
+                }
+            }
+        }
+    }
+}
+
+/// Brings the turns and the losses into line with the replicas that are damaged now.
+fn refresh(broker: &Broker, turns: &mut Turns) {
+    let damaged = broker.replicas.damaged().into_iter().map(|replica| {
+        let holes = replica.condition().map(|it| it.holes);
+        (replica.key(), holes.unwrap_or_default())
+    });
+    let damaged: BTreeMap<_, _> = damaged.collect();
+    broker
+        .losses
+        .lock()
+        .retain(|key, _| damaged.contains_key(key));
+    turns.set_damaged(damaged);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ranges::tests::offsets;
+    use super::turns::tests::KEY;
+    use super::*;
+
+    #[test]
+    fn a_loss_is_new_only_once_and_goes_with_its_hole() {
+        let losses = Losses::default();
+        let note = |found, holes| losses.note(KEY, &offsets(found), &offsets(holes));
+        assert_eq!(note(&[(12, 15)], &[(10, 20)]), offsets(&[(12, 15)]));
+        assert_eq!(note(&[], &[(10, 20)]), []);
+        assert_eq!(note(&[(12, 18)], &[(10, 20)]), offsets(&[(15, 18)]));
+        assert_eq!(note(&[], &[(16, 20)]), []);
+        assert_eq!(losses.lock()[&KEY], offsets(&[(16, 18)]));
+    }
+}

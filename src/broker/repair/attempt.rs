@@ -1,0 +1,148 @@
+//! One attempt to fill the holes of one replica: it carries out the steps of a [`Search`] and logs the results.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use ottla_metadata::BrokerId;
+use ottla_replica::Replica;
+use ottla_replica::repair::{Lent, Need};
+use ottla_storage::Offset;
+
+use super::lending::{self, PIECE_BYTES_MAX};
+use super::search::{Answer, Search, Step};
+use super::{donors, ranges};
+use crate::Broker;
+
+/// Each failed attempt halves the size of a piece this many times at most, so that a piece fits through a slow link in time.
+const HALVINGS_MAX: u32 = 5;
+/// After this many failed attempts, which take several seconds, the log says what the repair waits for.
+const FAILURES_BEFORE_WARNING: u32 = 6;
+
+/// Returns whether anything was repaired. `failures` is the number of earlier attempts in a row that repaired nothing.
+pub(super) async fn run(broker: &Broker, replica: &Replica, failures: u32) -> bool {
+    if replica.condition().is_none() {
+        replica.ask_open();
+    }
+    let Some(donors) = donors(&broker.metadata.load(), replica.key(), broker.id) else {
+        return false;
+    };
+    let mut attempt = Attempt {
+        broker,
+        replica,
+        piece_bytes: PIECE_BYTES_MAX >> failures.min(HALVINGS_MAX),
+        has_repaired: false,
+        lost: Vec::new(),
+        obstacles: BTreeMap::new(),
+    };
+    for need in replica.needs() {
+        attempt.fill(need, donors.clone()).await;
+    }
+    attempt.report_losses();
+    if failures == FAILURES_BEFORE_WARNING && !attempt.has_repaired {
+        attempt.report_obstacles();
+    }
+    attempt.has_repaired
+}
+
+struct Attempt<'a> {
+    broker: &'a Broker,
+    replica: &'a Replica,
+    piece_bytes: i32,
+    has_repaired: bool,
+    lost: Vec<Range<Offset>>,
+    /// Why donors gave no usable answer.
+    obstacles: BTreeMap<BrokerId, String>,
+}
+
+impl Attempt<'_> {
+    async fn fill(&mut self, hole: Need, donors: Vec<BrokerId>) {
+        let leader_epoch = hole.leader_epoch;
+        let need = |offsets| Need {
+            leader_epoch,
+            offsets,
+        };
+        let mut search = Search::new(hole.offsets, donors);
+        while let Some(step) = search.step() {
+            match step {
+                Step::Ask(donor, offsets) => {
+                    let answer = self.copy(donor, need(offsets)).await;
+                    search.answered(answer.unwrap_or_else(|reason| {
+                        self.obstacles.insert(donor, reason);
+                        Answer::None
+                    }));
+                }
+                Step::Deleted(donor, offsets) => self.drop_deleted(donor, need(offsets)).await,
+                Step::Lost(offsets) => self.lost.push(offsets),
+                Step::Unanswered(..) => {}
+            }
+        }
+    }
+
+    /// Asks a donor, and patches the log with the batches that it sends.
+    async fn copy(&mut self, donor: BrokerId, need: Need) -> Result<Answer, String> {
+        let key = self.replica.key();
+        let lent = lending::ask(self.broker, donor, key, &need, self.piece_bytes).await?;
+        let (bytes, end) = match &lent {
+            Lent::Records { records, end } => (records.len(), *end),
+            &Lent::Deleted { log_start } => return Ok(Answer::Deleted { log_start }),
+            &Lent::Lacks { until } => return Ok(Answer::Lacks { until }),
+        };
+        let offsets = ranges::shown(&(need.offsets.start..end));
+        if self.replica.patch(need, lent).await != Ok(true) {
+            return Err("its batches could not be written to the log".to_owned());
+        }
+        self.has_repaired = true;
+        tracing::info!(
+            topic = &**self.replica.topic(),
+            partition = key.partition.get(),
+            %offsets,
+            bytes,
+            source = donor.get(),
+            "repaired a damaged range from another replica"
+        );
+        Ok(Answer::Supplied { end })
+    }
+
+    async fn drop_deleted(&mut self, donor: BrokerId, need: Need) {
+        let (offsets, log_start) = (ranges::shown(&need.offsets), need.offsets.end);
+        if self.replica.patch(need, Lent::Deleted { log_start }).await == Ok(true) {
+            self.has_repaired = true;
+            tracing::info!(
+                topic = &**self.replica.topic(),
+                partition = self.replica.key().partition.get(),
+                %offsets,
+                source = donor.get(),
+                "dropped a damaged range that retention has deleted on another replica"
+            );
+        }
+    }
+
+    fn report_losses(&self) {
+        let Some(condition) = self.replica.condition() else {
+            return;
+        };
+        let (topic, key) = (&**self.replica.topic(), self.replica.key());
+        let partition = key.partition.get();
+        for lost in self.broker.losses.note(key, &self.lost, &condition.holes) {
+            tracing::error!(
+                topic,
+                partition,
+                offsets = %ranges::shown(&lost),
+                "records are lost: no replica has an intact copy, and consumers stop at them; to let consumers continue, run \
+                 `ottla log repair {topic} -p {partition} --skip-lost`"
+            );
+        }
+    }
+
+    fn report_obstacles(&self) {
+        for (donor, reason) in &self.obstacles {
+            tracing::warn!(
+                topic = &**self.replica.topic(),
+                partition = self.replica.key().partition.get(),
+                broker = donor.get(),
+                reason,
+                "the repair of a damaged log is waiting for another replica"
+            );
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Both directions of `ReadLogRange` on the wire, and the request to a donor.
+
+use bytes::Bytes;
+use ottla_metadata::{BrokerId, MetadataImage};
+use ottla_replica::ReplicaKey;
+use ottla_replica::repair::{Lent, Need};
+use ottla_storage::Offset;
+use ottla_wire::messages::read_log_range::{ReadLogRangeRequest, ReadLogRangeResponse};
+use ottla_wire::records::Records;
+
+use crate::Broker;
+
+/// The most bytes in one response, unless its first batch is larger.
+pub(crate) const PIECE_BYTES_MAX: i32 = 32 << 20;
+
+/// The values of the field `outcome`.
+const RECORDS: i8 = 0;
+const DELETED: i8 = 1;
+const LACKS: i8 = 2;
+
+pub(crate) fn response(lent: Lent) -> ReadLogRangeResponse<'static> {
+    let (outcome, offset, records) = match lent {
+        Lent::Records { records, end } => (RECORDS, end, Some(Records::Shared(records))),
+        Lent::Deleted { log_start } => (DELETED, log_start, None),
+        Lent::Lacks { until } => (LACKS, until, None),
+    };
+    ReadLogRangeResponse {
+        outcome,
+        offset: offset.get(),
+        records,
+        ..ReadLogRangeResponse::default()
+    }
+}
+
+fn lent(response: &ReadLogRangeResponse<'_>) -> Result<Lent, String> {
+    if response.error_code.is_error() {
+        return Err(format!("it answered {}", response.error_code.name()));
+    }
+    let records = response.records.as_ref().and_then(Records::as_slice);
+    match (
+        response.outcome,
+        Offset::from_wire(response.offset),
+        records,
+    ) {
+        (RECORDS, Some(end), Some(records)) => Ok(Lent::Records {
+            records: Bytes::copy_from_slice(records),
+            end,
+        }),
+        (DELETED, Some(log_start), _) => Ok(Lent::Deleted { log_start }),
+        (LACKS, Some(until), _) => Ok(Lent::Lacks { until }),
+        _ => Err("its response is malformed".to_owned()),
+    }
+}
+
+/// Asks a donor for the offsets of `need`. A fenced broker is not asked, so that it does not delay the others.
+pub(super) async fn ask(
+    broker: &Broker,
+    donor: BrokerId,
+    key: ReplicaKey,
+    need: &Need,
+    max_bytes: i32,
+) -> Result<Lent, String> {
+    let is_live =
+        |image: &MetadataImage| image.brokers().find(donor).is_some_and(|it| !it.is_fenced);
+    if !is_live(&broker.metadata.load()) {
+        return Err("it is down".to_owned());
+    }
+    let request = ReadLogRangeRequest {
+        topic_id: key.topic.uuid(),
+        partition_index: key.partition.get(),
+        leader_epoch: need.leader_epoch.get(),
+        start_offset: need.offsets.start.get(),
+        end_offset: need.offsets.end.get(),
+        max_bytes,
+    };
+    broker
+        .ask_peer(donor, request, is_live, |response| lent(&response))
+        .await?
+}

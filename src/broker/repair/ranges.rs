@@ -1,0 +1,93 @@
+//! Arithmetic on sets of offsets. A set is a list of ranges in ascending order that do not overlap.
+
+use std::ops::Range;
+
+use ottla_storage::Offset;
+
+/// The set that contains all of `ranges`, which may be in any order.
+pub(super) fn merged(ranges: impl Iterator<Item = Range<Offset>>) -> Vec<Range<Offset>> {
+    let mut ranges: Vec<_> = ranges.collect();
+    ranges.sort_by_key(|range| range.start);
+    ranges.dedup_by(|next, last| {
+        let touches = next.start <= last.end;
+        if touches {
+            last.end = last.end.max(next.end);
+        }
+        touches
+    });
+    ranges
+}
+
+/// Divides `set` into the parts that are inside `other` (`true`) and those that are outside it.
+pub(super) fn divided(
+    set: &[Range<Offset>],
+    other: &[Range<Offset>],
+) -> Vec<(Range<Offset>, bool)> {
+    let mut parts = Vec::new();
+    for range in set {
+        let mut start = range.start;
+        let first = other.partition_point(|inner| inner.end <= range.start);
+        let overlapping = other.iter().skip(first);
+        for inner in overlapping.take_while(|inner| inner.start < range.end) {
+            let inner = inner.start.max(start)..inner.end.min(range.end);
+            parts.push((start..inner.start, false));
+            start = inner.end;
+            parts.push((inner, true));
+        }
+        parts.push((start..range.end, false));
+    }
+    parts.retain(|(part, _)| !part.is_empty());
+    parts
+}
+
+/// The offsets of `set` that are in `other`.
+pub(super) fn within(set: &[Range<Offset>], other: &[Range<Offset>]) -> Vec<Range<Offset>> {
+    let parts = divided(set, other).into_iter();
+    parts
+        .filter_map(|(part, is_inside)| is_inside.then_some(part))
+        .collect()
+}
+
+/// The offsets of `set` that are not in `other`.
+pub(super) fn without(set: &[Range<Offset>], other: &[Range<Offset>]) -> Vec<Range<Offset>> {
+    let parts = divided(set, other).into_iter();
+    parts
+        .filter_map(|(part, is_inside)| (!is_inside).then_some(part))
+        .collect()
+}
+
+/// A range as messages show it: its first and its last offset.
+pub(super) fn shown(range: &Range<Offset>) -> String {
+    format!("{}-{}", range.start, range.end.saturating_sub(1))
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    pub(crate) fn offsets(pairs: &[(u32, u32)]) -> Vec<Range<Offset>> {
+        let range = |(start, end): &(u32, u32)| Offset::from(*start)..Offset::from(*end);
+        pairs.iter().map(range).collect()
+    }
+
+    fn any_ranges() -> impl Strategy<Value = Vec<Range<Offset>>> {
+        let pair = (0..40_u32, 1..10_u32).prop_map(|(start, count)| (start, start + count));
+        vec(pair, 0..6).prop_map(|pairs| offsets(&pairs))
+    }
+
+    proptest! {
+        #[test]
+        fn each_offset_ends_up_on_the_right_side(one in any_ranges(), two in any_ranges()) {
+            let (set, other) = (merged(one.iter().cloned()), merged(two.iter().cloned()));
+            let (inside, outside) = (within(&set, &other), without(&set, &other));
+            for offset in (0..50).map(Offset::from) {
+                let count = |ranges: &[Range<Offset>]| ranges.iter().filter(|it| it.contains(&offset)).count();
+                prop_assert_eq!(count(&inside), usize::from(count(&one) > 0 && count(&two) > 0));
+                prop_assert_eq!(count(&outside), usize::from(count(&one) > 0 && count(&two) == 0));
+            }
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Decides which replica (a *donor*) to ask for which part of a hole, and what their answers mean.
+//!
+//! - The search moves from the start of the hole to its end. At each position it asks the donors in order until one has the
+//!   batches, so donors with holes of their own can each supply a part.
+//! - Offsets count as lost only if every donor has answered that it lacks them.
+//! - Records that one donor's retention has deleted are dropped only if no other donor has them.
+
+use std::ops::Range;
+
+use ottla_metadata::BrokerId;
+use ottla_storage::Offset;
+
+/// What the caller does next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Ask the donor for these offsets, and report its [`Answer`].
+    Ask(BrokerId, Range<Offset>),
+    /// Retention has deleted these offsets on this donor, and no other has them.
+    Deleted(BrokerId, Range<Offset>),
+    /// Every donor lacks these offsets.
+    Lost(Range<Offset>),
+    /// These donors did not answer, and the others lack the offsets.
+    Unanswered(Vec<BrokerId>, Range<Offset>),
+}
+
+/// The outcome of a [`Step::Ask`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    /// The donor supplied everything below `end`.
+    Supplied { end: Offset },
+    /// The donor's log starts at `log_start`.
+    Deleted { log_start: Offset },
+    /// The donor has nothing below `until`.
+    Lacks { until: Offset },
+    /// The donor gave no usable answer.
+    None,
+}
+
+/// One pass over one hole.
+#[derive(Debug)]
+pub(super) struct Search {
+    /// The part of the hole that is not decided yet.
+    rest: Range<Offset>,
+    donors: Vec<BrokerId>,
+    /// The answers at the current position, in the order of `donors`.
+    answers: Vec<Answer>,
+}
+
+impl Search {
+    pub(super) fn new(hole: Range<Offset>, donors: Vec<BrokerId>) -> Self {
+        Self {
+            rest: hole,
+            donors,
+            answers: Vec::new(),
+        }
+    }
+
+    /// The next step, or `None` at the end of the hole.
+    pub(super) fn step(&mut self) -> Option<Step> {
+        if self.rest.is_empty() {
+            return None;
+        }
+        if let Some(donor) = self.donors.get(self.answers.len()) {
+            return Some(Step::Ask(*donor, self.rest.clone()));
+        }
+        let (mut end, mut silent, mut deleter) = (self.rest.end, Vec::new(), None);
+        for (donor, answer) in self.donors.iter().zip(self.answers.drain(..)) {
+            match answer {
+                Answer::Lacks { until } => end = end.min(until),
+                Answer::Deleted { log_start } => {
+                    end = end.min(log_start);
+                    deleter.get_or_insert(*donor);
+                }
+                Answer::Supplied { .. } | Answer::None => silent.push(*donor),
+            }
+        }
+        let decided = std::mem::replace(&mut self.rest.start, end)..end;
+        Some(match deleter {
+            _ if !silent.is_empty() => Step::Unanswered(silent, decided),
+            Some(donor) => Step::Deleted(donor, decided),
+            None => Step::Lost(decided),
+        })
+    }
+
+    /// Takes the answer to the last [`Step::Ask`].
+    pub(super) fn answered(&mut self, answer: Answer) {
+        match answer {
+            // An answer that does not advance the search would make it loop.
+            Answer::Supplied { end: next }
+            | Answer::Deleted { log_start: next }
+            | Answer::Lacks { until: next }
+                if next <= self.rest.start =>
+            {
+                self.answers.push(Answer::None);
+            }
+            Answer::Supplied { end } => {
+                self.rest.start = end;
+                self.answers.clear();
+            }
+            other => self.answers.push(other),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(id: i32) -> BrokerId {
+        BrokerId::from_wire(id).unwrap()
+    }
+
+    fn range(start: u32, end: u32) -> Range<Offset> {
+        start.into()..end.into()
+    }
+
+    fn supplied(end: u32) -> Answer {
+        Answer::Supplied { end: end.into() }
+    }
+
+    fn lacks(until: u32) -> Answer {
+        let until = until.into();
+        Answer::Lacks { until }
+    }
+
+    /// Searches 10..20 at donors 1 and 2, which must be asked exactly as `script` says: donor, first offset, and its answer.
+    fn verdicts(script: &[(i32, u32, Answer)]) -> Vec<Step> {
+        let mut search = Search::new(range(10, 20), vec![id(1), id(2)]);
+        let (mut script, mut verdicts) = (script.iter(), Vec::new());
+        while let Some(step) = search.step() {
+            if matches!(step, Step::Ask(..)) {
+                let (donor, start, answer) = script.next().expect("one question too many");
+                assert_eq!(step, Step::Ask(id(*donor), range(*start, 20)));
+                search.answered(*answer);
+            } else {
+                verdicts.push(step);
+            }
+        }
+        assert_eq!(script.next(), None);
+        verdicts
+    }
+
+    #[test]
+    fn the_first_donor_supplies_a_hole_piece_by_piece() {
+        assert_eq!(
+            verdicts(&[(1, 10, supplied(15)), (1, 15, supplied(20))]),
+            []
+        );
+    }
+
+    #[test]
+    fn only_what_all_donors_lack_is_lost() {
+        let script = [
+            (1, 10, lacks(16)),
+            (2, 10, supplied(13)),
+            (1, 13, lacks(16)),
+            (2, 13, lacks(30)),
+            (1, 16, supplied(20)),
+        ];
+        assert_eq!(verdicts(&script), [Step::Lost(range(13, 16))]);
+    }
+
+    #[test]
+    fn nothing_is_lost_while_a_donor_is_silent_and_the_rest_is_still_repaired() {
+        let script = [
+            (1, 10, Answer::None),
+            (2, 10, lacks(12)),
+            (1, 12, Answer::None),
+            (2, 12, supplied(20)),
+        ];
+        assert_eq!(
+            verdicts(&script),
+            [Step::Unanswered(vec![id(1)], range(10, 12))]
+        );
+    }
+
+    #[test]
+    fn deleted_records_are_dropped_only_where_no_other_donor_has_them() {
+        let log_start = Offset::from(50);
+        let deleted = Answer::Deleted { log_start };
+        let script = [
+            (1, 10, deleted),
+            (2, 10, lacks(14)),
+            (1, 14, deleted),
+            (2, 14, supplied(20)),
+        ];
+        assert_eq!(verdicts(&script), [Step::Deleted(id(1), range(10, 14))]);
+    }
+
+    #[test]
+    fn an_answer_that_does_not_advance_counts_as_none() {
+        let script = [(1, 10, supplied(10)), (2, 10, lacks(3))];
+        assert_eq!(
+            verdicts(&script),
+            [Step::Unanswered(vec![id(1), id(2)], range(10, 20))]
+        );
+    }
+
+    #[test]
+    fn without_donors_the_whole_hole_is_lost() {
+        let mut search = Search::new(range(10, 20), Vec::new());
+        assert_eq!(search.step(), Some(Step::Lost(range(10, 20))));
+        assert_eq!(search.step(), None);
+    }
+}

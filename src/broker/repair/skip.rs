@@ -1,0 +1,126 @@
+//! Gives up the holes of a partition that this broker leads, when an operator asks for it.
+//!
+//! The other replicas are asked again first. Offsets that one of them has are never skipped, and offsets that a silent one may
+//! have are skipped only by force.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use ottla_metadata::BrokerId;
+use ottla_replica::Replica;
+use ottla_replica::repair::{Lent, Need};
+use ottla_storage::Offset;
+use ottla_wire::error_code::ErrorCode;
+
+use super::search::{Answer, Search, Step};
+use super::{donors, lending, ranges};
+use crate::Broker;
+
+/// Why nothing was skipped.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SkipError {
+    #[error("the log is being opened, checked or repaired: try again in a moment")]
+    Busy,
+    #[error("broker {donor} has offset {offset}, so it is not lost: wait for the repair to finish")]
+    Repairable { donor: BrokerId, offset: Offset },
+    #[error(
+        "broker {donor} may have offsets {offsets} and has not answered ({reason}): bring that broker back, or use --force to skip them anyway"
+    )]
+    Unanswered {
+        donor: BrokerId,
+        offsets: String,
+        reason: String,
+    },
+}
+
+impl SkipError {
+    pub(crate) fn code(&self) -> ErrorCode {
+        match self {
+            Self::Busy => ErrorCode::ReplicaNotAvailable,
+            Self::Repairable { .. } | Self::Unanswered { .. } => ErrorCode::PolicyViolation,
+        }
+    }
+}
+
+/// Returns the offsets that were skipped, which are none if the log has no holes.
+pub(crate) async fn lost(
+    broker: &Broker,
+    replica: &Replica,
+    force: bool,
+) -> Result<Vec<Range<Offset>>, SkipError> {
+    replica.ask_open();
+    let condition = replica.condition().filter(|it| !it.is_suspect);
+    let condition = condition.ok_or(SkipError::Busy)?;
+    if condition.holes.is_empty() {
+        return Ok(Vec::new());
+    }
+    for offsets in &condition.holes {
+        let hole = Need {
+            leader_epoch: condition.leader_epoch,
+            offsets: offsets.clone(),
+        };
+        confirm(broker, replica, hole, force).await?;
+    }
+    // The replica does nothing if its holes have changed meanwhile.
+    let skipped = replica.skip(condition.holes).await.unwrap_or_default();
+    if skipped.is_empty() {
+        return Err(SkipError::Busy);
+    }
+    for offsets in &skipped {
+        tracing::warn!(
+            topic = &**replica.topic(),
+            partition = replica.key().partition.get(),
+            offsets = %ranges::shown(offsets),
+            force,
+            "skipped lost records on request"
+        );
+    }
+    Ok(skipped)
+}
+
+/// Checks that no other replica has any part of a hole.
+async fn confirm(
+    broker: &Broker,
+    replica: &Replica,
+    hole: Need,
+    force: bool,
+) -> Result<(), SkipError> {
+    let key = replica.key();
+    let donors = donors(&broker.metadata.load(), key, broker.id).ok_or(SkipError::Busy)?;
+    let mut search = Search::new(hole.offsets, donors);
+    let mut reasons = BTreeMap::new();
+    while let Some(step) = search.step() {
+        match step {
+            Step::Ask(donor, offsets) => {
+                let (leader_epoch, offset) = (hole.leader_epoch, offsets.start);
+                let need = Need {
+                    leader_epoch,
+                    offsets,
+                };
+                search.answered(match lending::ask(broker, donor, key, &need, 1).await {
+                    Ok(Lent::Records { .. }) => {
+                        return Err(SkipError::Repairable { donor, offset });
+                    }
+                    Ok(Lent::Deleted { log_start }) => Answer::Deleted { log_start },
+                    Ok(Lent::Lacks { until }) => Answer::Lacks { until },
+                    Err(reason) => {
+                        reasons.insert(donor, reason);
+                        Answer::None
+                    }
+                });
+            }
+            Step::Unanswered(silent, offsets) => {
+                if let Some(&donor) = silent.first().filter(|_| !force) {
+                    let reason = reasons.remove(&donor);
+                    return Err(SkipError::Unanswered {
+                        donor,
+                        offsets: ranges::shown(&offsets),
+                        reason: reason.unwrap_or_else(|| "its response is malformed".to_owned()),
+                    });
+                }
+            }
+            Step::Deleted(..) | Step::Lost(_) => {}
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,124 @@
+//! Decides when each damaged replica is tried next.
+//!
+//! A replica has at most one attempt at a time. The pause after an attempt that repaired nothing doubles, until the replica's
+//! holes change.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+
+use ottla_replica::ReplicaKey;
+use ottla_storage::Offset;
+use ottla_storage::time::MonoMillis;
+
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    damaged: BTreeMap<ReplicaKey, Turn>,
+    /// The damaged replicas that have no attempt running, by the time of their next one.
+    waiting: BTreeSet<(MonoMillis, ReplicaKey)>,
+    running: BTreeSet<ReplicaKey>,
+}
+
+#[derive(Debug)]
+struct Turn {
+    holes: Vec<Range<Offset>>,
+    /// The number of attempts in a row that repaired nothing.
+    failures: u32,
+    due: MonoMillis,
+}
+
+impl Turns {
+    /// Takes the replicas that are damaged now, with their holes. One that is new, or whose holes have changed, is due at once.
+    pub(super) fn set_damaged(&mut self, damaged: BTreeMap<ReplicaKey, Vec<Range<Offset>>>) {
+        let mut before = std::mem::take(&mut self.damaged);
+        self.waiting.clear();
+        for (key, holes) in damaged {
+            let unchanged = before.remove(&key).filter(|turn| turn.holes == holes);
+            let turn = unchanged.unwrap_or(Turn {
+                holes,
+                failures: 0,
+                due: MonoMillis::ZERO,
+            });
+            if !self.running.contains(&key) {
+                self.waiting.insert((turn.due, key));
+            }
+            self.damaged.insert(key, turn);
+        }
+    }
+
+    pub(super) fn next_due(&self) -> Option<MonoMillis> {
+        self.waiting.first().map(|(due, _)| *due)
+    }
+
+    /// Starts an attempt that is due, and returns its replica and the number of failures before it.
+    pub(super) fn take_due(&mut self, now: MonoMillis) -> Option<(ReplicaKey, u32)> {
+        self.next_due().filter(|due| *due <= now)?;
+        let (_, key) = self.waiting.pop_first()?;
+        self.running.insert(key);
+        Some((key, self.damaged.get(&key).map_or(0, |turn| turn.failures)))
+    }
+
+    pub(super) fn ended(&mut self, key: ReplicaKey, has_repaired: bool, now: MonoMillis) {
+        self.running.remove(&key);
+        let Some(turn) = self.damaged.get_mut(&key) else {
+            return;
+        };
+        turn.failures = if has_repaired {
+            0
+        } else {
+            turn.failures.saturating_add(1)
+        };
+        let pause = PAUSE_MIN.saturating_mul(2_u32.saturating_pow(turn.failures));
+        turn.due = now.saturating_add(pause.min(PAUSE_MAX));
+        self.waiting.insert((turn.due, key));
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use ottla_metadata::{PartitionIndex, TopicId};
+
+    use super::super::ranges::tests::offsets;
+    use super::*;
+
+    pub(crate) const KEY: ReplicaKey = ReplicaKey {
+        topic: TopicId::new(uuid::Uuid::from_u128(7)),
+        partition: PartitionIndex::ZERO,
+    };
+
+    fn with_hole(start: u32) -> BTreeMap<ReplicaKey, Vec<Range<Offset>>> {
+        BTreeMap::from([(KEY, offsets(&[(start, 20)]))])
+    }
+
+    #[test]
+    fn the_pause_grows_until_the_holes_change() {
+        let (mut turns, mut now, mut pauses) = (Turns::default(), MonoMillis::ZERO, Vec::new());
+        for failures in 0..8 {
+            turns.set_damaged(with_hole(10));
+            assert_eq!(turns.take_due(now), Some((KEY, failures)));
+            turns.ended(KEY, false, now);
+            assert_eq!(turns.take_due(now), None);
+            let due = turns.next_due().unwrap();
+            pauses.push(due.since(now).as_millis());
+            now = due;
+        }
+        assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 5000, 5000]);
+        turns.set_damaged(with_hole(15));
+        assert_eq!(turns.take_due(MonoMillis::ZERO), Some((KEY, 0)));
+    }
+
+    #[test]
+    fn a_replica_has_one_attempt_at_a_time_and_none_once_it_is_whole() {
+        let mut turns = Turns::default();
+        turns.set_damaged(with_hole(10));
+        assert!(turns.take_due(MonoMillis::ZERO).is_some());
+        turns.set_damaged(with_hole(15));
+        assert_eq!(turns.next_due(), None);
+        turns.set_damaged(BTreeMap::new());
+        turns.ended(KEY, true, MonoMillis::ZERO);
+        assert_eq!(turns.next_due(), None);
+    }
+}

@@ -1,0 +1,115 @@
+//! The scrubber reads every log of this broker in the background, so that damage is found while other replicas are still intact.
+//!
+//! - A *scheduled* pass starts once per `log.scrub.interval.ms`, and continues after a restart. A *requested* pass starts at once,
+//!   runs ahead of the scheduled one, and ends with the process.
+//! - The scrubber only reads. The log reports damage to its replica, and the repair follows from there.
+
+mod driver;
+mod progress;
+mod schedule;
+mod walk;
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ottla_replica::ReplicaKey;
+use ottla_storage::time::WallMillis;
+use tokio::sync::Notify;
+
+use super::Broker;
+
+pub use driver::run;
+
+/// The pass that is running, or else the last one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Pass {
+    /// Whether the pass has logs left to read.
+    pub is_running: bool,
+    /// The number of logs in the pass. After a restart, the counts cover only the logs that were left.
+    pub logs_total: u32,
+    /// The logs that the pass has finished with, including the damaged and the unread ones.
+    pub logs_done: u32,
+    /// The logs in which it met damage.
+    pub logs_damaged: u32,
+    /// The logs that it could not read, because they were offline or did not open.
+    pub logs_unread: u32,
+    /// The bytes that it has verified.
+    pub bytes_done: u64,
+    /// When a pass of this kind last finished.
+    pub finished: Option<WallMillis>,
+}
+
+/// The progress of the scrubber.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ScrubStatus {
+    /// The pass that `log.scrub.interval.ms` starts.
+    pub scheduled: Pass,
+    /// The pass that `RepairLogs` starts.
+    pub requested: Pass,
+    /// The bytes that all passes have verified since the process started.
+    pub bytes: u64,
+}
+
+/// The state that the scrubber's thread shares with the handlers.
+#[derive(Debug, Default)]
+pub(super) struct Scrubber {
+    shared: Mutex<Shared>,
+    requested: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Shared {
+    status: ScrubStatus,
+    /// The logs that were requested, until the thread adds them to its pass.
+    request: Option<Request>,
+}
+
+#[derive(Debug, Default)]
+struct Request {
+    is_for_all: bool,
+    keys: BTreeSet<ReplicaKey>,
+}
+
+impl Scrubber {
+    /// Starts a pass over all logs, or extends the requested pass that is running.
+    pub(crate) fn request_all(&self) {
+        self.extend(|request| request.is_for_all = true);
+    }
+
+    /// Does the same for some logs.
+    pub(crate) fn request(&self, keys: Vec<ReplicaKey>) {
+        self.extend(|request| request.keys.extend(keys));
+    }
+
+    fn extend(&self, change: impl FnOnce(&mut Request)) {
+        let mut shared = self.lock();
+        change(shared.request.get_or_insert_default());
+        let pass = &mut shared.status.requested;
+        if !pass.is_running {
+            *pass = pass.next();
+        }
+        self.requested.notify_one();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Pass {
+    /// The start of the pass that follows this one.
+    fn next(&self) -> Self {
+        Self {
+            is_running: true,
+            finished: self.finished,
+            ..Self::default()
+        }
+    }
+}
+
+impl Broker {
+    /// The progress of the scrubber.
+    pub fn scrub_status(&self) -> ScrubStatus {
+        self.scrubber.lock().status
+    }
+}

@@ -1,0 +1,244 @@
+//! The scrubber's loop: it starts passes, throttles their steps, and saves the progress of the scheduled one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_storage::fs::Fs;
+use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
+
+use super::Pass;
+use super::progress::Progress;
+use super::schedule;
+use super::walk::{Stepped, Walk};
+use crate::Broker;
+
+const SAVE_EVERY: Duration = Duration::from_secs(10);
+/// The pause between two looks at a log that cannot be read yet.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// The longest sleep. The schedule follows the wall clock, which may jump.
+const SLEEP_MAX: Duration = Duration::from_hours(1);
+
+/// Runs the scrubber until it is dropped. It blocks while it reads, so it needs a thread of its own.
+pub async fn run(broker: Arc<Broker>, fs: Arc<dyn Fs>) {
+    // A pass that started before the replicas exist would finish without reading anything.
+    let (version, mut applied) = (broker.metadata.load().version(), broker.applied.subscribe());
+    if applied
+        .wait_for(|applied| *applied >= version)
+        .await
+        .is_err()
+    {
+        return;
+    }
+    let mut settings = broker.live.subscribe();
+    let mut driver = Driver::new(&broker, &*fs);
+    loop {
+        let (interval, rate) = {
+            let live = settings.borrow_and_update();
+            (live.scrub_interval, live.scrub_rate)
+        };
+        let pause = driver.turn(interval, rate);
+        if pause.is_zero() {
+            tokio::task::yield_now().await;
+            continue;
+        }
+        tokio::select! {
+            () = tokio::time::sleep(pause.min(SLEEP_MAX)) => {}
+            () = broker.scrubber.requested.notified() => {}
+            _ = settings.changed() => {}
+        }
+    }
+}
+
+struct Driver<'a> {
+    broker: &'a Broker,
+    fs: &'a dyn Fs,
+    progress: Progress,
+    saved_at: MonoMillis,
+    scheduled: Option<Walk>,
+    requested: Option<Walk>,
+    /// When the last step started, as the process's uptime, and what it cost.
+    last_step: (Duration, u64),
+}
+
+impl<'a> Driver<'a> {
+    fn new(broker: &'a Broker, fs: &'a dyn Fs) -> Self {
+        let dirs = broker.replicas.directories().iter();
+        let dirs = dirs.filter(|dir| broker.replicas.answers(dir));
+        let saved = dirs.filter_map(|dir| Progress::read(fs, dir.path())).max();
+        let progress = saved.unwrap_or_else(|| Progress {
+            started: clock::wall(),
+            finished: None,
+            position: None,
+        });
+        broker.scrubber.lock().status.scheduled.finished = progress.finished;
+        let mut driver = Self {
+            broker,
+            fs,
+            progress,
+            saved_at: clock::mono(),
+            scheduled: None,
+            requested: None,
+            last_step: (Duration::ZERO, 0),
+        };
+        if saved.is_none() {
+            driver.save();
+        }
+        driver
+    }
+
+    /// Takes one step if one is due, and returns how long to wait before the next turn.
+    fn turn(&mut self, interval: Option<Duration>, rate: u64) -> Duration {
+        self.take_request();
+        let left = self.follow_schedule(interval);
+        // The scheduled pass has to wait for a requested one, so its need for speed applies to both.
+        let needed = self
+            .scheduled
+            .as_ref()
+            .zip(interval)
+            .map_or(0, |(walk, interval)| {
+                schedule::needed_rate(walk.total, walk.remaining, interval, left)
+            });
+        let is_requested = self.requested.is_some();
+        let Some(walk) = self.requested.as_mut().or(self.scheduled.as_mut()) else {
+            return left;
+        };
+        let (now, (then, cost)) = (clock::uptime(), self.last_step);
+        let due = then.saturating_add(schedule::duration(cost, rate.max(needed)));
+        if now < due {
+            return due.saturating_sub(now);
+        }
+        let bytes_before = walk.pass.bytes_done;
+        let stepped = walk.step(&self.broker.replicas);
+        self.broker.scrubber.lock().status.bytes += walk.pass.bytes_done - bytes_before;
+        match stepped {
+            Stepped::Cost(cost) => self.last_step = (now, cost),
+            Stepped::Waits => return RETRY_PAUSE,
+            Stepped::Finished if is_requested => self.finish_requested(),
+            Stepped::Finished => self.finish_scheduled(),
+        }
+        self.publish();
+        if !is_requested && clock::mono().since(self.saved_at) >= SAVE_EVERY {
+            self.save();
+        }
+        Duration::ZERO
+    }
+
+    fn take_request(&mut self) {
+        let mut shared = self.broker.scrubber.lock();
+        let Some(request) = shared.request.take() else {
+            return;
+        };
+        let pass = shared.status.requested;
+        drop(shared);
+        let replicas = &self.broker.replicas;
+        let walk = self.requested.get_or_insert_with(|| Walk::new(pass));
+        if request.is_for_all {
+            walk.add(replicas, replicas.all());
+        } else {
+            let keys = request.keys.iter();
+            walk.add(
+                replicas,
+                keys.filter_map(|key| replicas.find(key.topic, key.partition)),
+            );
+        }
+        report_start("requested", walk);
+        self.publish();
+    }
+
+    /// Starts, resumes or suspends the scheduled pass, and returns the time until the next one is due.
+    fn follow_schedule(&mut self, interval: Option<Duration>) -> Duration {
+        let Some(interval) = interval else {
+            if self.scheduled.is_some() {
+                self.save();
+                self.scheduled = None;
+                self.broker.scrubber.lock().status.scheduled.is_running = false;
+            }
+            return Duration::MAX;
+        };
+        let now = clock::wall();
+        if self.progress.started > now {
+            // The clock was set back. Waiting for it to catch up could suspend scrubbing for years.
+            self.progress.started = now;
+            self.save();
+        }
+        let is_due = schedule::time_left(self.progress.started, interval, now).is_zero();
+        if self.scheduled.is_none() && (is_due || self.progress.position.is_some()) {
+            let pass = self.broker.scrub_status().scheduled.next();
+            let walk = self.scheduled.insert(Walk::new(pass));
+            walk.add(&self.broker.replicas, self.broker.replicas.all());
+            match self.progress.position {
+                Some(position) => walk.resume_at(position),
+                None => self.progress.started = now,
+            }
+            report_start("scheduled", walk);
+            self.publish();
+            self.save();
+        }
+        schedule::time_left(self.progress.started, interval, now)
+    }
+
+    fn finish_requested(&mut self) {
+        let mut shared = self.broker.scrubber.lock();
+        // A request that has just arrived was promised that the pass includes its logs.
+        if let Some(walk) = self.requested.take_if(|_| shared.request.is_none()) {
+            shared.status.requested = finished("requested", walk.pass);
+        }
+    }
+
+    fn finish_scheduled(&mut self) {
+        if let Some(walk) = self.scheduled.take() {
+            let pass = finished("scheduled", walk.pass);
+            (self.progress.finished, self.progress.position) = (pass.finished, None);
+            self.save();
+            self.broker.scrubber.lock().status.scheduled = pass;
+        }
+    }
+
+    fn publish(&self) {
+        let status = &mut self.broker.scrubber.lock().status;
+        if let Some(walk) = &self.scheduled {
+            status.scheduled = walk.pass;
+        }
+        if let Some(walk) = &self.requested {
+            status.requested = walk.pass;
+        }
+    }
+
+    fn save(&mut self) {
+        if let Some(position) = self.scheduled.as_ref().and_then(Walk::position) {
+            self.progress.position = Some(position);
+        }
+        self.saved_at = clock::mono();
+        let replicas = &self.broker.replicas;
+        for dir in replicas
+            .directories()
+            .iter()
+            .filter(|dir| replicas.answers(dir))
+        {
+            if let Err(error) = self.progress.write(self.fs, dir.path()) {
+                tracing::debug!(path = %dir.path().display(), %error, "could not save the scrubber's progress");
+            }
+        }
+    }
+}
+
+fn report_start(kind: &str, walk: &Walk) {
+    tracing::info!(kind, logs = walk.pass.logs_total, "a scrub is running");
+}
+
+fn finished(kind: &str, pass: Pass) -> Pass {
+    tracing::info!(
+        kind,
+        logs = pass.logs_done,
+        bytes = pass.bytes_done,
+        damaged = pass.logs_damaged,
+        unread = pass.logs_unread,
+        "a scrub has finished"
+    );
+    Pass {
+        is_running: false,
+        finished: Some(clock::wall()),
+        ..pass
+    }
+}

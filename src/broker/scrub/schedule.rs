@@ -1,0 +1,67 @@
+//! Decides when a scheduled pass starts and how fast it reads.
+
+use std::time::Duration;
+
+use ottla_storage::time::WallMillis;
+
+/// The least that a log counts for in the throttle, so that a pass over many tiny logs is slow too.
+pub(super) const LOG_BYTES_MIN: u64 = 64 << 10;
+/// A pass that is late reads at most this many times as fast as one that takes the whole interval.
+const HURRY_MAX: u64 = 4;
+
+/// The time until the next pass is due, which is also the time that a running pass has left.
+pub(super) fn time_left(started: WallMillis, interval: Duration, now: WallMillis) -> Duration {
+    let elapsed = u64::try_from(now.millis_since(started)).unwrap_or(0);
+    interval.saturating_sub(Duration::from_millis(elapsed))
+}
+
+/// The bytes per second at which a pass of `total` bytes reads the `remaining` ones within the time that is `left`.
+pub(super) fn needed_rate(total: u64, remaining: u64, interval: Duration, left: Duration) -> u64 {
+    let limit = per_second(total.saturating_mul(HURRY_MAX), interval);
+    per_second(remaining, left).min(limit)
+}
+
+/// How long reading `bytes` may take at `rate`.
+pub(super) fn duration(bytes: u64, rate: u64) -> Duration {
+    Duration::from_micros(bytes.saturating_mul(1_000_000) / rate.max(1))
+}
+
+fn per_second(bytes: u64, time: Duration) -> u64 {
+    let rate = (u128::from(bytes) * 1000).div_ceil(time.as_millis().max(1));
+    u64::try_from(rate).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const INTERVAL: Duration = Duration::from_secs(100);
+
+    #[test]
+    fn a_pass_is_due_one_interval_after_the_last_one_started() {
+        let left = |now| {
+            time_left(
+                WallMillis::from_millis(5000),
+                INTERVAL,
+                WallMillis::from_millis(now),
+            )
+        };
+        assert_eq!(left(45_000), Duration::from_mins(1));
+        assert_eq!(left(900_000), Duration::ZERO);
+        assert_eq!(left(0), INTERVAL);
+    }
+
+    #[test]
+    fn a_pass_hurries_as_much_as_it_must_but_within_a_limit() {
+        let rate =
+            |remaining, left| needed_rate(1000, remaining, INTERVAL, Duration::from_secs(left));
+        assert_eq!(rate(1000, 100), 10);
+        assert_eq!(rate(600, 30), 20);
+        assert_eq!(rate(600, 0), 40);
+    }
+
+    #[test]
+    fn a_read_takes_its_share_of_a_second() {
+        assert_eq!(duration(1 << 20, 8 << 20), Duration::from_millis(125));
+    }
+}

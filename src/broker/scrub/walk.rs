@@ -1,0 +1,244 @@
+//! One pass of the scrubber: it reads its logs in the order of their keys, a small step at a time.
+//!
+//! A log is read up to the end that it had when the pass reached it, so a pass finishes however fast producers write.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_replica::repair::Condition;
+use ottla_replica::request::Refusal;
+use ottla_replica::view::View;
+use ottla_replica::{Replica, ReplicaKey, Replicas};
+use ottla_storage::time::MonoMillis;
+use ottla_storage::{LogView, Offset, Scrubbed};
+use ottla_telemetry::clock;
+
+use super::Pass;
+use super::schedule::LOG_BYTES_MIN;
+
+const STEP_BYTES: u64 = 1 << 20;
+/// How long a pass waits for a log to be opened, recovered or salvaged.
+const PATIENCE: Duration = Duration::from_mins(2);
+
+#[derive(Debug)]
+pub(super) struct Walk {
+    pub(super) pass: Pass,
+    /// The logs that have not been started, with their sizes.
+    waiting: BTreeMap<ReplicaKey, u64>,
+    reading: Option<Reading>,
+    /// The estimated bytes of the whole pass, and of the part that is left.
+    pub(super) total: u64,
+    pub(super) remaining: u64,
+}
+
+#[derive(Debug)]
+struct Reading {
+    key: ReplicaKey,
+    /// `None` once everything has been read.
+    next: Option<Offset>,
+    end: Option<Offset>,
+    bytes: u64,
+    is_damaged: bool,
+    waits_since: Option<MonoMillis>,
+}
+
+/// The outcome of a step.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Stepped {
+    /// The step counts as this many bytes in the throttle.
+    Cost(u64),
+    /// The log cannot be read at the moment.
+    Waits,
+    Finished,
+}
+
+/// Why a log was not read in a step.
+enum Obstacle {
+    NotNow,
+    Offline,
+    /// The log was deleted, or nothing was ever written to it.
+    Absent,
+}
+
+impl Walk {
+    pub(super) fn new(pass: Pass) -> Self {
+        Self {
+            pass,
+            waiting: BTreeMap::new(),
+            reading: None,
+            total: 0,
+            remaining: 0,
+        }
+    }
+
+    /// Adds logs to the pass. A log that the pass has already started is read again.
+    pub(super) fn add(
+        &mut self,
+        replicas: &Replicas,
+        logs: impl IntoIterator<Item = Arc<Replica>>,
+    ) {
+        for replica in logs {
+            if self.waiting.contains_key(&replica.key()) {
+                continue;
+            }
+            let size = size_of(replicas, &replica);
+            self.waiting.insert(replica.key(), size);
+            self.pass.logs_total += 1;
+            self.total = self.total.saturating_add(size);
+            self.remaining = self.remaining.saturating_add(size);
+        }
+    }
+
+    /// Leaves out everything before a position, which an earlier process has read.
+    pub(super) fn resume_at(&mut self, (key, offset): (ReplicaKey, Offset)) {
+        self.waiting = self.waiting.split_off(&key);
+        self.remaining = self.waiting.values().sum();
+        self.pass.logs_total = self.waiting.len().try_into().unwrap_or(u32::MAX);
+        if self.waiting.remove(&key).is_some() {
+            self.reading = Some(Reading::new(key, offset));
+        }
+    }
+
+    /// Where the pass would resume; `None` if it has nothing left to read.
+    pub(super) fn position(&self) -> Option<(ReplicaKey, Offset)> {
+        let reading = self
+            .reading
+            .as_ref()
+            .and_then(|it| Some((it.key, it.next?)));
+        reading.or_else(|| Some((*self.waiting.keys().next()?, Offset::ZERO)))
+    }
+
+    /// Reads the next part of a log. It blocks while the disk works.
+    pub(super) fn step(&mut self, replicas: &Replicas) -> Stepped {
+        let first = || Some(Reading::new(self.waiting.pop_first()?.0, Offset::ZERO));
+        let Some(mut reading) = self.reading.take().or_else(first) else {
+            return Stepped::Finished;
+        };
+        let replica = replicas.find(reading.key.topic, reading.key.partition);
+        let read = replica.as_ref().ok_or(Obstacle::Absent);
+        let cost = match read.and_then(|replica| reading.advance(replicas, replica)) {
+            Ok(Some(bytes)) => {
+                self.pass.bytes_done = self.pass.bytes_done.saturating_add(bytes);
+                self.reading = Some(reading);
+                bytes
+            }
+            Ok(None) => {
+                self.finish(&reading);
+                LOG_BYTES_MIN.saturating_sub(reading.bytes)
+            }
+            Err(Obstacle::Absent) => {
+                self.finish(&reading);
+                0
+            }
+            Err(Obstacle::NotNow) if reading.is_patient() => {
+                self.reading = Some(reading);
+                return Stepped::Waits;
+            }
+            Err(Obstacle::NotNow | Obstacle::Offline) => {
+                tracing::warn!(
+                    topic = replica.as_ref().map(|it| &**it.topic()),
+                    partition = reading.key.partition.get(),
+                    "the scrubber left out a log that is offline or does not open"
+                );
+                self.pass.logs_unread += 1;
+                self.finish(&reading);
+                0
+            }
+        };
+        self.remaining = self.remaining.saturating_sub(cost);
+        Stepped::Cost(cost)
+    }
+
+    fn finish(&mut self, reading: &Reading) {
+        self.pass.logs_done += 1;
+        self.pass.logs_damaged += u32::from(reading.is_damaged);
+    }
+}
+
+impl Reading {
+    fn new(key: ReplicaKey, from: Offset) -> Self {
+        Self {
+            key,
+            next: Some(from),
+            end: None,
+            bytes: 0,
+            is_damaged: false,
+            waits_since: None,
+        }
+    }
+
+    /// Returns the number of bytes that were read, or `None` at the end of the log.
+    fn advance(&mut self, replicas: &Replicas, replica: &Replica) -> Result<Option<u64>, Obstacle> {
+        if matches!(**replica.view(), View::Refused(Refusal::Offline)) {
+            return Err(Obstacle::Offline);
+        }
+        let condition = replica.condition();
+        let has_holes = |it: &Condition| it.is_suspect || !it.holes.is_empty();
+        self.is_damaged |= condition.as_ref().is_some_and(has_holes);
+        // The pass waits for the salvage, so that whoever waits for the pass then finds the exact holes.
+        let is_suspect = open_log(replica).is_some_and(|log| log.is_suspect());
+        if is_suspect || condition.map_or(self.is_damaged, |it| it.is_suspect) {
+            replica.ask_open();
+            return Err(Obstacle::NotNow);
+        }
+        let Some(from) = self.next else {
+            return Ok(None);
+        };
+        let (scrubbed, log_end) = scrub(replicas, replica, from)?;
+        let end = *self.end.get_or_insert(log_end);
+        self.next = scrubbed.next.filter(|next| *next < end);
+        self.bytes = self.bytes.saturating_add(scrubbed.bytes);
+        self.is_damaged |= scrubbed.is_damaged;
+        self.waits_since = None;
+        Ok(Some(scrubbed.bytes))
+    }
+
+    fn is_patient(&mut self) -> bool {
+        let now = clock::mono();
+        now.since(*self.waits_since.get_or_insert(now)) < PATIENCE
+    }
+}
+
+/// Verifies one step of a log, and also returns the log's end. A closed log is opened only if storage asks for that.
+fn scrub(
+    replicas: &Replicas,
+    replica: &Replica,
+    from: Offset,
+) -> Result<(Scrubbed, Offset), Obstacle> {
+    let dir = replicas.home_of(replica).ok_or(Obstacle::Offline)?;
+    if !replicas.answers(dir) {
+        return Err(Obstacle::Offline);
+    }
+    let key = Replicas::log_key(replica.key());
+    let state = dir.log(key).ok_or(Obstacle::Absent)?;
+    if let Some(log) = open_log(replica) {
+        return Ok((log.scrub(from, STEP_BYTES), log.log_end()));
+    }
+    let Some(scrubbed) = dir.scrub(key, from, STEP_BYTES) else {
+        replica.ask_open();
+        return Err(Obstacle::NotNow);
+    };
+    Ok((scrubbed, state.log_end))
+}
+
+fn open_log(replica: &Replica) -> Option<Arc<LogView>> {
+    match &**replica.view() {
+        View::Led(led) => Some(led.log.clone()),
+        View::Followed(followed) => Some(followed.log.clone()),
+        View::Closed | View::Refused(_) => None,
+    }
+}
+
+/// What a log counts for in the throttle.
+fn size_of(replicas: &Replicas, replica: &Replica) -> u64 {
+    let key = Replicas::log_key(replica.key());
+    let dir = replicas
+        .home_of(replica)
+        .filter(|dir| replicas.answers(dir));
+    let Some(dir) = dir.filter(|dir| dir.log(key).is_some()) else {
+        return 0;
+    };
+    let size = open_log(replica).map_or_else(|| dir.size_on_disk(key), |log| log.size_bytes());
+    size.max(LOG_BYTES_MIN)
+}

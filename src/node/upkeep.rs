@@ -1,0 +1,75 @@
+//! The threads that keep this node's logs intact: `repair` fills holes, and `scrubber` looks for damage.
+
+use std::io;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use ottla_storage::fs::Fs;
+use tokio::sync::oneshot;
+use tokio::task::LocalSet;
+
+use crate::broker::{Broker, repair, scrub};
+
+/// The lowest CPU priority. Linux derives the thread's I/O priority from it too.
+const SCRUBBER_NICENESS: i32 = 19;
+
+/// The running threads.
+#[derive(Debug)]
+pub(super) struct Upkeep {
+    repair: Thread,
+    scrubber: Thread,
+}
+
+/// A thread that runs one task, until `stop` is dropped.
+#[derive(Debug)]
+struct Thread {
+    stop: oneshot::Sender<()>,
+    handle: JoinHandle<()>,
+}
+
+impl Upkeep {
+    pub(super) fn start(broker: &Arc<Broker>, fs: &Arc<dyn Fs>) -> io::Result<Self> {
+        let repaired = broker.clone();
+        let repair = Thread::start("repair", async move || {
+            repair::run(repaired).await;
+        })?;
+        let (scrubbed, fs) = (broker.clone(), fs.clone());
+        let scrubber = Thread::start("scrubber", async move || {
+            if let Err(error) = rustix::process::nice(SCRUBBER_NICENESS) {
+                tracing::debug!(%error, "could not lower the scrubber's priority");
+            }
+            scrub::run(scrubbed, fs).await;
+        })?;
+        Ok(Self { repair, scrubber })
+    }
+
+    /// Does not wait for the scrubber, which may be in the middle of a slow read.
+    pub(super) fn stop(self) {
+        drop((self.scrubber, self.repair.stop));
+        if self.repair.handle.join().is_err() {
+            tracing::error!("the thread that repairs logs panicked");
+        }
+    }
+}
+
+impl Thread {
+    fn start(name: &str, task: impl AsyncFnOnce() + Send + 'static) -> io::Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .build()?;
+        let (stop, stopped) = oneshot::channel();
+        let run = move || {
+            LocalSet::new().block_on(&runtime, async {
+                tokio::select! {
+                    biased;
+                    _ = stopped => {}
+                    () = task() => {}
+                }
+            });
+        };
+        let handle = std::thread::Builder::new()
+            .name(name.to_owned())
+            .spawn(run)?;
+        Ok(Self { stop, handle })
+    }
+}
