@@ -16,6 +16,7 @@ mod audit;
 pub mod authorize;
 pub mod backlog;
 pub mod client_metrics;
+pub mod compaction_floor;
 pub mod contact;
 pub mod context;
 pub mod controller_channel;

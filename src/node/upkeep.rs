@@ -1,4 +1,4 @@
-//! The threads that keep this node's logs intact: `repair` fills holes, and `scrubber` looks for damage.
+//! The threads that keep this node's logs intact: `repair` fills holes and sets the compaction floors, and `scrubber` looks for damage.
 
 use std::io;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use ottla_storage::fs::Fs;
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 
-use crate::broker::{Broker, repair, scrub};
+use crate::broker::{Broker, compaction_floor, repair, scrub};
 
 /// The lowest CPU priority. Linux derives the thread's I/O priority from it too.
 const SCRUBBER_NICENESS: i32 = 19;
@@ -31,7 +31,10 @@ impl Upkeep {
     pub(super) fn start(broker: &Arc<Broker>, fs: &Arc<dyn Fs>) -> io::Result<Self> {
         let repaired = broker.clone();
         let repair = Thread::start("repair", async move || {
-            repair::run(repaired).await;
+            tokio::join!(
+                repair::run(repaired.clone()),
+                compaction_floor::run(repaired)
+            );
         })?;
         let (scrubbed, fs) = (broker.clone(), fs.clone());
         let scrubber = Thread::start("scrubber", async move || {

@@ -1,0 +1,168 @@
+//! Keeps the cleaner from removing a tombstone or a transaction marker that another replica has not cleaned past yet.
+//!
+//! A replica that never received a tombstone would keep the deleted value, and one that never received an abort marker would
+//! serve aborted records. So each open compacted log gets a *floor*, the lowest offset up to which the other replicas have
+//! cleaned, and the cleaner removes tombstones and markers only below it. A replica that does not answer counts as zero.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_metadata::record::REPAIR_SINCE;
+use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId};
+use ottla_replica::ReplicaKey;
+use ottla_storage::Offset;
+use ottla_storage::journal::LogKey;
+use ottla_telemetry::clock;
+use ottla_wire::messages::describe_logs::{
+    DescribeLogsRequest, DescribeLogsRequestTopic, DescribeLogsResponse,
+};
+use tokio::task::JoinSet;
+
+use super::Broker;
+use super::handler::named_logs::PARTITIONS_MAX;
+
+/// The floors are set several times per `log.cleaner.backoff.ms`, so that a log usually has its floor before its first round.
+const TICKS_PER_BACKOFF: u32 = 4;
+const BACKOFF_MIN: Duration = Duration::from_millis(40);
+
+/// The offset up to which one other broker has cleaned each log.
+type Cleaned = BTreeMap<ReplicaKey, Offset>;
+
+/// Sets the floors until it is dropped. It needs a `LocalSet`.
+pub async fn run(broker: Arc<Broker>) {
+    let mut settings = broker.live.subscribe();
+    let mut answers: BTreeMap<BrokerId, Cleaned> = BTreeMap::new();
+    let (mut requests, mut awaited) = (JoinSet::new(), BTreeSet::new());
+    let mut asked_at = None;
+    loop {
+        let backoff = settings
+            .borrow_and_update()
+            .cleaner
+            .as_ref()
+            .map(|it| it.backoff.max(BACKOFF_MIN));
+        if let Some(backoff) = backoff {
+            let wanted = set_floors(&broker, &answers);
+            answers.retain(|peer, _| wanted.contains_key(peer));
+            let now = clock::mono();
+            if !wanted.is_empty() && asked_at.is_none_or(|then| now.since(then) >= backoff) {
+                asked_at = Some(now);
+                for (peer, keys) in wanted.into_iter().filter(|(peer, _)| awaited.insert(*peer)) {
+                    let broker = broker.clone();
+                    requests.spawn_local(async move { (peer, ask(&broker, peer, &keys).await) });
+                }
+            }
+        }
+        let tick = backoff.unwrap_or_default() / TICKS_PER_BACKOFF;
+        tokio::select! {
+            () = tokio::time::sleep(tick), if backoff.is_some() => {}
+            _ = settings.changed() => {}
+            Some(Ok((peer, cleaned))) = requests.join_next() => {
+                awaited.remove(&peer);
+                answers.insert(peer, cleaned);
+            }
+        }
+    }
+}
+
+/// Sets the floor of every open compacted log, and returns the logs about which each other broker has to be asked.
+fn set_floors(
+    broker: &Broker,
+    answers: &BTreeMap<BrokerId, Cleaned>,
+) -> BTreeMap<BrokerId, Vec<ReplicaKey>> {
+    let image = broker.metadata.image();
+    let mut wanted: BTreeMap<BrokerId, Vec<ReplicaKey>> = BTreeMap::new();
+    let dirs = broker.replicas.directories().iter();
+    for log in dirs.flat_map(|dir| dir.compacted()) {
+        let Some((key, replicas)) = replicas_of(&image, log.key()) else {
+            continue;
+        };
+        let is_guarded = image.feature_level() >= REPAIR_SINCE;
+        let others = replicas.iter().filter(|id| is_guarded && **id != broker.id);
+        let cleaned = others
+            .clone()
+            .map(|peer| answers.get(peer)?.get(&key).copied());
+        log.allow_deletes_below(floor(cleaned));
+        if log.has_sealed_segments() {
+            others.for_each(|peer| wanted.entry(*peer).or_default().push(key));
+        }
+    }
+    wanted
+}
+
+/// The floor that follows from the answers of the other replicas, where `None` is no answer.
+fn floor(cleaned: impl Iterator<Item = Option<Offset>>) -> Offset {
+    let cleaned = cleaned.map(|offset| offset.unwrap_or(Offset::ZERO));
+    cleaned.min().unwrap_or(Offset::MAX)
+}
+
+/// The partition of a log and its replicas, including those that a move is adding.
+fn replicas_of(image: &MetadataImage, log: LogKey) -> Option<(ReplicaKey, &[BrokerId])> {
+    let key = ReplicaKey {
+        topic: TopicId::new(log.log.uuid()),
+        partition: PartitionIndex::from_wire(log.partition.try_into().ok()?)?,
+    };
+    let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
+    Some((key, &partition.replicas))
+}
+
+/// Asks another broker how far it has cleaned. The result lacks the logs for which it gave no answer.
+async fn ask(broker: &Broker, peer: BrokerId, keys: &[ReplicaKey]) -> Cleaned {
+    let is_live =
+        |image: &MetadataImage| image.brokers().find(peer).is_some_and(|it| !it.is_fenced);
+    let mut cleaned = Cleaned::new();
+    for keys in keys.chunks(PARTITIONS_MAX) {
+        if !is_live(&broker.metadata.load()) {
+            break;
+        }
+        let topics = keys.chunk_by(|one, next| one.topic == next.topic);
+        let topics = topics.map(|keys| DescribeLogsRequestTopic {
+            topic_id: keys[0].topic.uuid(),
+            partitions: keys.iter().map(|key| key.partition.get()).collect(),
+        });
+        let request = DescribeLogsRequest {
+            topics: Some(topics.collect()),
+            open: false,
+        };
+        let read = |response: DescribeLogsResponse<'_>| cleaned.extend(cleaned_in(&response));
+        if let Err(reason) = broker.ask_peer(peer, request, is_live, read).await {
+            tracing::debug!(
+                broker = peer.get(),
+                reason,
+                "a broker did not say how far it has compacted its logs"
+            );
+        }
+    }
+    cleaned
+}
+
+fn cleaned_in<'a>(
+    response: &'a DescribeLogsResponse<'_>,
+) -> impl Iterator<Item = (ReplicaKey, Offset)> + 'a {
+    response.topics.iter().flat_map(|topic| {
+        let answered = topic
+            .partitions
+            .iter()
+            .filter(|log| !log.error_code.is_error());
+        answered.filter_map(|log| {
+            let key = ReplicaKey {
+                topic: TopicId::new(topic.topic_id),
+                partition: PartitionIndex::from_wire(log.partition_index)?,
+            };
+            Some((key, Offset::from_wire(log.cleaned_to)?))
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_slowest_or_silent_replica_sets_the_floor() {
+        let of = |answers: &[Option<u32>]| floor(answers.iter().map(|it| it.map(Offset::from)));
+        assert_eq!(of(&[]), Offset::MAX);
+        assert_eq!(of(&[Some(90), Some(40)]), Offset::from(40));
+        assert_eq!(of(&[Some(90), None]), Offset::ZERO);
+    }
+}
