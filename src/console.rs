@@ -106,7 +106,8 @@ impl Console {
             .map_err(|_| stopping())?;
         let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let carriers = idle().pop();
-        let carriers = carriers.unwrap_or_else(|| Carriers::new(&self.peers, &self.to_quorum));
+        let carriers =
+            carriers.unwrap_or_else(|| Carriers::of_node(broker.id, &self.peers, &self.to_quorum));
         let invocation = Invocation {
             arguments,
             input,

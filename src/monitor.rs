@@ -72,7 +72,7 @@ pub struct Monitor {
 impl Monitor {
     pub fn new(config: NodeConfig, counters: Arc<Counters>, to_quorum: &ClientSecurity) -> Self {
         Self {
-            carriers: Carriers::new(&config.peers, to_quorum),
+            carriers: Carriers::of_node(config.node_id, &config.peers, to_quorum),
             config,
             counters,
             started: clock::wall(),

@@ -45,6 +45,7 @@ mod log_sizes;
 mod marker_sender;
 mod memory;
 mod names;
+mod old_brokers;
 mod probe;
 mod quorum;
 mod systemd;
@@ -329,7 +330,12 @@ impl Node {
                 });
             }),
         );
-        if let Err(error) = quorum.wait_for(registered(broker.clone())) {
+        let session = config.controller.session_timeout;
+        let replaced = quorum
+            .old_brokers()
+            .replaced(broker.metadata.clone(), session);
+        let registered = quorum.wait_for(registered(broker.clone()));
+        if let Err(error) = registered.and_then(|()| quorum.wait_for(replaced)) {
             if error.is_fatal() {
                 std::mem::forget((quorum, directories));
                 return Err(error);

@@ -8,8 +8,10 @@
 mod bootstrap;
 mod hello;
 mod keeper;
+mod left_behind;
 mod listener;
 mod majority;
+mod roster;
 mod transport;
 
 use std::collections::BTreeSet;
@@ -35,6 +37,7 @@ use bootstrap::{Asked, Step, Waiting};
 use hello::{Hello, PeersDigest};
 use transport::Peers;
 
+pub(crate) use left_behind::LeftBehind;
 use listener::Doors;
 pub use listener::{BrokerConnection, BrokerDoor, CallAnswer, ServeBrokers};
 pub use transport::Carriers;
@@ -176,6 +179,8 @@ pub struct QuorumMember {
     pub cluster: Uuid,
     /// Where brokers ask this node.
     pub door: BrokerDoor,
+    /// The members whose stored addresses are no longer in `--peers`.
+    pub(crate) left_behind: LeftBehind,
     server: Option<Server>,
     keeper: JoinHandle<()>,
     majority: JoinHandle<()>,
@@ -200,13 +205,13 @@ impl QuorumMember {
             is_initialized: config.identity.quorum_log() == QuorumLog::Elsewhere,
             peers: PeersDigest::of(&config.peers),
         };
-        let doors = Doors::new(me);
+        let doors = Doors::new(me, config.peers.clone());
         let limits = listener_config(config.policy.clone());
         let serve = |listener| Server::start_guarded(listener, &limits, GUARD, &doors);
         let server = listener.map(serve).transpose()?;
         let asking = Asking {
             peers: config.peers.clone(),
-            connections: Peers::new(&config.peers, &config.dialling),
+            connections: Peers::new(Some(config.node), &config.peers, &config.dialling),
             doors: doors.clone(),
         };
         let mut search = Search {
@@ -217,6 +222,7 @@ impl QuorumMember {
         };
         let raft = search.run(machine).await?;
         let cluster = search.doors.hello().cluster.unwrap_or_default();
+        let left_behind = LeftBehind::find(&raft, &search.asking);
         let door = BrokerDoor(search.doors);
         tokio::spawn(keeper::say_who_leads(raft.clone()));
         let keeper = tokio::spawn(keeper::run(
@@ -229,6 +235,7 @@ impl QuorumMember {
             raft,
             cluster,
             door,
+            left_behind,
             server,
             keeper,
         })

@@ -20,6 +20,7 @@ use uuid::Uuid;
 use super::desk::Desk;
 use super::directories::{Directories, cluster_id};
 use super::log_sizes;
+use super::old_brokers::OldBrokers;
 use super::probe::TcpProber;
 use super::{Disks, Ending, Endings, StartError};
 use crate::broker::admin::Admin;
@@ -51,6 +52,7 @@ struct Handles {
     controller: ControllerHandle,
     raft: Raft,
     door: BrokerDoor,
+    old_brokers: OldBrokers,
 }
 
 /// The running thread.
@@ -158,7 +160,11 @@ impl QuorumThread {
         let channel = ControllerChannel::new(
             service.clone(),
             view.clone(),
-            Box::new(Carriers::new(&config.peers, &security.to_quorum)),
+            Box::new(Carriers::of_node(
+                config.node_id,
+                &config.peers,
+                &security.to_quorum,
+            )),
             self.runtime.clone(),
         );
         let admin = Admin::new(cluster_id, controller, view, channel);
@@ -168,6 +174,11 @@ impl QuorumThread {
     /// Lets the calls of other brokers in.
     pub(super) fn serve(&self, desk: Desk) {
         self.handles.door.serve(Arc::new(desk));
+    }
+
+    /// The brokers' registrations as this node's disk held them.
+    pub(super) fn old_brokers(&self) -> OldBrokers {
+        self.handles.old_brokers.clone()
     }
 
     /// Where the quorum's work is done.
@@ -316,6 +327,7 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
     let machine = MetadataMachine::new(publisher.clone(), on_fatal);
     let lowered = machine.lowered();
     let member = QuorumMember::start(quorum, listener, machine).await?;
+    let old_brokers = OldBrokers::new(&publisher.image(), member.left_behind.clone());
     if !snapshot_interval.is_zero() {
         tokio::task::spawn_local(take_snapshots(member.raft.clone(), snapshot_interval));
     }
@@ -335,6 +347,7 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
         controller,
         raft: member.raft.clone(),
         door: member.door.clone(),
+        old_brokers,
     };
     Ok((handles, member))
 }

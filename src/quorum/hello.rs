@@ -64,7 +64,13 @@ pub(super) enum HelloError {
 }
 
 impl Hello {
+    /// The bytes of a question.
     pub(super) fn encode(&self) -> Vec<u8> {
+        self.encode_with(None)
+    }
+
+    /// The bytes of an answer, which also lists the `--peers` of the node that answers.
+    pub(super) fn encode_with(&self, peers: Option<&[Peer]>) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.i32(MAGIC);
         writer.i16(VERSION);
@@ -73,13 +79,40 @@ impl Hello {
         writer.uuid(self.cluster.unwrap_or_default());
         writer.bool(self.is_initialized);
         writer.i32(i32::from_be_bytes(self.peers.0.to_be_bytes()));
+        if let Some(peers) = peers {
+            writer.array(peers, |writer, peer| {
+                writer.i32(peer.id.map_or(-1, BrokerId::get));
+                writer.string(&peer.host);
+                writer.u16(peer.port);
+            });
+        }
         let bytes = writer.finish().ok().and_then(Segments::into_bytes);
         // Nothing here can be too long.
         bytes.unwrap_or_default().to_vec()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, HelloError> {
+        Self::read(&mut Reader::new(bytes))
+    }
+
+    /// Reads an answer together with its list of peers, which earlier releases do not send.
+    pub(super) fn decode_with_peers(bytes: &[u8]) -> Result<(Self, Option<Vec<Peer>>), HelloError> {
         let mut reader = Reader::new(bytes);
+        let hello = Self::read(&mut reader)?;
+        if reader.remaining() == 0 {
+            return Ok((hello, None));
+        }
+        let peers = reader.array(|reader| {
+            Ok(Peer {
+                id: BrokerId::from_wire(reader.i32()?),
+                host: reader.string()?.into_owned(),
+                port: reader.u16()?,
+            })
+        })?;
+        Ok((hello, Some(peers)))
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, HelloError> {
         if reader.i32()? != MAGIC {
             return Err(HelloError::Magic);
         }
@@ -148,6 +181,12 @@ mod tests {
             &[1, 2, 3, 4],
         ];
         assert_eq!(hello.encode(), fields.concat());
+        assert_eq!(Hello::decode_with_peers(&hello.encode()), Ok((hello, None)));
+        let listed = vec![peer(2, "b")];
+        let answer = hello.encode_with(Some(&listed));
+        let list = [0, 0, 0, 1, 0, 0, 0, 2, 0, 1, b'b', 0x23, 0x85];
+        assert_eq!(answer, [&fields.concat()[..], &list].concat());
+        assert_eq!(Hello::decode_with_peers(&answer), Ok((hello, Some(listed))));
         let peers = PeersDigest::of(&[peer(2, "b"), peer(1, "a")]);
         assert_eq!(peers.0, crc32fast::hash(b"1@a:9093,2@b:9093,"));
     }

@@ -22,6 +22,7 @@ use uuid::Uuid;
 use super::hello::{Hello, PeersDigest};
 use crate::broker::core::Core;
 use crate::broker::reply::{CloseReason, Reply, Service};
+use crate::config::Peer;
 use crate::net::CoreStart;
 use crate::wire::private::{PrivateApi, PrivateRequest, encode_answer};
 
@@ -72,15 +73,18 @@ impl BrokerDoor {
 
 struct Inner {
     hello: Mutex<Hello>,
+    /// The `--peers` of this node.
+    peers: Vec<Peer>,
     raft: OnceLock<Raft>,
     brokers: OnceLock<Arc<dyn ServeBrokers>>,
 }
 
 impl Doors {
     /// Doors behind which there is no quorum yet.
-    pub(super) fn new(hello: Hello) -> Self {
+    pub(super) fn new(hello: Hello, peers: Vec<Peer>) -> Self {
         Self(Arc::new(Inner {
             hello: Mutex::new(hello),
+            peers,
             raft: OnceLock::new(),
             brokers: OnceLock::new(),
         }))
@@ -154,7 +158,8 @@ impl Service for Visit {
             PrivateApi::Hello => {
                 let doors = self.doors.clone();
                 Reply::held(async move {
-                    let hello = doors.introduce().await.map(|hello| hello.encode());
+                    let hello = doors.introduce().await;
+                    let hello = hello.map(|hello| hello.encode_with(Some(&doors.0.peers)));
                     answer(correlation_id, &hello.unwrap_or_default())
                 })
             }
@@ -220,13 +225,14 @@ mod tests {
     use crate::metadata::BrokerId;
 
     fn introduced(cluster: Option<Uuid>) -> Option<Hello> {
-        let doors = Doors::new(Hello {
+        let hello = Hello {
             node: BrokerId::from_wire(1).unwrap(),
             directory: Uuid::from_u128(1),
             cluster,
             is_initialized: false,
             peers: PeersDigest(0),
-        });
+        };
+        let doors = Doors::new(hello, Vec::new());
         let runtime = tokio::runtime::Builder::new_current_thread().build();
         runtime.unwrap().block_on(doors.introduce())
     }

@@ -3,7 +3,7 @@
 //! - A connection for each kind of calls to each node, never shared: an append's answer must not queue behind a
 //!   piece of a snapshot.
 //! - A node is looked for where `--peers` says, and where the membership says: one of them may be out of date, and
-//!   somebody else may answer there.
+//!   somebody else may answer there. The [`Roster`] keeps a copy of a cluster from calling the original.
 //! - A connection that broke is opened anew by the next call; nothing is sent twice.
 
 mod link;
@@ -16,8 +16,10 @@ use ottla_raft::{CallClass, CallFuture, NodeId, Peer, Transport, TransportError}
 
 use super::hello::{Hello, HelloError};
 use super::node_id;
+use super::roster::Roster;
 use crate::broker::controller_channel::{Carried, Carry, CarryClass, CarryError};
 use crate::config;
+use crate::metadata::BrokerId;
 use crate::net::peer::{PeerError, PeerLimits};
 use crate::security::ClientSecurity;
 use crate::wire::private::PrivateApi;
@@ -49,6 +51,7 @@ struct Book {
     named: Mutex<BTreeMap<NodeId, String>>,
     links: Mutex<Links>,
     security: ClientSecurity,
+    roster: Arc<Roster>,
 }
 
 type Links = HashMap<(Whom, PrivateApi), Arc<Link>>;
@@ -82,8 +85,13 @@ pub(super) enum AskError {
 }
 
 impl Peers {
-    /// Without connections yet; `named` are the peers that the node was started with.
-    pub(super) fn new(named: &[config::Peer], security: &ClientSecurity) -> Self {
+    /// Without connections yet; `named` are the peers that the node `own` was started with.
+    pub(super) fn new(
+        own: Option<BrokerId>,
+        named: &[config::Peer],
+        security: &ClientSecurity,
+    ) -> Self {
+        let peers = named.to_vec();
         let named = named
             .iter()
             .filter_map(|peer| Some((node_id(peer.id?), peer.address())));
@@ -91,6 +99,7 @@ impl Peers {
             named: Mutex::new(named.collect()),
             links: Mutex::default(),
             security: security.clone(),
+            roster: Arc::new(Roster { own, peers }),
         }))
     }
 
@@ -112,6 +121,7 @@ impl Peers {
                 whom.addressee,
                 limits,
                 self.0.security.clone(),
+                Arc::clone(&self.0.roster),
             ))
         });
         Arc::clone(link)
@@ -190,7 +200,16 @@ pub struct Carriers(Peers);
 impl Carriers {
     /// No connection yet; these are the nodes that were named at the start.
     pub fn new(named: &[config::Peer], security: &ClientSecurity) -> Self {
-        Self(Peers::new(named, security))
+        Self(Peers::new(None, named, security))
+    }
+
+    /// The same for a node that knows its own id, and can therefore check where the other nodes expect it.
+    pub(crate) fn of_node(
+        own: BrokerId,
+        named: &[config::Peer],
+        security: &ClientSecurity,
+    ) -> Self {
+        Self(Peers::new(Some(own), named, security))
     }
 }
 
@@ -227,7 +246,6 @@ mod tests {
 
     use super::super::hello::PeersDigest;
     use super::*;
-    use crate::metadata::BrokerId;
     use crate::wire::private::{PrivateRequest, encode_answer};
 
     const WITHIN: Duration = Duration::from_secs(10);
@@ -236,13 +254,13 @@ mod tests {
         BrokerId::from_wire(1).unwrap()
     }
 
-    async fn answer_all(mut socket: TcpStream, hello: Hello, directory: u128) {
+    async fn answer_all(mut socket: TcpStream, hello: Vec<u8>, directory: u128) {
         while let Ok(size) = socket.read_u32().await {
             let mut frame = vec![0; usize::try_from(size).unwrap()];
             socket.read_exact(&mut frame).await.unwrap();
             let request = PrivateRequest::decode(&frame).unwrap();
             let body = match request.api {
-                PrivateApi::Hello => hello.encode(),
+                PrivateApi::Hello => hello.clone(),
                 _ => directory.to_be_bytes().to_vec(),
             };
             let answer = encode_answer(request.correlation_id, &body).unwrap();
@@ -251,8 +269,8 @@ mod tests {
         }
     }
 
-    /// A listener that says it is node 1 with that directory, and answers each call with its number.
-    async fn node(directory: u128) -> String {
+    /// A listener that says it is node 1 with that directory and these peers, and answers each call with its number.
+    async fn node(directory: u128, peers: &[config::Peer]) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let hello = Hello {
@@ -262,9 +280,10 @@ mod tests {
             is_initialized: false,
             peers: PeersDigest(0),
         };
+        let hello = hello.encode_with(Some(peers));
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                tokio::spawn(answer_all(socket, hello, directory));
+                tokio::spawn(answer_all(socket, hello.clone(), directory));
             }
         });
         address
@@ -293,9 +312,10 @@ mod tests {
     /// looked for where the membership says.
     #[tokio::test]
     async fn a_node_is_found_though_another_listens_where_peers_says() {
-        let (other, right) = (node(7).await, node(8).await);
+        let other = node(7, &[]).await;
+        let right = node(8, &named(&other)).await;
         let peer = member(8, &right);
-        let peers = Peers::new(&named(&other), &ClientSecurity::default());
+        let peers = Peers::new(None, &named(&other), &ClientSecurity::default());
         let call = || {
             Transport::call(
                 &peers,
@@ -323,7 +343,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         tokio::spawn(async move { while listener.accept().await.is_ok() {} });
-        let peers = Peers::new(&[], &ClientSecurity::default());
+        let peers = Peers::new(None, &[], &ClientSecurity::default());
         let peer = member(8, &address);
         for class in [CallClass::Consensus, CallClass::Snapshot] {
             let called = Transport::call(&peers, &peer, class, b"vote".to_vec(), WITHIN).await;

@@ -60,6 +60,7 @@ const PURE: &[&str] = &[
     "src/quorum/bootstrap.rs",
     "src/quorum/hello.rs",
     "raft/src/majority.rs",
+    "src/quorum/roster.rs",
     "raft/src/members.rs",
     "storage/src/batch",
     "storage/src/producer_state",

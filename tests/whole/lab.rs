@@ -14,7 +14,7 @@ mod wait;
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use ottla_jepsen::launch::{NodeCommand, NodeProcess};
 use ottla_jepsen::port;
@@ -284,4 +284,17 @@ pub(crate) fn named(addresses: &[SocketAddr]) -> String {
     let named = IDS.iter().zip(addresses);
     let named: Vec<_> = named.map(|(id, at)| format!("{id}@{at}")).collect();
     named.join(",")
+}
+
+/// Copies the data directory of a node that does not run, except for the space that it reserves.
+pub(crate) fn copy_directory(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let target = to.join(entry.file_name());
+        if entry.path().is_dir() {
+            copy_directory(&entry.path(), &target);
+        } else if entry.file_name() != ".ballast" {
+            fs::copy(entry.path(), target).unwrap();
+        }
+    }
 }

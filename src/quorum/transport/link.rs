@@ -9,17 +9,20 @@
 //! - Found means that the node has said who it is. An old `--peers` may name an address that somebody else has by now:
 //!   if that one's refusals counted as answers, the node would not be looked for where it is. It is asked before the first
 //!   call, so that a call that was sent has reached its addressee; an end that accepts and hangs up counts as none.
+//! - A copy of the cluster has the same identities, so the [`Roster`] must accept the node as well.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use ottla_raft::{DirectoryId, NodeId};
 use tokio::sync::watch;
 
+use crate::config::Peer;
 use crate::net::peer::{PeerConnection, PeerError, PeerLimits};
 use crate::quorum::hello::{Hello, HelloError};
 use crate::quorum::node_id;
+use crate::quorum::roster::{Roster, Verdict};
 use crate::security::ClientSecurity;
 use crate::wire::private::{PrivateApi, PrivateRequest, answer_body};
 
@@ -47,6 +50,9 @@ pub(super) struct Link {
     addressee: Option<Identity>,
     limits: PeerLimits,
     security: ClientSecurity,
+    roster: Arc<Roster>,
+    /// Whether the log already says that a node of another copy of the cluster was found.
+    has_warned: AtomicBool,
     /// Which of the addresses is tried next.
     next: AtomicUsize,
     /// What came of the last opening, or will.
@@ -68,6 +74,18 @@ pub(in crate::quorum) enum OpenError {
     /// Somebody else answers.
     #[error("{address} is node {} with directory {}", found.node, found.directory)]
     Other { address: String, found: Identity },
+    /// The address is known only from the membership, and the node there does not expect this one.
+    #[error(
+        "the node at {address}, an address stored in the metadata, was started with other --peers than this node and is not \
+         called. This is expected in a copy of a running cluster. Otherwise give all nodes the same --peers"
+    )]
+    Foreign { address: String },
+    /// This node is a copy, and `--peers` names a node of the original.
+    #[error(
+        "the node at {address} is not called, because its cluster has a running node with this node's id at {twin}. If this \
+         node is a copy, remove the original's addresses from --peers. If it has moved, stop the old process"
+    )]
+    Twin { address: String, twin: String },
     /// It goes on, and the caller no longer waits.
     #[error("no connection within {} ms", after.as_millis())]
     Late { after: Duration },
@@ -82,12 +100,15 @@ impl Link {
         addressee: Option<Identity>,
         limits: PeerLimits,
         security: ClientSecurity,
+        roster: Arc<Roster>,
     ) -> Self {
         Self {
             addresses,
             addressee,
             limits,
             security,
+            roster,
+            has_warned: AtomicBool::new(false),
             next: AtomicUsize::new(0),
             last: Mutex::new(None),
         }
@@ -130,44 +151,71 @@ impl Link {
         let reached = self.reach(address).await;
         if let Err(error) = &reached {
             tracing::debug!(%error, "a node was not found where it was looked for");
+            let is_of_a_copy = matches!(error, OpenError::Foreign { .. } | OpenError::Twin { .. });
+            if is_of_a_copy && !self.has_warned.swap(true, Ordering::Relaxed) {
+                tracing::warn!("{error}");
+            }
             self.next.store(at.wrapping_add(1), Ordering::Relaxed);
         }
         reached
     }
 
     async fn reach(&self, address: &str) -> Result<PeerConnection, OpenError> {
+        let connection = self.connect(address).await?;
+        let Some(addressee) = self.addressee else {
+            return Ok(connection);
+        };
+        let (hello, peers) = introduced(&connection, address).await?;
+        let found = Identity {
+            node: node_id(hello.node),
+            directory: DirectoryId(*hello.directory.as_bytes()),
+        };
+        let address = address.to_owned();
+        if found != addressee {
+            return Err(OpenError::Other { address, found });
+        }
+        match self.roster.judge(&address, &hello, peers.as_deref()) {
+            Verdict::Foreign => Err(OpenError::Foreign { address }),
+            Verdict::OursUnlessTwinAt(twin) if self.finds_twin(&twin, &hello).await => {
+                Err(OpenError::Twin { address, twin })
+            }
+            Verdict::Ours | Verdict::OursUnlessTwinAt(_) => Ok(connection),
+        }
+    }
+
+    /// Whether another process with this node's id runs at `address`, in the cluster of `member`.
+    async fn finds_twin(&self, address: &str, member: &Hello) -> bool {
+        let Ok(connection) = self.connect(address).await else {
+            return false;
+        };
+        let answer = introduced(&connection, address).await;
+        answer.is_ok_and(|(other, _)| self.roster.is_twin(&other, member.cluster))
+    }
+
+    async fn connect(&self, address: &str) -> Result<PeerConnection, OpenError> {
         let connection =
             PeerConnection::open(host_port(address), self.limits, &self.security).await;
-        let connection = connection.map_err(|source| OpenError::Connect {
+        connection.map_err(|source| OpenError::Connect {
             address: address.to_owned(),
             source,
-        })?;
-        if let Some(addressee) = self.addressee {
-            let found = introduced(&connection, address).await?;
-            if found != addressee {
-                let address = address.to_owned();
-                return Err(OpenError::Other { address, found });
-            }
-        }
-        Ok(connection)
+        })
     }
 }
 
-/// Who the other end says it is.
-async fn introduced(connection: &PeerConnection, address: &str) -> Result<Identity, OpenError> {
+/// Who the other end says it is, and its `--peers`.
+async fn introduced(
+    connection: &PeerConnection,
+    address: &str,
+) -> Result<(Hello, Option<Vec<Peer>>), OpenError> {
     // An answer needs nothing to be known of who asks.
     let answer = exchange(connection, PrivateApi::Hello, b"", HELLO_WITHIN).await;
     let answer = answer.map_err(|source| OpenError::Silent {
         address: address.to_owned(),
         source,
     })?;
-    let hello = Hello::decode(&answer).map_err(|source| OpenError::Unknown {
+    Hello::decode_with_peers(&answer).map_err(|source| OpenError::Unknown {
         address: address.to_owned(),
         source,
-    })?;
-    Ok(Identity {
-        node: node_id(hello.node),
-        directory: DirectoryId(*hello.directory.as_bytes()),
     })
 }
 
@@ -213,7 +261,6 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::config;
 
     const LIMITS: PeerLimits = PeerLimits {
         in_flight_count: 1,
@@ -233,6 +280,7 @@ mod tests {
             None,
             LIMITS,
             ClientSecurity::default(),
+            Arc::default(),
         ));
         for _ in 0..1000 {
             // Its time is over when it is first polled.
@@ -247,7 +295,7 @@ mod tests {
     #[test]
     fn addresses_are_read_as_they_are_written() {
         for (host, written) in [("a.b", "a.b:1"), ("::1", "[::1]:1")] {
-            let peer = config::Peer {
+            let peer = Peer {
                 id: None,
                 host: host.to_owned(),
                 port: 1,

@@ -1,0 +1,51 @@
+//! Keeps a node that has moved from using broker addresses that may be those of another running cluster.
+//!
+//! Fetchers, coordinators and clients connect to the addresses of active brokers. In a restored backup these are the original's
+//! until each broker has registered again or has been fenced, so the node starts its data plane only after that.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::metadata::{BrokerEpoch, BrokerId, MetadataImage, Publisher};
+use crate::quorum::{LeftBehind, node_id};
+
+/// How long the controller may take to fence a broker whose session has expired.
+const FENCE_WITHIN: Duration = Duration::from_secs(2);
+
+/// The registrations that were on this node's disk when it started.
+#[derive(Clone, Debug)]
+pub(super) struct OldBrokers {
+    epochs: BTreeMap<BrokerId, BrokerEpoch>,
+    left_behind: LeftBehind,
+}
+
+impl OldBrokers {
+    pub(super) fn new(stored: &MetadataImage, left_behind: LeftBehind) -> Self {
+        let brokers = stored.brokers().iter();
+        Self {
+            epochs: brokers.map(|broker| (broker.id, broker.epoch)).collect(),
+            left_behind,
+        }
+    }
+
+    /// Returns once no doubtful registration is active. A registration that outlasts a session is this cluster's own, because
+    /// only heartbeats to this cluster's controller keep it active.
+    pub(super) async fn replaced(mut self, metadata: Publisher, session: Duration) {
+        let nodes = self.left_behind.nodes().await;
+        self.epochs.retain(|id, _| nodes.contains(&node_id(*id)));
+        let is_any_active = || {
+            let image = metadata.image();
+            let mut active = image.brokers().iter().filter(|broker| broker.is_active());
+            active.any(|broker| self.epochs.get(&broker.id) == Some(&broker.epoch))
+        };
+        let mut versions = metadata.versions();
+        if !is_any_active() {
+            return;
+        }
+        tracing::info!(
+            "the cluster's addresses have changed: waiting until the other brokers have registered again or are fenced"
+        );
+        let replaced = async { while is_any_active() && versions.changed().await.is_ok() {} };
+        let _ = tokio::time::timeout(session.saturating_add(FENCE_WITHIN), replaced).await;
+    }
+}

@@ -1,0 +1,64 @@
+//! Finds the nodes whose broker registrations may belong to the original of which this cluster is a copy.
+//!
+//! The metadata of a restored backup lists the original's brokers as active, with the addresses at which they still serve. A
+//! node that starts at a new address therefore distrusts the registration of every other node whose address has changed too.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_raft::{NodeId, Raft};
+
+use super::hello::Hello;
+use super::transport::Peers;
+use super::{Asking, node_id};
+
+/// The members that the stored membership places at addresses that `--peers` does not contain.
+#[derive(Clone, Debug)]
+pub(crate) struct LeftBehind {
+    stored: BTreeMap<NodeId, String>,
+    peers: Vec<crate::config::Peer>,
+    connections: Peers,
+    me: Hello,
+}
+
+impl LeftBehind {
+    /// Compares the membership of a log that was just opened with `--peers`. It finds nobody unless this node has moved.
+    pub(super) fn find(raft: &Raft, asking: &Asking) -> Self {
+        let metrics = raft.metrics();
+        let is_listed = |address: &str| asking.peers.iter().any(|peer| peer.address() == address);
+        let members = metrics.voters.into_iter().chain(metrics.observers);
+        let mut stored: BTreeMap<_, _> = members
+            .map(|(node, member)| (node, member.address))
+            .filter(|(_, address)| !is_listed(address))
+            .collect();
+        if stored.remove(&metrics.node).is_none() {
+            stored.clear();
+        }
+        Self {
+            stored,
+            peers: asking.peers.clone(),
+            connections: asking.connections.clone(),
+            me: asking.doors.hello(),
+        }
+    }
+
+    /// These members, except those whose old and new address lead to the same process.
+    pub(crate) async fn nodes(self) -> BTreeSet<NodeId> {
+        let mut nodes = BTreeSet::new();
+        for (node, stored) in &self.stored {
+            if !self.is_renamed(*node, stored).await {
+                nodes.insert(*node);
+            }
+        }
+        nodes
+    }
+
+    async fn is_renamed(&self, node: NodeId, stored: &str) -> bool {
+        let mut peers = self.peers.iter();
+        let Some(named) = peers.find(|peer| peer.id.map(node_id) == Some(node)) else {
+            return false;
+        };
+        let ask = |address| self.connections.ask(address, &self.me);
+        let answers = tokio::join!(ask(named.address()), ask(stored.to_owned()));
+        matches!(answers, (Ok(new), Ok(old)) if new == old)
+    }
+}
