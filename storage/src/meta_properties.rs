@@ -3,6 +3,8 @@
 //! It is what keeps a disk of another cluster, another node or a newer format from being served.
 //! Keys that this code does not know are kept, because somebody put them there.
 
+pub(crate) mod guard;
+
 use std::collections::BTreeMap;
 
 use crate::ids::{DirectoryId, ParseIdError};

@@ -2,17 +2,17 @@
 //!
 //! - A directory is given its identity once and keeps it; the cluster's id is added when the cluster has one.
 //! - A directory without one is given one; keys that are not known are kept.
+//! - A damaged or missing file is restored from its copy.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::LogDir;
-use crate::fs::{Fs, read_all};
+use crate::fs::Fs;
 use crate::ids::DirectoryId;
-use crate::meta_properties::{self, MetaProperties, MetaPropertiesError};
-
-pub(super) const BYTES_MAX: u64 = 64 << 10;
+use crate::meta_properties::guard::{self, Stored};
+use crate::meta_properties::{MetaProperties, MetaPropertiesError};
 
 /// Why a directory can not be used by this node.
 #[derive(Debug, thiserror::Error)]
@@ -79,13 +79,14 @@ impl Identity {
         dir: &Path,
         node_id: i32,
     ) -> Result<MetaProperties, IdentityError> {
+        let stored = Stored::read(fs, dir).map_err(io_error(dir))?;
+        Self::decode(&stored, dir, node_id)
+    }
+
+    fn decode(stored: &Stored, dir: &Path, node_id: i32) -> Result<MetaProperties, IdentityError> {
         let path = || dir.to_owned();
-        let io = |source| IdentityError::Io {
-            path: path(),
-            source,
-        };
-        let properties = match read_all(fs, &dir.join(meta_properties::FILE), BYTES_MAX) {
-            Ok(bytes) => MetaProperties::decode(&bytes).map_err(|source| match source {
+        let properties = match stored.restored().as_ref().or(stored.file.as_ref()) {
+            Some(bytes) => MetaProperties::decode(bytes).map_err(|source| match source {
                 MetaPropertiesError::Version { version } => IdentityError::Newer {
                     path: path(),
                     version,
@@ -95,8 +96,7 @@ impl Identity {
                     source,
                 },
             })?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => MetaProperties::default(),
-            Err(error) => return Err(io(error)),
+            None => MetaProperties::default(),
         };
         if let Some(found) = properties.node_id.filter(|found| *found != node_id) {
             return Err(IdentityError::ForeignNode {
@@ -115,16 +115,24 @@ impl Identity {
         node_id: i32,
         new_id: DirectoryId,
     ) -> Result<Self, IdentityError> {
-        let mut properties = Self::read(fs, dir, node_id)?;
+        let stored = Stored::read(fs, dir).map_err(io_error(dir))?;
+        let mut properties = Self::decode(&stored, dir, node_id)?;
+        if stored.restored().is_some() {
+            tracing::warn!(dir = %dir.display(), "meta.properties is damaged or missing, and is restored; nothing is lost");
+        }
         let id = properties.directory_id.unwrap_or(new_id);
         let is_complete = properties.node_id.is_some() && properties.directory_id.is_some();
         properties.node_id = Some(node_id);
         properties.directory_id = Some(id);
-        if !is_complete {
-            write(&properties, fs, dir).map_err(|source| IdentityError::Io {
-                path: dir.to_owned(),
-                source,
-            })?;
+        match stored.renew(fs, dir, &properties) {
+            // The identity is known, so a full disk need not prevent the start. The next start writes the files.
+            Err(error)
+                if is_complete
+                    && matches!(
+                        error.kind(),
+                        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+                    ) => {}
+            renewed => renewed.map_err(io_error(dir))?,
         }
         Ok(Self {
             id,
@@ -139,12 +147,9 @@ impl Identity {
     }
 }
 
-fn write(properties: &MetaProperties, fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-    crate::fs::replace(
-        fs,
-        &dir.join(meta_properties::FILE),
-        properties.encode().as_bytes(),
-    )
+fn io_error(dir: &Path) -> impl FnOnce(io::Error) -> IdentityError {
+    let path = dir.to_owned();
+    |source| IdentityError::Io { path, source }
 }
 
 impl LogDir {
@@ -203,7 +208,7 @@ impl LogDir {
         let path = self.directory.path.clone();
         let mut changed = properties.clone();
         change(&mut changed);
-        let result = write(&changed, &*self.directory.fs, &path);
+        let result = guard::write(&*self.directory.fs, &path, &changed);
         result.map_err(|source| IdentityError::Io { path, source })?;
         *properties = changed;
         Ok(())

@@ -7,11 +7,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::identity::{self, Identity};
+use super::identity::Identity;
 use super::start::{StartError, fault};
 use super::{LogDir, names};
-use crate::fs::{DirEntry, Fs, read_all};
+use crate::fs::{DirEntry, Fs};
 use crate::journal::{Journal, JournalError};
+use crate::meta_properties::guard::Stored;
 use crate::meta_properties::{self, MetaProperties, MetaPropertiesError};
 use crate::segment::FileKind;
 use crate::{clean_shutdown, partition_metadata};
@@ -59,10 +60,8 @@ fn refuse_of_others(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), Sta
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries.map_err(at)?,
     };
-    let identity = match read_all(fs, &path.join(meta_properties::FILE), identity::BYTES_MAX) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        bytes => Some(bytes.map_err(at)?),
-    };
+    let stored = Stored::read(fs, path).map_err(at)?;
+    let identity = stored.restored().or(stored.file);
     if identity.as_deref().is_some_and(MetaProperties::is_of_ottla) {
         return Ok(());
     }

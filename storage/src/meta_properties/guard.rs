@@ -1,0 +1,192 @@
+//! Protects `meta.properties` with a checksum and a second copy.
+//!
+//! The checksum is a comment on the last line, so an earlier release ignores it and drops it when it rewrites the file. People
+//! edit the file too. A file without a valid checksum is therefore believed, unless it looks like the work of a bad disk.
+
+use std::io;
+use std::path::Path;
+
+use super::{FILE, MetaProperties, MetaPropertiesError};
+use crate::fs::{Fs, read_all, replace};
+
+/// The name of the second copy.
+const COPY: &str = "meta.properties.copy";
+const BYTES_MAX: u64 = 64 << 10;
+/// The name under which the last damaged file is kept.
+const ASIDE: &str = "meta.properties.aside";
+/// The length of the line `#crc32=01234567`, with its newline.
+const CHECKSUM_LINE_SIZE: usize = 16;
+/// A file that differs from its copy in at most this many bits is damaged. Another id differs in about 60.
+const FLIPPED_BITS_MAX: u32 = 8;
+/// Only files up to this size are searched for a flipped bit, because the search takes quadratic time.
+const SEARCHED_SIZE_MAX: usize = 1 << 10;
+
+/// The contents of both files of a directory.
+#[derive(Debug)]
+pub(crate) struct Stored {
+    pub(crate) file: Option<Vec<u8>>,
+    copy: Option<Vec<u8>>,
+}
+
+impl Stored {
+    pub(crate) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Self> {
+        let read = |name| match read_all(fs, &dir.join(name), BYTES_MAX) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            bytes => bytes.map(Some),
+        };
+        Ok(Self {
+            file: read(FILE)?,
+            copy: read(COPY)?,
+        })
+    }
+
+    /// What the file held, if it is damaged or missing and that is known.
+    pub(crate) fn restored(&self) -> Option<Vec<u8>> {
+        let copy = self.copy.as_ref().filter(|copy| is_intact(copy));
+        match (&self.file, copy) {
+            (Some(file), _) if is_intact(file) => None,
+            (Some(file), Some(copy)) => is_damaged(file, copy).then(|| copy.clone()),
+            (Some(file), None) => without_flipped_bit(file),
+            (None, copy) => copy.cloned(),
+        }
+    }
+
+    /// Makes both files say `properties`, with a checksum, unless they do already.
+    pub(crate) fn renew(
+        &self,
+        fs: &dyn Fs,
+        dir: &Path,
+        properties: &MetaProperties,
+    ) -> io::Result<()> {
+        let wanted = Some(with_checksum(properties.encode().as_bytes()));
+        if self.file == wanted && self.copy == wanted {
+            return Ok(());
+        }
+        if let Some(damaged) = self.file.as_ref().filter(|_| self.restored().is_some()) {
+            replace(fs, &dir.join(ASIDE), damaged)?;
+        }
+        write(fs, dir, properties)
+    }
+}
+
+/// Writes both files durably. The copy comes first, so that it is never older than a file that this release wrote.
+pub(crate) fn write(fs: &dyn Fs, dir: &Path, properties: &MetaProperties) -> io::Result<()> {
+    let bytes = with_checksum(properties.encode().as_bytes());
+    replace(fs, &dir.join(COPY), &bytes)?;
+    replace(fs, &dir.join(FILE), &bytes)
+}
+
+fn with_checksum(text: &[u8]) -> Vec<u8> {
+    let line = format!("#crc32={:08x}\n", crc32fast::hash(text));
+    [text, line.as_bytes()].concat()
+}
+
+fn is_intact(bytes: &[u8]) -> bool {
+    let text = bytes.get(..bytes.len().saturating_sub(CHECKSUM_LINE_SIZE));
+    text.is_some_and(|text| with_checksum(text) == bytes)
+}
+
+/// Whether `file` is `copy` after it was cut, overwritten or had bits flipped, rather than after somebody edited it.
+fn is_damaged(file: &[u8], copy: &[u8]) -> bool {
+    let is_unreadable = !matches!(
+        MetaProperties::decode(file),
+        Ok(_) | Err(MetaPropertiesError::Version { .. })
+    );
+    if is_unreadable || copy.starts_with(file) || file.contains(&0) {
+        return true;
+    }
+    let flipped: u32 = file
+        .iter()
+        .zip(copy)
+        .map(|(a, b)| (a ^ b).count_ones())
+        .sum();
+    let is_edit = flipped > 1 && differs_only_in_numbers(file, copy);
+    file.len() == copy.len() && flipped <= FLIPPED_BITS_MAX && !is_edit
+}
+
+/// Whether only the version or the node's id is another number.
+fn differs_only_in_numbers(file: &[u8], copy: &[u8]) -> bool {
+    let is_newline = |byte: &u8| *byte == b'\n';
+    let mut lines = file.split(is_newline).zip(copy.split(is_newline));
+    lines.all(|(line, intact)| {
+        let is_number_of = |key: &[u8]| {
+            let value = line.strip_prefix(key);
+            value.is_some_and(|value| value.iter().all(u8::is_ascii_digit))
+        };
+        line == intact || is_number_of(b"version=") || is_number_of(b"node.id=")
+    })
+}
+
+/// The intact file from which this one differs in one bit, if there is one.
+fn without_flipped_bit(file: &[u8]) -> Option<Vec<u8>> {
+    if file.len() > SEARCHED_SIZE_MAX {
+        return None;
+    }
+    (0..file.len() * 8).find_map(|bit| {
+        let mut bytes = file.to_vec();
+        *bytes.get_mut(bit / 8)? ^= 1 << (bit % 8);
+        is_intact(&bytes).then_some(bytes)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = "#\nversion=1\ncluster.id=vPeOCWypqUOSepEvx0cbog\nnode.id=1\n\
+        directory.id=6vqwWuVFTgiWvyWXgV8mYg\nottla.quorum.log=begun\n";
+
+    fn intact() -> Vec<u8> {
+        with_checksum(TEXT.as_bytes())
+    }
+
+    fn restored(file: Option<Vec<u8>>, copy: Option<Vec<u8>>) -> Option<Vec<u8>> {
+        Stored { file, copy }.restored()
+    }
+
+    #[test]
+    fn the_checksum_is_a_comment_that_earlier_releases_skip() {
+        let line = format!("#crc32={:08x}\n", crc32fast::hash(TEXT.as_bytes()));
+        assert_eq!(intact(), [TEXT, &line].concat().as_bytes());
+        assert_eq!(MetaProperties::decode(&intact()).unwrap().encode(), TEXT);
+        assert_eq!(restored(Some(intact()), None), None);
+    }
+
+    #[test]
+    fn no_flipped_bit_is_believed_with_or_without_the_copy() {
+        for bit in 0..intact().len() * 8 {
+            let mut file = intact();
+            file[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(restored(Some(file.clone()), Some(intact())), Some(intact()));
+            if bit % 13 == 0 {
+                assert_eq!(restored(Some(file.clone()), None), Some(intact()));
+            }
+            assert_eq!(restored(Some(intact()), Some(file)), None);
+        }
+    }
+
+    #[test]
+    fn a_cut_zeroed_or_missing_file_is_restored() {
+        assert_eq!(restored(None, Some(intact())), Some(intact()));
+        for size in 0..intact().len() {
+            let mut file = intact()[..size].to_vec();
+            assert_eq!(restored(Some(file.clone()), Some(intact())), Some(intact()));
+            file.resize(intact().len(), 0);
+            assert_eq!(restored(Some(file), Some(intact())), Some(intact()));
+        }
+    }
+
+    #[test]
+    fn a_file_that_was_edited_or_rewritten_by_an_earlier_release_is_believed() {
+        let text = String::from_utf8(intact()).unwrap();
+        for edited in [
+            text.replace("node.id=1", "node.id=2"),
+            text.replace("version=1", "version=2"),
+            text.replace("vPeOCWypqUOSepEvx0cbog", "GIvSF7clNVofN8WRNCN2tg"),
+            TEXT.replace("node.id=1", "node.id=3"),
+            format!("{TEXT}later=key\n"),
+        ] {
+            assert_eq!(restored(Some(edited.into_bytes()), Some(intact())), None);
+        }
+    }
+}
