@@ -34,6 +34,11 @@ pub trait Fs: fmt::Debug + Send + Sync {
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>>;
 
+    /// Opens an existing file that the caller only reads, which works on a read-only file system too.
+    fn open_to_read(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        self.open(path)
+    }
+
     /// Gives a file a new name in one step, replacing what had that name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
@@ -99,6 +104,36 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
     )
 }
 
+/// The whole content of a file.
+pub(crate) fn read_all(fs: &dyn Fs, path: &Path) -> io::Result<Vec<u8>> {
+    let file = fs.open_to_read(path)?;
+    let size = usize::try_from(file.size()?).map_err(|_| io::ErrorKind::FileTooLarge)?;
+    let mut content = vec![0; size];
+    file.read_at(0, &mut content)?;
+    Ok(content)
+}
+
+/// The names in `dir`; none if it does not exist.
+pub(crate) fn list_if_there(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<String>> {
+    match fs.list(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        names => names,
+    }
+}
+
+/// Gives files of `dir` names that end in `.aside`, durably and in this order. Nothing reads such files.
+pub(crate) fn set_aside(
+    fs: &dyn Fs,
+    dir: &Path,
+    names: impl IntoIterator<Item = String>,
+) -> io::Result<()> {
+    for name in names {
+        fs.rename(&dir.join(&name), &dir.join(name + ".aside"))?;
+        fs.sync_dir(dir)?;
+    }
+    Ok(())
+}
+
 /// The file system of the machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StdFs;
@@ -131,6 +166,10 @@ impl Fs for StdFs {
             .write(true)
             .open(path)?;
         Ok(Arc::new(StdFile(file)))
+    }
+
+    fn open_to_read(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        Ok(Arc::new(StdFile(std::fs::File::open(path)?)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -187,8 +226,8 @@ impl File for StdFile {
             reason = "a map of a file that this process never writes or truncates again; the data \
                       directory's lock keeps other processes out"
         )]
-        // SAFETY: callers map sealed segments and finished snapshots only. Those are replaced by
-        // renames or unlinked, never rewritten, so the pages under the slice do not change.
+        // SAFETY: callers map sealed segments only. Those are
+        // renamed or unlinked, never rewritten, so the pages under the slice do not change.
         let map = unsafe { memmap2::Mmap::map(&self.0)? };
         Ok(Mapping::Map(map))
     }

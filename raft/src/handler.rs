@@ -6,6 +6,7 @@
 //! came. What openraft takes on trust is checked too: the peer may be broken, or be somebody else.
 
 mod append;
+mod fork;
 mod pieces;
 mod snapshot;
 #[cfg(test)]
@@ -23,6 +24,7 @@ use crate::node::{Inner, Raft};
 use crate::rpc::{self, Address, Answer, AppendAnswer, Call, Identity, Refusal, Response};
 use crate::types::NodeId;
 
+pub(crate) use fork::Fork;
 pub(crate) use pieces::Pieces;
 
 impl Raft {
@@ -84,6 +86,7 @@ impl Inner {
                     .into_iter()
                     .chain(entries.iter().map(|entry| entry.id));
                 if self.log.contradicts_committed(ids) {
+                    self.fork.refused(from.node);
                     return Err(Refusal::UnknownSender);
                 }
                 let _hearing = self.hear(&vote);
@@ -99,6 +102,9 @@ impl Inner {
                 };
                 let answer = self.engine.append_entries(rpc).await;
                 let answer = answer.map_err(|_| Refusal::Stopped)?;
+                if previous.is_some() && answer.is_success() {
+                    self.fork.agreed();
+                }
                 let answer = Answer::Append(append_answer(&answer));
                 unless_of_a_namesake(answer, &vote, from)
             }

@@ -1,10 +1,11 @@
 //! Reads files of a quorum for people and tools: every frame of a segment, what a snapshot covers.
 //!
-//! It takes any bytes, trusts none, and changes nothing. Recovery decides what counts; this only
-//! shows what is there.
+//! It takes any bytes, trusts none, and changes nothing. [`verify`] says whether a node would accept
+//! its files; the rest only shows what is there.
 
 use crate::archive::{self, ArchivedPayloadRecord, EntryRecord, LogIdRecord, MembershipRecord};
 use crate::log::frame::{self, Content, FrameError, Link};
+pub use crate::repair::verify;
 use crate::snapshot::{self, DecodeError};
 use crate::types::{DirectoryId, LogIndex, Member, NodeId, Term};
 

@@ -33,6 +33,7 @@ mod network;
 mod node;
 mod ports;
 mod progress;
+mod repair;
 mod rpc;
 mod snapshot;
 mod types;

@@ -6,12 +6,14 @@
 //!   arrives is queued; then it is written with one write and synced with one sync.
 //! - After a crash the log opens as a prefix of the stream that contains everything synced. The
 //!   rest of the segment is zeroed before anything is written behind the cut.
-//! - Damage before the durable position is never cut away: the node refuses to start.
+//! - Damage before the durable position is never cut away: the log refuses to open.
 
+mod durable;
 mod entries;
 pub(crate) mod frame;
 mod recovery;
 mod room;
+mod salvage;
 mod segment;
 mod store;
 mod writer;
@@ -23,4 +25,6 @@ mod room_tests;
 #[cfg(test)]
 mod suite_tests;
 
+pub(crate) use recovery::{set_aside, verify};
+pub(crate) use salvage::salvage;
 pub(crate) use store::LogStore;

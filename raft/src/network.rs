@@ -6,6 +6,8 @@
 //!
 //! Nor does it send anything while this node's own disk syncs. So heartbeats go on for a while after a call.
 
+mod refill;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,10 +27,12 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::elections::Silence;
-use crate::engine::{Engine, Types, Vote};
+use crate::engine::{Engine, LogId, Types, Vote};
+use crate::log::LogStore;
 use crate::ports::{CallClass, Transport, TransportError};
 use crate::rpc::{Address, Answer, AppendAnswer, Call, Identity, Refusal, Request};
-use crate::types::{ClusterId, Member, NodeId, Peer};
+use crate::snapshot::Snapshots;
+use crate::types::{ClusterId, DirectoryId, Member, NodeId, Peer};
 
 /// After a call that found nobody: well below an election timeout, as no heartbeat goes out
 /// meanwhile.
@@ -61,6 +65,8 @@ pub(crate) struct Network {
     /// Whether this node leads and waits for another one to take over.
     pub(crate) is_aside: Arc<AtomicBool>,
     pub(crate) core: Arc<Core>,
+    pub(crate) log: LogStore,
+    pub(crate) snapshots: Snapshots,
 }
 
 /// openraft's core, once it runs.
@@ -91,25 +97,51 @@ impl Core {
     }
 }
 
-/// When each peer last answered.
+/// What the peers have answered.
 #[derive(Debug, Default)]
-pub(crate) struct Contacts(Mutex<BTreeMap<NodeId, Instant>>);
+pub(crate) struct Contacts {
+    answered: Mutex<BTreeMap<NodeId, Instant>>,
+    acknowledged: Mutex<BTreeMap<NodeId, Acknowledged>>,
+}
+
+/// The last entry that a peer has acknowledged to this node. It counts only in its term: a later leader may truncate it.
+#[derive(Clone, Copy, Debug)]
+struct Acknowledged {
+    directory: DirectoryId,
+    term: u64,
+    index: u64,
+}
 
 impl Contacts {
+    /// When the peer last answered.
     pub(crate) fn last(&self, node: NodeId) -> Option<Instant> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&node)
-            .copied()
+        lock(&self.answered).get(&node).copied()
     }
 
     fn note(&self, node: NodeId) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(node, Instant::now());
+        lock(&self.answered).insert(node, Instant::now());
     }
+
+    fn acknowledged(&self, peer: &Peer, vote: &Vote) -> Option<u64> {
+        let last = *lock(&self.acknowledged).get(&peer.id)?;
+        let counts = (last.directory, last.term) == (peer.member.directory, vote.leader_id.term);
+        counts.then_some(last.index)
+    }
+
+    fn note_acknowledged(&self, peer: &Peer, vote: &Vote, last: Option<LogId>) {
+        if let Some(index) = last.map(|id| id.index).max(self.acknowledged(peer, vote)) {
+            let last = Acknowledged {
+                directory: peer.member.directory,
+                term: vote.leader_id.term,
+                index,
+            };
+            lock(&self.acknowledged).insert(peer.id, last);
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -135,6 +167,8 @@ impl RaftNetworkFactory<Types> for Network {
             silence: self.silence.clone(),
             is_aside: Arc::clone(&self.is_aside),
             core: Arc::clone(&self.core),
+            log: self.log.clone(),
+            snapshots: self.snapshots.clone(),
         };
         Connection {
             line: Arc::new(line),
@@ -181,6 +215,8 @@ struct Line {
     silence: Silence,
     is_aside: Arc<AtomicBool>,
     core: Arc<Core>,
+    log: LogStore,
+    snapshots: Snapshots,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -292,20 +328,37 @@ impl RaftNetwork<Types> for Connection {
         rpc: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<NodeId>, CallError<Infallible>> {
-        let call = Call::Append {
+        let call = || Call::Append {
             vote: (&rpc.vote).into(),
             previous: rpc.prev_log_id.map(Into::into),
             entries: rpc.entries.iter().map(Into::into).collect(),
             committed: rpc.leader_commit.map(Into::into),
         };
         self.between_calls = None;
-        let answer = self
-            .line
-            .call_as_leader(CallClass::Consensus, &rpc.vote, call)
-            .await;
+        let line = &self.line;
+        let append = || line.call_as_leader(CallClass::Consensus, &rpc.vote, call());
+        let mut answer = append().await;
+        let acknowledged = line.contacts.acknowledged(&line.peer, &rpc.vote);
+        if matches!(answer, Ok(Answer::Append(AppendAnswer::Conflict)))
+            && let Some(acknowledged) = acknowledged
+            && rpc.prev_log_id.is_some_and(|id| id.index <= acknowledged)
+        {
+            line.refill(&rpc.vote, acknowledged).await?;
+            answer = append().await;
+        }
         self.go_on_with_heartbeats(rpc.vote);
         match answer? {
-            Answer::Append(AppendAnswer::Success) => Ok(AppendEntriesResponse::Success),
+            Answer::Append(AppendAnswer::Success) => {
+                let last = rpc
+                    .entries
+                    .last()
+                    .map(|entry| entry.log_id)
+                    .or(rpc.prev_log_id);
+                self.line
+                    .contacts
+                    .note_acknowledged(&self.line.peer, &rpc.vote, last);
+                Ok(AppendEntriesResponse::Success)
+            }
             Answer::Append(AppendAnswer::PartialSuccess(matching)) => Ok(
                 AppendEntriesResponse::PartialSuccess(matching.map(Into::into)),
             ),
@@ -335,7 +388,17 @@ impl RaftNetwork<Types> for Connection {
             .line
             .call_as_leader(CallClass::Snapshot, &rpc.vote, call);
         match answer.await? {
-            Answer::Snapshot { vote } => Ok(InstallSnapshotResponse { vote: vote.into() }),
+            Answer::Snapshot { vote } => {
+                let vote = Vote::from(vote);
+                if rpc.done && vote == rpc.vote {
+                    self.line.contacts.note_acknowledged(
+                        &self.line.peer,
+                        &vote,
+                        rpc.meta.last_log_id,
+                    );
+                }
+                Ok(InstallSnapshotResponse { vote })
+            }
             Answer::SnapshotMismatch { expected, found } => {
                 let segment = |(id, offset)| SnapshotSegmentId { id, offset };
                 let mismatch = SnapshotMismatch {

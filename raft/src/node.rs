@@ -21,13 +21,14 @@ use crate::error::{
     BarrierError, Fatal, InitializeError, MembershipError, ProposeError, StartError,
 };
 use crate::fs::Fs;
-use crate::handler::Pieces;
+use crate::handler::{Fork, Pieces};
 use crate::log::LogStore;
 use crate::machine::Machine;
 use crate::members::{Change, Seen};
 use crate::network::{Contacts, Core, Network};
 use crate::ports::{StateMachine, Transport};
 use crate::progress::Progress;
+use crate::repair;
 use crate::rpc::Identity;
 use crate::snapshot::Snapshots;
 use crate::types::{Leadership, LogIndex, Member, NodeId, Term};
@@ -37,10 +38,11 @@ use crate::{Applied, Metrics};
 mod tests;
 
 /// Where the log lies in the node's directory.
-const LOG: &str = "log";
+pub(crate) const LOG: &str = "log";
+pub(crate) const SNAPSHOTS: &str = "snapshots";
 /// Entries that one append carries at most; [`LogStore`] limits their bytes.
-const APPEND_ENTRIES_MAX: u64 = 300;
-const SNAPSHOT_PIECE_SIZE: u64 = 1 << 20;
+pub(crate) const APPEND_ENTRIES_MAX: u64 = 300;
+pub(crate) const SNAPSHOT_PIECE_SIZE: u64 = 1 << 20;
 /// For a majority to answer: several times the way around the world.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -60,6 +62,7 @@ pub(crate) struct Inner {
     pub(crate) elections: Elections,
     /// What has arrived of the snapshot that a leader is sending.
     pub(crate) pieces: tokio::sync::Mutex<Pieces>,
+    pub(crate) fork: Fork,
     snapshots: Snapshots,
     contacts: Arc<Contacts>,
     progress: Progress,
@@ -132,11 +135,13 @@ impl Raft {
             path: dir.clone(),
             source,
         })?;
-        let snapshots = Snapshots::open(Arc::clone(&fs), dir.join("snapshots"), config.io)?;
+        let snapshots = Snapshots::open(Arc::clone(&fs), dir.join(SNAPSHOTS), config.io)?;
         let coverage = snapshots.coverage();
         let machine = Machine::open(machine, snapshots.clone())?;
         let applied = machine.applied();
         let log = LogStore::open(&fs, dir.join(LOG), &config, Some(coverage))?;
+        let covered = machine.last_applied().map(|id| id.index);
+        repair::check_coverage(&dir, log.purged(), covered)?;
         if let Some(snapshot) = machine.last_applied() {
             let replaced = log.replace_if_older(snapshot).await;
             replaced.map_err(|source| StartError::Io {
@@ -161,6 +166,8 @@ impl Raft {
             silence: silence.clone(),
             is_aside: Arc::clone(&is_aside),
             core: Arc::clone(&core),
+            log: log.clone(),
+            snapshots: snapshots.clone(),
         };
         let engine_config = Arc::new(engine_config(&config)?);
         let engine = Engine::new(config.node, engine_config, network, log.clone(), machine)
@@ -189,6 +196,7 @@ impl Raft {
             log,
             elections,
             pieces: tokio::sync::Mutex::default(),
+            fork: Fork::default(),
             snapshots,
             contacts,
             progress,

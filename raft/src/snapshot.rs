@@ -1,7 +1,8 @@
-//! Snapshots on disk: one file, written aside, synced, renamed, read through a map.
+//! Snapshots on disk: one file, written aside, synced, renamed, and kept in memory.
 //!
 //! A file under its final name is complete and never changes. Damage in one is therefore damage to
-//! something durable, and the node refuses to start.
+//! something durable, and the directory refuses to open. A running node never reads the file again, so
+//! it cannot pass later damage on to another node.
 //!
 //! A full disk is a state, and openraft ends the node for an error: who saves waits until there is
 //! space.
@@ -22,7 +23,7 @@ use crate::archive::SnapshotRecord;
 use crate::config::IoMode;
 use crate::engine::{self, SnapshotMeta};
 use crate::error::StartError;
-use crate::fs::{self, Fs, Mapping};
+use crate::fs::{self, Fs};
 
 const SUFFIX: &str = ".snapshot";
 const UNFINISHED: &str = "snapshot.unfinished";
@@ -70,14 +71,55 @@ pub(crate) struct Coverage {
 pub(crate) struct Current {
     pub(crate) meta: SnapshotMeta,
     pub(crate) path: PathBuf,
-    content: Arc<Mapping>,
+    state: Arc<Vec<u8>>,
 }
 
 impl Current {
     /// The state machine's bytes.
     pub(crate) fn state(&self) -> &[u8] {
-        // Checked when the file was opened or written, and never changed since.
-        decode(&self.content).map_or(&[], |view| view.state)
+        &self.state
+    }
+}
+
+/// The names of the snapshots in `dir`. They carry the index in twenty digits, so the last one is the newest.
+pub(crate) fn names(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<String>> {
+    let mut names = fs::list_if_there(fs, dir)?;
+    names.retain(|name| name.ends_with(SUFFIX));
+    Ok(names)
+}
+
+/// Reads and checks the newest snapshot in `dir`, and changes nothing.
+pub(crate) fn newest(fs: &dyn Fs, dir: &Path) -> Result<Option<Current>, StartError> {
+    let Some(newest) = names(fs, dir).map_err(io_error("list", dir))?.pop() else {
+        return Ok(None);
+    };
+    let path = dir.join(newest);
+    let content = fs::read_all(fs, &path).map_err(io_error("read snapshot", &path))?;
+    match decode(&content) {
+        Ok(view) => Ok(Some(Current {
+            meta: view.meta.into(),
+            path,
+            state: Arc::new(view.state.to_vec()),
+        })),
+        Err(DecodeError::Newer(found)) => Err(StartError::NewerFormat {
+            path,
+            found,
+            known: format::VERSION,
+        }),
+        Err(DecodeError::Invalid(reason)) => Err(StartError::Corrupt {
+            path,
+            position: 0,
+            reason,
+        }),
+    }
+}
+
+fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StartError + use<> {
+    let path = path.to_owned();
+    move |source| StartError::Io {
+        action,
+        path,
+        source,
     }
 }
 
@@ -159,14 +201,14 @@ impl Snapshots {
         let inner = Arc::clone(&self.0);
         match self.0.io {
             IoMode::Thread => {
-                let saved = tokio::task::spawn_blocking(move || inner.save(meta, &state)).await;
+                let saved = tokio::task::spawn_blocking(move || inner.save(meta, state)).await;
                 saved.map_err(io::Error::other).flatten()
             }
             IoMode::Task { delay_max } => {
                 let delay_max = u64::try_from(delay_max.as_micros()).unwrap_or(u64::MAX);
                 let delay = Duration::from_micros(engine::random_up_to(delay_max));
                 tokio::time::sleep(delay).await;
-                inner.save(meta, &state)
+                inner.save(meta, state)
             }
         }
     }
@@ -182,14 +224,6 @@ impl Inner {
     }
 
     fn load(&self) -> Result<Option<Current>, StartError> {
-        let io_error = |action, path: &Path| {
-            let path = path.to_owned();
-            move |source| StartError::Io {
-                action,
-                path,
-                source,
-            }
-        };
         self.fs
             .create_dir(&self.dir)
             .map_err(io_error("create directory", &self.dir))?;
@@ -197,49 +231,17 @@ impl Inner {
         self.fs
             .sync_dir(&self.dir)
             .map_err(io_error("sync directory", &self.dir))?;
-        let names = self
-            .fs
-            .list(&self.dir)
-            .map_err(io_error("list", &self.dir))?;
-        // Names carry the index in twenty digits, so the last one is the newest.
-        let mut names: Vec<String> = names
-            .into_iter()
-            .filter(|name| name.ends_with(SUFFIX))
-            .collect();
-        let Some(newest) = names.pop() else {
-            return Ok(None);
-        };
-        let path = self.dir.join(newest);
-        let content = self.map(&path).map_err(io_error("map snapshot", &path))?;
-        let meta = match decode(&content) {
-            Ok(view) => view.meta.into(),
-            Err(DecodeError::Newer(found)) => {
-                return Err(StartError::NewerFormat {
-                    path,
-                    found,
-                    known: format::VERSION,
-                });
-            }
-            Err(DecodeError::Invalid(reason)) => {
-                return Err(StartError::Corrupt {
-                    path,
-                    position: 0,
-                    reason,
-                });
-            }
-        };
-        for older in names {
+        let current = newest(&*self.fs, &self.dir)?;
+        let mut older = names(&*self.fs, &self.dir).map_err(io_error("list", &self.dir))?;
+        older.pop();
+        for older in older {
             let older = self.dir.join(older);
             self.fs.remove(&older).map_err(io_error("remove", &older))?;
         }
-        Ok(Some(Current {
-            meta,
-            path,
-            content: Arc::new(content),
-        }))
+        Ok(current)
     }
 
-    fn save(&self, meta: SnapshotMeta, state: &[u8]) -> io::Result<()> {
+    fn save(&self, meta: SnapshotMeta, state: Arc<Vec<u8>>) -> io::Result<()> {
         let writing = self.writing();
         if writing.is_closed {
             return Err(io::Error::other("the node has stopped"));
@@ -254,7 +256,7 @@ impl Inner {
         let index = meta.last_log_id.map_or(0, |id| id.index);
         let path = self.dir.join(format!("{index:020}{SUFFIX}"));
         let unfinished = self.dir.join(UNFINISHED);
-        let content = encode(&SnapshotRecord::from(&meta), state);
+        let content = encode(&SnapshotRecord::from(&meta), &state);
         if let Err(error) = self.write(&unfinished, &content) {
             // A full disk gets its space back; whatever else went wrong, the next writer cleans up.
             let _ = self.fs.remove(&unfinished);
@@ -262,27 +264,26 @@ impl Inner {
         }
         self.fs.rename(&unfinished, &path)?;
         self.fs.sync_dir(&self.dir)?;
-        let content = Arc::new(self.map(&path)?);
-        let new = Current {
-            meta,
-            path,
-            content,
-        };
+        let new = Current { meta, path, state };
         self.cover(Some(&new));
         let path = new.path.clone();
         let old = self.current().replace(new);
         if let Some(old) = old.filter(|old| old.path != path) {
-            self.fs.remove(&old.path)?;
+            self.remove_if_there(&old.path)?;
         }
         drop(writing);
         Ok(())
     }
 
-    fn write(&self, path: &Path, content: &[u8]) -> io::Result<()> {
+    fn remove_if_there(&self, path: &Path) -> io::Result<()> {
         match self.fs.remove(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
         }
+    }
+
+    fn write(&self, path: &Path, content: &[u8]) -> io::Result<()> {
+        self.remove_if_there(path)?;
         let file = self.fs.create(path)?;
         file.write_at(0, content)?;
         file.sync()
@@ -293,9 +294,5 @@ impl Inner {
             .and_then(|current| current.meta.last_log_id)
             .map(|id| id.index);
         self.coverage.send_modify(|coverage| coverage.last = last);
-    }
-
-    fn map(&self, path: &Path) -> io::Result<Mapping> {
-        self.fs.open(path)?.map()
     }
 }

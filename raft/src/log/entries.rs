@@ -15,6 +15,8 @@ use crate::archive::LogIdRecord;
 pub(super) struct Slot {
     pub(super) term: u64,
     pub(super) archive: Bytes,
+    /// Of the archive. A mapped file shows what the disk returns now, which may not be what was written.
+    pub(super) checksum: u32,
 }
 
 #[derive(Debug, Default)]
@@ -82,6 +84,7 @@ impl Entries {
         }
         self.slots.push_back(Slot {
             term: id.term,
+            checksum: crc32fast::hash(&archive),
             archive,
         });
         Ok(())

@@ -2,7 +2,8 @@
 //!
 //! A segment is only begun once the one before it is synced to its end, so damage in any but the
 //! last is damage to something durable. In the last one, a frame that is no frame is a torn tail,
-//! unless a later frame says that its place was durable before that later frame was written.
+//! unless a later frame says that its place was durable before that later frame was written,
+//! or the file `durable` says so. Nothing is changed before all segments have been checked.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,13 +11,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::durable::{self, Durable, DurableFile};
 use super::entries::Entries;
 use super::frame::{self, ALIGNMENT, Content, Frame, FrameError, Link, SegmentRecord};
 use super::segment;
 use super::writer::{Active, Sealed};
 use crate::archive::{LogIdRecord, VoteRecord};
 use crate::error::StartError;
-use crate::fs::{File, Fs};
+use crate::fs::{self, File, Fs};
 
 /// What the segments say.
 #[derive(Debug)]
@@ -28,6 +30,7 @@ pub(super) struct Recovered {
     pub(super) sealed: Vec<Sealed>,
     pub(super) active: Active,
     pub(super) has_spare: bool,
+    pub(super) durable: DurableFile,
 }
 
 /// The first segment is written while the node starts, and a new node should serve at once.
@@ -43,33 +46,73 @@ pub(super) fn open(fs: &dyn Fs, dir: &Path, segment_size: u32) -> Result<Recover
     let names = fs.list(dir).map_err(io_error("list", dir))?;
     let (leftover, numbers) = split_at_hole(&names);
     let has_spare = names.iter().any(|name| name == segment::SPARE);
-    let mut replay = Replay::new();
-    let Some((last, sealed)) = numbers.split_last() else {
+    let (replay, tail) = read(fs, dir, &numbers)?;
+    let active = if let Some(tail) = tail {
+        tail.repair(fs, dir)?
+    } else {
         let name = segment::name(1);
         let size = segment_size.min(FIRST_SEGMENT_SIZE);
         let file = segment::create_blank(fs, dir, &name, size)
             .map_err(io_error("create segment", &dir.join(name)))?;
-        return Ok(replay.finish(Active::blank(1, file, size), has_spare));
+        Active::blank(1, file, size)
     };
-    for number in sealed {
-        replay_sealed(fs, dir, *number, &mut replay)?;
-    }
-    let active = replay_active(fs, dir, *last, &mut replay)?;
-    replay.check_front(&dir.join(segment::name(*last)))?;
     for number in leftover {
         let path = dir.join(segment::name(number));
         fs.remove(&path).map_err(io_error("remove", &path))?;
     }
-    Ok(replay.finish(active, has_spare))
+    Ok(replay.finish(active, has_spare, DurableFile::open(fs, dir)))
+}
+
+/// Checks the log in `dir` as [`open`] does, without changing it. Returns the index of the last purged entry.
+pub(crate) fn verify(fs: &dyn Fs, dir: &Path) -> Result<Option<u64>, StartError> {
+    let names = fs::list_if_there(fs, dir).map_err(io_error("list", dir))?;
+    let (replay, _) = read(fs, dir, &split_at_hole(&names).1)?;
+    Ok(replay.entries.purged().map(|id| id.index))
+}
+
+/// Leaves `dir` without a log. The file `durable` goes last, so that a crash leaves a log that is still seen as damaged.
+pub(crate) fn set_aside(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+    let names = fs::list_if_there(fs, dir)?;
+    let segments = segment::numbers(&names)
+        .into_iter()
+        .rev()
+        .map(segment::name);
+    let durable = names.into_iter().filter(|name| name == durable::FILE);
+    fs::set_aside(fs, dir, segments.chain(durable))
+}
+
+/// Replays these segments, and returns the last one too.
+fn read(fs: &dyn Fs, dir: &Path, numbers: &[u64]) -> Result<(Replay, Option<Tail>), StartError> {
+    let (mut replay, mut tail) = (Replay::new(), None);
+    // Read first: if the node runs, the log may grow meanwhile.
+    let durable = Durable::read(fs, dir);
+    if let Some((last, sealed)) = numbers.split_last() {
+        for number in sealed {
+            replay_sealed(fs, dir, *number, &mut replay)?;
+        }
+        tail = Some(replay_active(fs, dir, *last, &mut replay)?);
+        replay.check_front(&dir.join(segment::name(*last)))?;
+    }
+    if durable.is_some_and(|durable| durable.sequence > replay.link.sequence) {
+        return Err(match tail {
+            Some(tail) => StartError::Corrupt {
+                path: dir.join(segment::name(tail.number)),
+                position: position64(tail.end),
+                reason: "the log ends here, but more of it was synced",
+            },
+            None => StartError::Corrupt {
+                path: dir.to_owned(),
+                position: 0,
+                reason: "its segments are missing",
+            },
+        });
+    }
+    Ok((replay, tail))
 }
 
 /// The numbers of segments that a removal left behind a hole, and of those in use.
 fn split_at_hole(names: &[String]) -> (Vec<u64>, Vec<u64>) {
-    let mut numbers: Vec<u64> = names
-        .iter()
-        .filter_map(|name| segment::number(name))
-        .collect();
-    numbers.sort_unstable();
+    let mut numbers = segment::numbers(names);
     let mut pairs = numbers.iter().zip(numbers.iter().skip(1));
     let hole = pairs.rposition(|(a, b)| a + 1 != *b);
     let used = numbers.split_off(hole.map_or(0, |position| position + 1));
@@ -83,7 +126,9 @@ fn replay_sealed(
     replay: &mut Replay,
 ) -> Result<(), StartError> {
     let path = dir.join(segment::name(number));
-    let file = fs.open(&path).map_err(io_error("open segment", &path))?;
+    let file = fs
+        .open_to_read(&path)
+        .map_err(io_error("open segment", &path))?;
     let content = Bytes::from_owner(file.map().map_err(io_error("map segment", &path))?);
     let mut segment = SegmentReplay::new(number, &path, &content);
     match segment.run(replay)? {
@@ -106,10 +151,10 @@ fn replay_active(
     dir: &Path,
     number: u64,
     replay: &mut Replay,
-) -> Result<Active, StartError> {
+) -> Result<Tail, StartError> {
     let path = dir.join(segment::name(number));
-    let file = fs.open(&path).map_err(io_error("open segment", &path))?;
-    let content = read_all(&*file).map_err(io_error("read segment", &path))?;
+    let content = fs::read_all(fs, &path).map_err(io_error("read segment", &path))?;
+    let content = Bytes::from(content);
     let size = u32::try_from(content.len()).map_err(|_| StartError::Corrupt {
         path: path.clone(),
         position: 0,
@@ -126,31 +171,60 @@ fn replay_active(
         }
         FrameError::Empty | FrameError::Invalid(_) => {}
     }
-    let cut = segment.position;
-    let tail = content.get(cut..).unwrap_or_default();
-    if let Some(last) = tail.iter().rposition(|byte| *byte != 0) {
-        tracing::info!(
-            segment = number,
-            cut,
-            bytes = last + 1,
-            "cut the torn tail of the log"
-        );
-        let zeros = vec![0; last + 1];
-        file.write_at(position64(cut), &zeros)
-            .map_err(io_error("repair segment", &path))?;
-    }
-    // What a killed process wrote and never synced was replayed too: make it durable before
-    // anything is built on it.
-    file.sync().map_err(io_error("sync segment", &path))?;
-    let position = u32::try_from(cut).unwrap_or(size);
-    Ok(Active {
+    let end = segment.position;
+    let rest = content.get(end..).unwrap_or_default();
+    Ok(Tail {
         number,
-        file,
         size,
-        position,
+        end,
+        torn_size: rest
+            .iter()
+            .rposition(|byte| *byte != 0)
+            .map_or(0, |last| last + 1),
         held: segment.held,
         last_index: segment.last_index,
     })
+}
+
+/// The last segment as it was found.
+struct Tail {
+    number: u64,
+    size: u32,
+    /// Where its frames end.
+    end: usize,
+    /// Bytes of a torn write behind them.
+    torn_size: usize,
+    held: Vec<(LogIdRecord, std::ops::Range<usize>)>,
+    last_index: Option<u64>,
+}
+
+impl Tail {
+    /// Zeroes the torn write, and opens the segment for the writer.
+    fn repair(self, fs: &dyn Fs, dir: &Path) -> Result<Active, StartError> {
+        let path = dir.join(segment::name(self.number));
+        let file = fs.open(&path).map_err(io_error("open segment", &path))?;
+        if self.torn_size > 0 {
+            tracing::info!(
+                segment = self.number,
+                cut = self.end,
+                bytes = self.torn_size,
+                "cut the torn tail of the log"
+            );
+            file.write_at(position64(self.end), &vec![0; self.torn_size])
+                .map_err(io_error("repair segment", &path))?;
+        }
+        // What a killed process wrote and never synced was replayed too: make it durable before
+        // anything is built on it.
+        file.sync().map_err(io_error("sync segment", &path))?;
+        Ok(Active {
+            number: self.number,
+            file,
+            size: self.size,
+            position: u32::try_from(self.end).unwrap_or(self.size),
+            held: self.held,
+            last_index: self.last_index,
+        })
+    }
 }
 
 /// The state as the frames build it up.
@@ -224,8 +298,9 @@ impl Replay {
         })
     }
 
-    fn finish(self, active: Active, has_spare: bool) -> Recovered {
+    fn finish(self, active: Active, has_spare: bool, durable: DurableFile) -> Recovered {
         let last = self.entries.last();
+        durable.write(Durable::new(self.link.sequence, last));
         let committed = self
             .committed
             .filter(|id| Some(id.index) <= last.map(|last| last.index));
@@ -237,6 +312,7 @@ impl Replay {
             sealed: self.sealed,
             active,
             has_spare,
+            durable,
         }
     }
 }
@@ -342,13 +418,6 @@ impl<'a> SegmentReplay<'a> {
             reason,
         }
     }
-}
-
-fn read_all(file: &dyn File) -> io::Result<Bytes> {
-    let size = usize::try_from(file.size()?).map_err(|_| io::ErrorKind::FileTooLarge)?;
-    let mut content = vec![0; size];
-    file.read_at(0, &mut content)?;
-    Ok(content.into())
 }
 
 fn newer(path: &Path, found: u8) -> StartError {

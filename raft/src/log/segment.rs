@@ -25,6 +25,13 @@ pub(super) fn number(name: &str) -> Option<u64> {
     if is_number { digits.parse().ok() } else { None }
 }
 
+/// The numbers of the segments among `names`, in ascending order.
+pub(super) fn numbers(names: &[String]) -> Vec<u64> {
+    let mut numbers: Vec<u64> = names.iter().filter_map(|name| number(name)).collect();
+    numbers.sort_unstable();
+    numbers
+}
+
 /// Makes a file of `size` zeros under `name`, durably. What exists under `name` is complete.
 pub(super) fn create_blank(
     fs: &dyn Fs,
@@ -32,10 +39,21 @@ pub(super) fn create_blank(
     name: &str,
     size: u32,
 ) -> io::Result<Arc<dyn File>> {
+    create(fs, dir, name, size, &[])
+}
+
+/// The same for a file that begins with `frames`.
+pub(super) fn create(
+    fs: &dyn Fs,
+    dir: &Path,
+    name: &str,
+    size: u32,
+    frames: &[u8],
+) -> io::Result<Arc<dyn File>> {
     let unfinished = dir.join(UNFINISHED);
     remove_if_there(fs, &unfinished)?;
     let file = fs.create(&unfinished)?;
-    if let Err(error) = fill(&*file, size) {
+    if let Err(error) = fill(&*file, size, frames) {
         // A full disk gets its space back; whatever else went wrong, the next start cleans up.
         let _ = fs.remove(&unfinished);
         return Err(error);
@@ -45,7 +63,7 @@ pub(super) fn create_blank(
     Ok(file)
 }
 
-fn fill(file: &dyn File, size: u32) -> io::Result<()> {
+fn fill(file: &dyn File, size: u32, frames: &[u8]) -> io::Result<()> {
     let zeros = vec![0; CHUNK];
     let mut position = 0;
     while position < u64::from(size) {
@@ -53,6 +71,9 @@ fn fill(file: &dyn File, size: u32) -> io::Result<()> {
         let chunk = zeros.get(..left.min(CHUNK)).unwrap_or(&zeros);
         file.write_at(position, chunk)?;
         position += u64::try_from(chunk.len()).unwrap_or(0);
+    }
+    if !frames.is_empty() {
+        file.write_at(0, frames)?;
     }
     file.sync()
 }

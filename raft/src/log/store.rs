@@ -13,7 +13,7 @@ use openraft::storage::RaftLogStorage;
 use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::entries::{Entries, Gap, Standing};
+use super::entries::{Entries, Gap, Slot, Standing};
 use super::recovery;
 use super::room::{Claim, Next, Room};
 use super::segment;
@@ -23,7 +23,7 @@ use crate::config::RaftConfig;
 use crate::convert;
 use crate::engine::{self, Entry, LogFlushed, LogId, StorageError, Types, Vote};
 use crate::error::{Fatal, StartError};
-use crate::fs::{Fs, is_full};
+use crate::fs::{Fs, is_full, list_if_there};
 use crate::snapshot::Coverage;
 use crate::types::NodeId;
 
@@ -171,11 +171,7 @@ impl Shared {
 impl LogStore {
     /// Whether `dir` holds a log.
     pub(crate) fn is_begun(fs: &dyn Fs, dir: &Path) -> io::Result<bool> {
-        match fs.list(dir) {
-            Ok(names) => Ok(names.iter().any(|name| segment::number(name).is_some())),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            Err(error) => Err(error),
-        }
+        Ok(!segment::numbers(&list_if_there(fs, dir)?).is_empty())
     }
 
     /// Opens the log in `dir` and starts its writer. Only this call reads the disk inline.
@@ -331,6 +327,13 @@ impl LogStore {
             .map(|id| id.index)
     }
 
+    /// The index of the last entry that the log no longer holds.
+    pub(crate) fn purged(&self) -> Option<u64> {
+        self.shared
+            .with_state(|state| state.entries.purged())
+            .map(|id| id.index)
+    }
+
     pub(crate) fn committed(&self) -> Option<u64> {
         self.shared
             .with_state(|state| state.committed)
@@ -394,24 +397,23 @@ impl LogStore {
     }
 
     fn read(&self, start: u64, end: u64, size_max: usize) -> io::Result<Vec<Entry>> {
-        let archives: Vec<Bytes> = self.shared.with_state(|state| {
+        let slots: Vec<Slot> = self.shared.with_state(|state| {
             let mut size = 0;
-            let slots = state
-                .entries
-                .range(start..end)
-                .map(|slot| slot.archive.clone());
+            let slots = state.entries.range(start..end);
             slots
-                .take_while(|archive| {
+                .take_while(|slot| {
                     let is_first = size == 0;
-                    size += archive.len();
+                    size += slot.archive.len();
                     is_first || size <= size_max
                 })
+                .cloned()
                 .collect()
         });
-        // The bytes were written or checked by this process; mapped ones are checked again here.
-        let entries = archives.iter().map(|archive| {
-            let entry = convert::entry_in_place(archive);
-            entry.ok_or_else(|| io::ErrorKind::InvalidData.into())
+        let entries = slots.iter().map(|slot| {
+            let is_intact = crc32fast::hash(&slot.archive) == slot.checksum;
+            let entry = convert::entry_in_place(&slot.archive).filter(|_| is_intact);
+            let damaged = "a segment of the quorum's log was damaged while the node ran: restart the node, which then repairs it";
+            entry.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, damaged))
         });
         entries.collect()
     }

@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
+use super::durable::{Durable, DurableFile};
 use super::frame::{self, Kind, Link, SegmentRecord};
 use super::recovery::Recovered;
 use super::room::Next;
@@ -116,6 +117,7 @@ pub(super) struct Writer {
     /// What the header of the next segment will say; its number is set then.
     state: SegmentRecord,
     spare: Spare,
+    durable: DurableFile,
     mode: IoMode,
     /// Frames of the current group that are not written yet.
     buffer: Vec<u8>,
@@ -137,6 +139,7 @@ impl Writer {
             sealed,
             active,
             has_spare,
+            durable,
         } = recovered;
         let (purged, last) = (entries.purged(), entries.last());
         let state = SegmentRecord {
@@ -165,6 +168,7 @@ impl Writer {
             link,
             state,
             spare,
+            durable,
             mode,
             buffer,
         }
@@ -251,6 +255,7 @@ impl Writer {
         self.flush()?;
         // A shutdown waits for this group, and the directory may be opened again right after it.
         if self.shared.is_closing() {
+            self.durable.sync();
             self.keep_house();
             self.settle_spare()?;
         }
@@ -338,6 +343,8 @@ impl Writer {
         self.active.file.sync()?;
         self.active.position = u32::try_from(self.end()).map_err(|_| too_large())?;
         self.buffer.clear();
+        self.durable
+            .write(Durable::new(self.link.sequence, self.state.last));
         let left = self.active.size.saturating_sub(self.active.position);
         self.shared.room.set_left(left);
         Ok(())

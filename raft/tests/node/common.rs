@@ -122,6 +122,20 @@ pub(crate) async fn lead(raft: &Raft) {
     raft.barrier().await.unwrap();
 }
 
+/// Has a snapshot replace all entries that are applied.
+pub(crate) async fn purge(raft: &Raft) {
+    let applied = raft.metrics().applied;
+    raft.trigger_snapshot().await.unwrap();
+    for _ in 0..1000 {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        raft.trigger_purge(applied.unwrap()).await.unwrap();
+        if raft.metrics().purged >= applied {
+            return;
+        }
+    }
+    panic!("not purged in ten seconds");
+}
+
 /// A new quorum of one on `disk`.
 pub(crate) async fn begin(disk: &SimDisk, config: RaftConfig) -> (Raft, Journal) {
     let started = try_start(Arc::new(disk.mount()), PathBuf::from("/q"), config).await;
@@ -129,6 +143,11 @@ pub(crate) async fn begin(disk: &SimDisk, config: RaftConfig) -> (Raft, Journal)
     raft.initialize(members()).await.unwrap();
     lead(&raft).await;
     (raft, journal)
+}
+
+/// Removes what says how far the log was synced, as if a power cut had come before that was written.
+pub(crate) fn forget_durable(disk: &SimDisk) {
+    disk.plant(Path::new("/q/log/durable"), Vec::new());
 }
 
 pub(crate) fn segment(disk: &SimDisk) -> Vec<u8> {

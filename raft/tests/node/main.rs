@@ -7,6 +7,7 @@
 )]
 
 mod common;
+mod damage;
 mod membership;
 mod recovery;
 mod single_node;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::{Journal, config, runtime};
+use crate::common::{Journal, config, lead, purge, runtime};
 use ottla_raft::{
     CallClass, CallFuture, ClusterId, DirectoryId, Member, MembershipError, NodeId, Peer,
     ProposeError, Raft, Transport, TransportError,
@@ -54,7 +54,10 @@ fn member(node: u64, directory: u8) -> (NodeId, Member) {
 }
 
 async fn start_in(wire: &Wire, cluster: u8, node: u64, directory: u8) -> Node {
-    let disk = SimDisk::new();
+    start_on(SimDisk::new(), wire, cluster, node, directory).await
+}
+
+async fn start_on(disk: SimDisk, wire: &Wire, cluster: u8, node: u64, directory: u8) -> Node {
     let mut config = config();
     config.cluster = ClusterId([cluster; 16]);
     config.node = NodeId(node);
@@ -277,5 +280,71 @@ fn bytes_that_are_no_call_are_answered_and_change_nothing() {
             assert!(nodes[0].raft.handle(&answer).await.starts_with(b"OTRP"));
         }
         assert_eq!(nodes[0].raft.metrics().log_end, before);
+    });
+}
+
+/// The leader sent the same append for ever to a follower that had lost entries, or stopped on one of openraft's assertions. With
+/// the third voter down, nothing was committed again.
+#[test]
+fn a_voter_that_went_back_in_time_gets_its_entries_again() {
+    for is_purged in [false, true] {
+        runtime().block_on(async {
+            let wire = Wire::default();
+            let mut nodes = three(&wire).await;
+            let leading = nodes.remove(leader(&nodes).await);
+            leading.raft.propose(vec![0]).await.unwrap();
+            let yesterday = nodes[0].disk.fork();
+            for n in 1..5 {
+                leading.raft.propose(vec![n]).await.unwrap();
+            }
+            until("all applied", || nodes[0].journal.commands().len() == 5).await;
+            if is_purged {
+                purge(&leading.raft).await;
+            }
+            for node in &nodes {
+                node.raft.shutdown().await;
+            }
+            let id = nodes[0].raft.metrics().node.0;
+            let restored = start_on(yesterday, &wire, 7, id, u8::try_from(id).unwrap()).await;
+            let proposed = timeout(Duration::from_secs(10), leading.raft.propose(vec![5]));
+            proposed.await.unwrap().unwrap();
+            let all = [[0], [1], [2], [3], [4], [5]];
+            until("it has all", || restored.journal.commands() == all).await;
+        });
+    }
+}
+
+/// The leader sent an empty state in place of a snapshot whose checksum no longer matched.
+#[test]
+fn a_snapshot_that_is_damaged_under_a_running_leader_is_not_sent() {
+    runtime().block_on(async {
+        let dir = tempfile::tempdir().unwrap();
+        let wire = Wire::default();
+        let (fs, transport) = (Arc::new(ottla_raft::fs::StdFs), Arc::new(wire.clone()));
+        let started = Raft::start(
+            config(),
+            fs,
+            dir.path().join("q"),
+            transport,
+            Journal::default(),
+        );
+        let raft = started.await.unwrap();
+        raft.initialize([member(1, 1)].into()).await.unwrap();
+        lead(&raft).await;
+        raft.propose(vec![1]).await.unwrap();
+        purge(&raft).await;
+        let mut snapshots = std::fs::read_dir(dir.path().join("q/snapshots")).unwrap();
+        let path = snapshots.next().unwrap().unwrap().path();
+        let size = std::fs::read(&path).unwrap().len();
+        std::fs::write(&path, vec![0; size]).unwrap();
+        let second = start(&wire, 2, 2).await;
+        let (id, learner) = member(2, 2);
+        raft.add_learner(id, learner).await.unwrap();
+        until("it has the state", || second.journal.commands() == [[1]]).await;
+        // The next snapshot does not need the old file either.
+        std::fs::remove_file(path).unwrap();
+        raft.propose(vec![2]).await.unwrap();
+        purge(&raft).await;
+        raft.propose(vec![3]).await.unwrap();
     });
 }

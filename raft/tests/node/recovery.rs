@@ -3,7 +3,9 @@
 
 use std::path::Path;
 
-use crate::common::{FIRST_SEGMENT, Journal, begin, config, lead, open, runtime, segment};
+use crate::common::{
+    FIRST_SEGMENT, Journal, begin, config, forget_durable, lead, open, runtime, segment,
+};
 use ottla_raft::inspect::{self, Item, Payload};
 use ottla_raft::{Raft, StartError};
 use ottla_sim_disk::SimDisk;
@@ -29,6 +31,7 @@ async fn write(count: usize) -> Written {
         raft.propose(command).await.unwrap();
     }
     raft.shutdown().await;
+    forget_durable(&disk);
     let segment = segment(&disk);
     let mut ends = Vec::new();
     let mut end = 0;
@@ -182,6 +185,7 @@ fn frames_missing_from_the_end_of_a_full_segment_are_damage() {
         }
         raft.shutdown().await;
         disk.kill();
+        forget_durable(&disk);
         let second = Path::new("/q/log/00000000000000000002.log");
         let mut content = disk.read(second).unwrap();
         let later = inspect::segment(&content)

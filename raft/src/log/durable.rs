@@ -1,0 +1,109 @@
+//! The file `durable`, which records how far the log has been synced.
+//!
+//! A log whose end was zeroed, cut off or removed looks like a log that was never longer. This file tells the two apart. It is
+//! written after each sync of the log and is itself synced only at a clean stop, so it may be behind the log but never ahead.
+//! A missing or unreadable file therefore proves nothing and is ignored.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::archive::LogIdRecord;
+use crate::cursor::Cursor;
+use crate::fs::{File, Fs};
+
+pub(super) const FILE: &str = "durable";
+/// The magic number, the version and three zeros.
+const PREFIX: [u8; 8] = *b"OTRD\x01\0\0\0";
+const SIZE: usize = 28;
+
+/// A point of the log that was durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Durable {
+    /// The sequence number of the next frame.
+    pub(super) sequence: u64,
+    /// The index of the next entry.
+    pub(super) log_end: u64,
+}
+
+impl Durable {
+    pub(super) fn new(sequence: u64, last: Option<LogIdRecord>) -> Self {
+        let log_end = last.map_or(0, |id| id.index + 1);
+        Self { sequence, log_end }
+    }
+
+    pub(super) fn read(fs: &dyn Fs, dir: &Path) -> Option<Self> {
+        let file = fs.open_to_read(&dir.join(FILE)).ok()?;
+        if file.size().ok()? < SIZE as u64 {
+            return None;
+        }
+        let mut bytes = [0; SIZE];
+        file.read_at(0, &mut bytes).ok()?;
+        let mut cursor = Cursor::new(bytes.get(PREFIX.len()..)?);
+        let (sequence, log_end) = (cursor.u64()?, cursor.u64()?);
+        let read = Self { sequence, log_end };
+        (read.encode() == bytes).then_some(read)
+    }
+
+    fn encode(self) -> Vec<u8> {
+        let fields = [
+            PREFIX,
+            self.sequence.to_le_bytes(),
+            self.log_end.to_le_bytes(),
+        ];
+        let mut bytes = fields.concat();
+        bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+        bytes
+    }
+}
+
+/// Keeps the file up to date. Its failures are ignored, because the log is correct without it and a full disk must not stop a node.
+#[derive(Debug)]
+pub(super) struct DurableFile(Option<Arc<dyn File>>);
+
+impl DurableFile {
+    pub(super) fn open(fs: &dyn Fs, dir: &Path) -> Self {
+        let path = dir.join(FILE);
+        let file = match fs.open(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => fs.create(&path),
+            file => file,
+        };
+        Self(file.ok())
+    }
+
+    pub(super) fn write(&self, durable: Durable) {
+        if let Some(file) = &self.0 {
+            let _ = file.write_at(0, &durable.encode());
+        }
+    }
+
+    pub(super) fn sync(&self) {
+        if let Some(file) = &self.0 {
+            let _ = file.sync();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::memory::Memory;
+
+    /// docs/formats/raft-log.md, byte by byte.
+    #[test]
+    fn the_bytes_are_those_of_the_page_and_damaged_ones_are_ignored() {
+        let durable = Durable::new(3, Some(LogIdRecord { term: 9, index: 1 }));
+        let bytes = durable.encode();
+        let fields = b"OTRD\x01\0\0\0\x03\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0";
+        let checksum = crc32fast::hash(fields).to_le_bytes();
+        assert_eq!(bytes, [&fields[..], &checksum].concat());
+        let (fs, dir) = (Memory::default(), Path::new("/log"));
+        for (position, byte) in (0..).zip(bytes) {
+            DurableFile::open(&fs, dir).write(durable);
+            assert_eq!(Durable::read(&fs, dir), Some(durable));
+            let file = fs.open(&dir.join(FILE)).unwrap();
+            file.write_at(position, &[byte ^ 1]).unwrap();
+            assert_eq!(Durable::read(&fs, dir), None);
+        }
+    }
+}

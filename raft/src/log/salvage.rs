@@ -1,0 +1,157 @@
+//! Rebuilds the damaged log of a quorum that has one member, if no entry is lost.
+//!
+//! The intact frames must hold every entry after the snapshot, and they or the file `durable` must prove where the log ended.
+//! A lost vote does no harm here, because no other node has relied on it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use super::durable::Durable;
+use super::frame::{self, ALIGNMENT, Content, Kind, Link, SegmentRecord};
+use super::segment;
+use crate::archive::{
+    self, EntryRecord, LogIdRecord, MembershipRecord, PayloadRecord, SnapshotRecord, VoteRecord,
+};
+use crate::fs::{self, Fs};
+use crate::types::NodeId;
+
+/// Free space behind the frames of the new segment, in bytes.
+const ROOM: usize = 256 << 10;
+
+/// What the intact frames say.
+#[derive(Default)]
+struct Intact {
+    entries: BTreeMap<u64, EntryRecord>,
+    term: u64,
+    /// The sequence numbers of the last intact frame, of the last intact entry and of the last lost frame; 0 if there is none.
+    last_frame: u64,
+    last_entry: u64,
+    last_lost: u64,
+}
+
+/// Replaces the segments in `dir` with one that continues `snapshot`, and keeps the old ones under other names. Returns `false`
+/// and changes nothing if an entry is lost or `node` is not the only member.
+pub(crate) fn salvage(
+    fs: &dyn Fs,
+    dir: &Path,
+    snapshot: Option<&SnapshotRecord>,
+    node: NodeId,
+) -> io::Result<bool> {
+    let numbers = segment::numbers(&fs::list_if_there(fs, dir)?);
+    let mut intact = Intact::default();
+    for number in &numbers {
+        intact.scan(&fs::read_all(fs, &dir.join(segment::name(*number)))?);
+    }
+    let durable = Durable::read(fs, dir);
+    if let Some(durable) = durable {
+        intact.lose_before(durable.sequence);
+    }
+    let base = snapshot.and_then(|snapshot| snapshot.last);
+    intact
+        .entries
+        .retain(|index, _| Some(*index) > base.map(|id| id.index));
+    let membership = intact.membership().or_else(|| Some(&snapshot?.membership));
+    let is_alone =
+        membership.is_some_and(|it| matches!(&it.members[..], [one] if one.node == node.0));
+    if !is_alone || !intact.is_complete(base, durable) {
+        return Ok(false);
+    }
+    // Behind a gap in the numbers, so that the old segments stop counting at the moment the new one has its name.
+    let number = numbers.last().map_or(1, |last| last + 2);
+    let frames = intact.encode(number, base, node);
+    let size = u32::try_from(frames.len() + ROOM).map_err(|_| io::ErrorKind::FileTooLarge)?;
+    segment::create(fs, dir, &segment::name(number), size, &frames)?;
+    fs::set_aside(fs, dir, numbers.into_iter().map(segment::name))?;
+    Ok(true)
+}
+
+impl Intact {
+    fn scan(&mut self, segment: &[u8]) {
+        let mut position = 0;
+        while position < segment.len() {
+            let frame = frame::decode(segment, position).ok();
+            let Some(frame) = frame.filter(|frame| frame.sequence > self.last_frame) else {
+                position += ALIGNMENT;
+                continue;
+            };
+            // Several lost frames may have truncated the entries before them and written others in their place.
+            if frame.sequence - self.last_frame > 2 {
+                self.entries.clear();
+            }
+            self.lose_before(frame.sequence);
+            self.last_frame = frame.sequence;
+            match frame.content {
+                Content::Entry(id) => {
+                    let body = segment.get(frame.body).unwrap_or_default();
+                    self.entries.split_off(&id.index);
+                    let entry = archive::from_bytes::<EntryRecord>(body);
+                    self.entries.extend(entry.map(|entry| (id.index, entry)));
+                    self.last_entry = frame.sequence;
+                    self.term = self.term.max(id.term);
+                }
+                Content::Truncate(since) => drop(self.entries.split_off(&since)),
+                Content::Vote(vote) => self.term = self.term.max(vote.term),
+                Content::Segment(_) | Content::Committed(_) | Content::Purge(_) => {}
+            }
+            position = frame.end;
+        }
+    }
+
+    /// Notes the frames that are missing before this sequence number.
+    fn lose_before(&mut self, sequence: u64) {
+        if sequence > self.last_frame + 1 {
+            self.last_lost = sequence - 1;
+        }
+    }
+
+    fn membership(&self) -> Option<&MembershipRecord> {
+        let mut entries = self.entries.values().rev();
+        entries.find_map(|entry| match &entry.payload {
+            PayloadRecord::Membership(membership) => Some(membership),
+            _ => None,
+        })
+    }
+
+    /// Whether the entries continue `base` without a gap, up to where the log ended.
+    fn is_complete(&self, base: Option<LogIdRecord>, durable: Option<Durable>) -> bool {
+        let (mut term, mut log_end) = base.map_or((0, 0), |id| (id.term, id.index + 1));
+        for EntryRecord { id, .. } in self.entries.values() {
+            if id.index != log_end || id.term < term {
+                return false;
+            }
+            (term, log_end) = (id.term, log_end + 1);
+        }
+        let proves_the_end =
+            |durable: Durable| durable.sequence > self.last_lost && durable.log_end == log_end;
+        self.last_entry > self.last_lost || durable.is_some_and(proves_the_end)
+    }
+
+    fn encode(&self, number: u64, base: Option<LogIdRecord>, node: NodeId) -> Vec<u8> {
+        let vote = VoteRecord {
+            term: self.term.max(base.map_or(0, |id| id.term)),
+            voted_for: Some(node.0),
+            is_committed: false,
+        };
+        let header = archive::to_bytes(&SegmentRecord {
+            number,
+            vote: Some(vote),
+            committed: base,
+            purged: base,
+            last: base,
+        });
+        let mut link = Link {
+            sequence: self.last_frame.max(self.last_lost) + 1,
+            chain: 0,
+        };
+        let mut frames = Vec::new();
+        frame::encode(&mut frames, &mut link, Kind::Segment, 0, &header);
+        for entry in self.entries.values() {
+            // The segment is synced before it has its name, so no frame in it can be a torn write.
+            let durable = u32::try_from(frames.len()).unwrap_or(u32::MAX);
+            let body = archive::to_bytes(entry);
+            frame::encode(&mut frames, &mut link, Kind::Entry, durable, &body);
+        }
+        frames
+    }
+}

@@ -1,0 +1,77 @@
+//! Checks the files of a node that does not run, and deals with damaged ones before it starts.
+
+use std::io;
+use std::path::Path;
+
+use crate::archive::SnapshotRecord;
+use crate::error::StartError;
+use crate::fs::{self, Fs};
+use crate::log;
+use crate::node::{LOG, Raft, SNAPSHOTS};
+use crate::snapshot::{self, Current};
+use crate::types::NodeId;
+
+/// Checks the log and the snapshot in `dir` without changing them, and returns the reasons for which [`Raft::start`] would
+/// refuse them. A directory that does not exist has no problems, and neither has a torn tail.
+pub fn verify(fs: &dyn Fs, dir: &Path) -> Vec<StartError> {
+    let purged = log::verify(fs, &dir.join(LOG));
+    match (purged, snapshot::newest(fs, &dir.join(SNAPSHOTS))) {
+        (Ok(purged), Ok(snapshot)) => {
+            let covered = snapshot.and_then(|snapshot| snapshot.meta.last_log_id);
+            let checked = check_coverage(dir, purged, covered.map(|id| id.index));
+            checked.err().into_iter().collect()
+        }
+        (log, snapshot) => log.err().into_iter().chain(snapshot.err()).collect(),
+    }
+}
+
+/// The log purges only what a durable snapshot covers. Without this check openraft would continue with an empty state.
+pub(crate) fn check_coverage(
+    dir: &Path,
+    purged: Option<u64>,
+    covered: Option<u64>,
+) -> Result<(), StartError> {
+    if purged <= covered {
+        return Ok(());
+    }
+    Err(StartError::Corrupt {
+        path: dir.join(SNAPSHOTS),
+        position: 0,
+        reason: "the snapshot that replaces the beginning of the log is missing",
+    })
+}
+
+impl Raft {
+    /// Rebuilds the damaged files in `dir` if `node` is the quorum's only member and the intact parts hold every entry. Returns
+    /// whether it did. The damaged files stay under names that end in `.aside`.
+    ///
+    /// # Errors
+    ///
+    /// The file system failed.
+    pub fn salvage(fs: &dyn Fs, dir: &Path, node: NodeId) -> io::Result<bool> {
+        let snapshots = dir.join(SNAPSHOTS);
+        let (snapshot, damaged) = match snapshot::newest(fs, &snapshots) {
+            Ok(snapshot) => (snapshot, Vec::new()),
+            Err(StartError::Corrupt { .. }) => (None, snapshot::names(fs, &snapshots)?),
+            Err(error) => return Err(io::Error::other(error)),
+        };
+        let snapshot = snapshot.map(|Current { meta, .. }| SnapshotRecord::from(&meta));
+        if !log::salvage(fs, &dir.join(LOG), snapshot.as_ref(), node)? {
+            return Ok(false);
+        }
+        fs::set_aside(fs, &snapshots, damaged)?;
+        Ok(true)
+    }
+
+    /// Renames the log and the snapshot in `dir` to names that end in `.aside`, so that the node starts empty. The node forgets
+    /// its votes and acknowledgements, so the caller must first give it a new [`DirectoryId`](crate::DirectoryId), durably.
+    ///
+    /// # Errors
+    ///
+    /// The file system failed.
+    pub fn set_aside(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+        let snapshots = dir.join(SNAPSHOTS);
+        fs::set_aside(fs, &snapshots, snapshot::names(fs, &snapshots)?)?;
+        log::set_aside(fs, &dir.join(LOG))
+    }
+}

@@ -1,0 +1,136 @@
+//! Damage to synced files is found wherever it is, and a quorum of one either recovers every entry or refuses to start.
+
+use std::path::Path;
+
+use crate::common::{FIRST_SEGMENT, NODE, begin, config, lead, open, purge, runtime, segment};
+use ottla_raft::inspect::{self, Item};
+use ottla_raft::{NodeId, Raft, StartError};
+use ottla_sim_disk::SimDisk;
+
+const DIR: &str = "/q";
+const COMMAND_COUNT: u8 = 6;
+
+/// A killed node's disk. With `is_purged`, a snapshot has replaced the first half of the commands.
+async fn written(is_purged: bool) -> SimDisk {
+    let disk = SimDisk::new();
+    let (raft, _) = begin(&disk, config()).await;
+    for n in 0..COMMAND_COUNT {
+        if is_purged && n == COMMAND_COUNT / 2 {
+            purge(&raft).await;
+        }
+        raft.propose(vec![n; 100]).await.unwrap();
+    }
+    let killed = disk.fork();
+    raft.shutdown().await;
+    killed
+}
+
+fn is_damaged(disk: &SimDisk) -> bool {
+    let problems = inspect::verify(&disk.mount(), Path::new(DIR));
+    matches!(problems[..], [StartError::Corrupt { .. }, ..])
+}
+
+/// Whether the damaged disk can be salvaged. If so it holds all commands, and otherwise the node does not start.
+async fn is_salvaged(disk: &SimDisk) -> bool {
+    assert!(is_damaged(disk));
+    assert!(matches!(
+        open(&disk.fork()).await,
+        Err(StartError::Corrupt { .. })
+    ));
+    assert!(!Raft::salvage(&disk.mount(), Path::new(DIR), NodeId(2)).unwrap());
+    let is_salvaged = Raft::salvage(&disk.mount(), Path::new(DIR), NODE).unwrap();
+    assert_eq!(is_damaged(disk), !is_salvaged);
+    if is_salvaged {
+        disk.crash(1);
+        let (raft, journal) = open(disk).await.unwrap();
+        lead(&raft).await;
+        let all: Vec<_> = (0..COMMAND_COUNT).map(|n| vec![n; 100]).collect();
+        assert_eq!(journal.commands(), all);
+        raft.propose(b"after".to_vec()).await.unwrap();
+        raft.shutdown().await;
+        assert!(!is_damaged(disk));
+    }
+    is_salvaged
+}
+
+fn with_segment(disk: &SimDisk, content: Vec<u8>) -> SimDisk {
+    let disk = disk.fork();
+    disk.plant(Path::new(FIRST_SEGMENT), content);
+    disk
+}
+
+#[test]
+fn a_damaged_frame_is_salvaged_unless_it_is_an_entry_after_the_snapshot() {
+    runtime().block_on(async {
+        for is_purged in [false, true] {
+            let disk = written(is_purged).await;
+            assert!(!is_damaged(&disk));
+            let whole = segment(&disk);
+            let frames: Vec<_> = inspect::segment(&whole).map(Result::unwrap).collect();
+            let covered = frames.iter().find_map(|frame| match frame.item {
+                Item::Purge(index) => Some(index),
+                _ => None,
+            });
+            assert_eq!(covered.is_some(), is_purged);
+            for frame in frames {
+                let mut content = whole.clone();
+                content[usize::try_from(frame.position).unwrap() + 33] ^= 4;
+                let is_needed =
+                    matches!(frame.item, Item::Entry { index, .. } if Some(index) > covered);
+                let disk = with_segment(&disk, content);
+                assert_eq!(is_salvaged(&disk).await, !is_needed, "{frame:?}");
+            }
+        }
+    });
+}
+
+/// Such a log looked like one that was never longer, and the node started with older metadata.
+#[test]
+fn a_log_whose_end_is_zeroed_cut_or_removed_is_refused() {
+    runtime().block_on(async {
+        let disk = written(true).await;
+        let whole = segment(&disk);
+        for frame in inspect::segment(&whole).map(Result::unwrap) {
+            let mut content = whole[..usize::try_from(frame.position).unwrap()].to_vec();
+            assert!(!is_salvaged(&with_segment(&disk, content.clone())).await);
+            content.resize(whole.len(), 0);
+            assert!(!is_salvaged(&with_segment(&disk, content)).await);
+        }
+        disk.mount().remove(Path::new(FIRST_SEGMENT)).unwrap();
+        assert!(!is_salvaged(&disk).await);
+    });
+}
+
+/// Without its snapshot, a node whose log was purged started with an empty state.
+#[test]
+fn a_lost_snapshot_is_rebuilt_while_the_segments_hold_its_entries() {
+    runtime().block_on(async {
+        let disk = written(true).await;
+        let dir = Path::new("/q/snapshots");
+        let path = dir.join(disk.mount().list(dir).unwrap().pop().unwrap());
+        let cut = disk.fork();
+        cut.plant(&path, b"OTRS".to_vec());
+        assert!(is_salvaged(&cut).await);
+        disk.mount().remove(&path).unwrap();
+        disk.mount().sync_dir(dir).unwrap();
+        let mut content = segment(&disk);
+        content[..512].fill(0);
+        assert!(!is_salvaged(&with_segment(&disk, content)).await);
+        assert!(is_salvaged(&disk).await);
+    });
+}
+
+#[test]
+fn a_node_whose_files_are_set_aside_starts_empty() {
+    runtime().block_on(async {
+        let disk = written(true).await;
+        let before = segment(&disk);
+        Raft::set_aside(&disk.mount(), Path::new(DIR)).unwrap();
+        disk.crash(1);
+        let (raft, journal) = open(&disk).await.unwrap();
+        assert!(!raft.is_initialized().await.unwrap());
+        assert!(journal.commands().is_empty());
+        let kept = format!("{FIRST_SEGMENT}.aside");
+        assert_eq!(disk.read(Path::new(&kept)).unwrap(), before);
+    });
+}
