@@ -6,6 +6,7 @@
 //! - The disk knows its cluster before the quorum's log holds a word of it, so no log is ever read for another cluster.
 
 mod bootstrap;
+mod damage;
 mod hello;
 mod keeper;
 mod left_behind;
@@ -86,6 +87,19 @@ pub trait ClusterIdentity: Send + Sync {
     /// # Errors
     /// It can't be written.
     fn note_quorum_log(&self) -> Result<(), Box<dyn Error + Send + Sync>>;
+
+    /// The id that stands for this node's directory in the quorum, if [`ClusterIdentity::replace_voter`] has made one.
+    fn voter(&self) -> Option<Uuid> {
+        None
+    }
+
+    /// Makes a new such id, durably, because the node has lost the log that it kept under the old one.
+    ///
+    /// # Errors
+    /// It can't be written.
+    fn replace_voter(&self) -> Result<Uuid, Box<dyn Error + Send + Sync>> {
+        Err("the quorum's log is damaged, and this disk cannot store a new voter id".into())
+    }
 }
 
 /// Where a node's part of the quorum's log is, as its disks know it.
@@ -138,11 +152,39 @@ pub enum QuorumError {
     Start(#[from] ottla_raft::StartError),
     /// The log is gone, and the disk still has its identity: with an empty log it would vote against what it has promised.
     #[error(
-        "{dir} held this node's part of the quorum's log, which is gone: restore it, or start the node with an empty data \
-         directory, whose vote the others take in anew"
+        "{dir} held this node's part of the quorum's log, which is gone, and with it the topics' names and settings: restore \
+         it from a backup. A node copies it from other nodes only if --peers names at least three"
     )]
     LogLost {
         /// Where it was.
+        dir: PathBuf,
+    },
+    /// The log or the snapshot is damaged, and there are too few other nodes to copy the metadata from.
+    #[error(
+        "{damage}. Changes to topics, settings and users that were stored there are lost; the partitions' records are not \
+         affected. Replace {dir} with a backup, or with a copy from another node of the cluster"
+    )]
+    LogDamaged {
+        /// The quorum's directory.
+        dir: PathBuf,
+        /// The file and its problem.
+        damage: ottla_raft::StartError,
+    },
+    /// Damaged files can't be rebuilt or set aside.
+    #[error("repair the quorum's log in {dir}: {source}")]
+    Repair {
+        /// The quorum's directory.
+        dir: PathBuf,
+        /// Why not.
+        source: std::io::Error,
+    },
+    /// A node without peers has a quorum log, but does not know its cluster.
+    #[error(
+        "{dir} holds the log of a cluster whose id is lost, because meta.properties beside it is missing or incomplete and has \
+         no copy: restore meta.properties from a backup"
+    )]
+    IdentityLost {
+        /// The quorum's directory.
         dir: PathBuf,
     },
     /// A node without peers has its data, but not the quorum's log, which says which topics they belong to.
@@ -199,7 +241,7 @@ impl QuorumMember {
     ) -> Result<Self, QuorumError> {
         let me = Hello {
             node: config.node,
-            directory: config.directory,
+            directory: config.identity.voter().unwrap_or(config.directory),
             cluster: config.identity.cluster(),
             // This cluster has a quorum, whose log was on another disk: it must not be begun a second time.
             is_initialized: config.identity.quorum_log() == QuorumLog::Elsewhere,
@@ -305,15 +347,23 @@ impl Search {
         let mut machine = Some(machine);
         let mut said = Said::default();
         let me = self.doors.hello();
-        if me.is_initialized && self.asking.peers.len() < 2 {
-            let dir = self.config.log_dir.clone();
+        let (is_alone, dir) = (self.asking.peers.len() < 2, self.config.log_dir.clone());
+        if me.is_initialized && is_alone {
             return Err(QuorumError::LogElsewhere { dir });
         }
         if let Some(cluster) = me.cluster {
+            self.mend().await?;
             let raft = self.open(cluster, &mut machine).await?;
-            if me.is_initialized || raft.is_initialized().await? {
+            if raft.is_initialized().await? {
                 return Ok(raft);
             }
+            match (self.doors.hello().is_initialized, is_alone) {
+                (true, true) => return Err(QuorumError::LogLost { dir }),
+                (true, false) => return Ok(raft),
+                (false, _) => {}
+            }
+        } else if is_alone && self.has_log()? {
+            return Err(QuorumError::IdentityLost { dir });
         }
         loop {
             let asked = self.asking.ask_all().await;
@@ -325,7 +375,7 @@ impl Search {
                 .await
             {
                 Step::Wait(waiting) => {
-                    said.say(waiting);
+                    said.say(waiting.to_string());
                     tokio::time::sleep(ASK_EVERY).await;
                 }
                 Step::Join { cluster } => {
@@ -372,16 +422,9 @@ impl Search {
         let config = RaftConfig::new(
             ClusterId(*cluster.as_bytes()),
             node_id(self.config.node),
-            DirectoryId(*self.config.directory.as_bytes()),
+            DirectoryId(*self.doors.hello().directory.as_bytes()),
         );
         let (disk, dir) = (self.config.disk.clone(), self.config.log_dir.clone());
-        if identity.quorum_log() == QuorumLog::Here {
-            match Raft::has_log(&*disk, &dir) {
-                Ok(true) => (),
-                Ok(false) => return Err(QuorumError::LogLost { dir }),
-                Err(source) => return Err(QuorumError::Look { dir, source }),
-            }
-        }
         let machine = machine.take();
         let machine = machine.ok_or(ottla_raft::StartError::Config("started twice"))?;
         let raft = Raft::start(
@@ -398,6 +441,10 @@ impl Search {
             .note_quorum_log()
             .map_err(QuorumError::Bind)?;
         self.doors.set_cluster(cluster);
+        if self.config.identity.voter().is_some() {
+            // Nodes that have all set their logs aside must not begin the cluster a second time.
+            self.doors.set_initialized();
+        }
         self.doors.open(raft.clone());
         self.raft = Some(raft.clone());
         Ok(raft)
@@ -417,13 +464,13 @@ async fn is_of_many(peer: &Peer) -> bool {
 /// Says what a node waits for: once, when it changes, and from time to time.
 #[derive(Default)]
 struct Said {
-    last: Option<(Waiting, tokio::time::Instant)>,
+    last: Option<(String, tokio::time::Instant)>,
 }
 
 impl Said {
-    fn say(&mut self, waiting: Waiting) {
+    fn say(&mut self, waiting: String) {
         let now = tokio::time::Instant::now();
-        let is_said = |(last, at): &(Waiting, tokio::time::Instant)| {
+        let is_said = |(last, at): &(String, tokio::time::Instant)| {
             *last == waiting && now.duration_since(*at) < SAY_EVERY
         };
         if !self.last.as_ref().is_some_and(is_said) {

@@ -23,6 +23,8 @@ use crate::replica::replicas::ReplicaMap;
 
 /// The key in `meta.properties` of the directory that holds the quorum's log.
 const QUORUM_LOG: &str = "ottla.quorum.log";
+/// The key in the same file of the id under which this node votes, once that is no longer the directory's id.
+const QUORUM_VOTER: &str = "ottla.quorum.voter";
 
 /// The started directories, in the order of the configuration.
 #[derive(Debug)]
@@ -237,6 +239,18 @@ impl ClusterIdentity for DiskIdentity {
 
     fn note_quorum_log(&self) -> Result<(), Box<dyn Error + Send + Sync>> {
         Ok(self.metadata.set_note(QUORUM_LOG, "begun")?)
+    }
+
+    fn voter(&self) -> Option<Uuid> {
+        let id: LogId = self.metadata.note(QUORUM_VOTER)?.parse().ok()?;
+        Some(id.uuid())
+    }
+
+    fn replace_voter(&self) -> Result<Uuid, Box<dyn Error + Send + Sync>> {
+        let voter = Uuid::new_v4();
+        self.metadata
+            .set_note(QUORUM_VOTER, &LogId::new(voter).to_string())?;
+        Ok(voter)
     }
 }
 

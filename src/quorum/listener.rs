@@ -100,6 +100,18 @@ impl Doors {
         hello.cluster = Some(cluster);
     }
 
+    /// This node has another identity as a voter from now on.
+    pub(super) fn set_directory(&self, directory: Uuid) {
+        let mut hello = self.0.hello.lock().unwrap_or_else(PoisonError::into_inner);
+        hello.directory = directory;
+    }
+
+    /// The cluster has a quorum, even if this node's log is empty.
+    pub(super) fn set_initialized(&self) {
+        let mut hello = self.0.hello.lock().unwrap_or_else(PoisonError::into_inner);
+        hello.is_initialized = true;
+    }
+
     /// This node knows more of the peers that it was told of.
     pub(super) fn set_peers(&self, peers: PeersDigest) {
         let mut hello = self.0.hello.lock().unwrap_or_else(PoisonError::into_inner);

@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod copies;
+mod damaged_metadata;
 mod fetchers;
 mod joining;
 mod leaving;

@@ -1,0 +1,94 @@
+//! What a node does when its part of the quorum's log is damaged or missing.
+//!
+//! - The quorum's only member rebuilds its files if no entry is lost.
+//! - Any other node may have forgotten votes and acknowledgements. It takes a new identity as a voter, sets its files aside and
+//!   joins like a node with a new disk. Its data directory keeps its id, so the node keeps its partitions.
+//! - It takes this step only once enough other nodes answer to admit it again. Until then its files and its identity stay as
+//!   they are, so that an operator can still restore them.
+
+use ottla_raft::{Raft, StartError, inspect};
+
+use super::{ASK_EVERY, QuorumError, QuorumLog, Said, Search, node_id};
+
+/// The smallest number of other nodes that can be a majority without this one.
+const OTHERS_MIN: usize = 2;
+
+impl Search {
+    /// Returns once the quorum's files can be opened.
+    pub(super) async fn mend(&self) -> Result<(), QuorumError> {
+        let (disk, dir) = (&*self.config.disk, &self.config.log_dir);
+        let repair_failed = |source| QuorumError::Repair {
+            dir: dir.clone(),
+            source,
+        };
+        let damage = self.find_damage()?;
+        let problem = match &damage {
+            Some(damage) => damage.to_string(),
+            None if self.is_log_missing()? => format!("{} is missing", dir.display()),
+            None => return Ok(()),
+        };
+        if Raft::salvage(disk, dir, node_id(self.config.node)).map_err(repair_failed)? {
+            tracing::warn!(
+                "{problem}. No metadata is lost: the quorum's log was rebuilt from its intact parts"
+            );
+            return Ok(());
+        }
+        if self.asking.peers.len() <= OTHERS_MIN {
+            let dir = dir.clone();
+            return Err(match damage {
+                Some(damage) => QuorumError::LogDamaged { dir, damage },
+                None => QuorumError::LogLost { dir },
+            });
+        }
+        self.wait_for_others(&problem).await;
+        let voter = self.config.identity.replace_voter();
+        self.doors.set_directory(voter.map_err(QuorumError::Bind)?);
+        Raft::set_aside(disk, dir).map_err(repair_failed)?;
+        tracing::error!(
+            "{problem}. This node keeps its partitions, copies the metadata from the other nodes, and votes again once it has \
+             caught up"
+        );
+        Ok(())
+    }
+
+    fn find_damage(&self) -> Result<Option<StartError>, QuorumError> {
+        let problems = inspect::verify(&*self.config.disk, &self.config.log_dir);
+        let is_damage = |problem: &StartError| matches!(problem, StartError::Corrupt { .. });
+        let (damage, others): (Vec<_>, Vec<_>) = problems.into_iter().partition(is_damage);
+        match others.into_iter().next() {
+            Some(other) => Err(other.into()),
+            None => Ok(damage.into_iter().next()),
+        }
+    }
+
+    fn is_log_missing(&self) -> Result<bool, QuorumError> {
+        Ok(self.config.identity.quorum_log() == QuorumLog::Here && !self.has_log()?)
+    }
+
+    pub(super) fn has_log(&self) -> Result<bool, QuorumError> {
+        let dir = self.config.log_dir.clone();
+        Raft::has_log(&*self.config.disk, &dir).map_err(|source| QuorumError::Look { dir, source })
+    }
+
+    async fn wait_for_others(&self, problem: &str) {
+        let (me, mut said) = (self.doors.hello(), Said::default());
+        loop {
+            let asked = self.asking.ask_all().await;
+            let others = asked
+                .iter()
+                .filter_map(|asked| asked.hello)
+                .filter(|other| {
+                    other.node != me.node && other.cluster == me.cluster && other.is_initialized
+                });
+            if others.count() >= OTHERS_MIN {
+                return;
+            }
+            said.say(format!(
+                "{problem}. Waiting for {OTHERS_MIN} other nodes with intact metadata, from which this node copies it: start \
+                 them. If only one node has intact metadata, stop all nodes and replace the directory `raft` of the others \
+                 with a copy of that node's"
+            ));
+            tokio::time::sleep(ASK_EVERY).await;
+        }
+    }
+}
