@@ -15,6 +15,7 @@ use crate::index::INDEX_BYTES_MAX;
 use crate::journal::{self, JournalError, LogKey, LogState};
 use crate::log::aborted_files::FLAG;
 use crate::log_dir::names;
+use crate::meta_properties::guard::Stored;
 use crate::producer_state::ProducerStates;
 use crate::recovery::intact::{self, Outline};
 use crate::recovery::{epochs, read_metadata};
@@ -119,6 +120,11 @@ pub fn directory(
         let name = path.file_name().and_then(|name| name.to_str());
         checker.log(path, name.and_then(|name| states.get(name)))?;
         return Ok(checker.summary);
+    }
+    let identity = Stored::read(&**fs, path).map_err(unreadable(path))?;
+    if let Some(name) = identity.damaged_name() {
+        let problem = "is damaged or missing; the node restores it at its next start";
+        checker.report(path.join(name), None, problem);
     }
     if !is_journal_intact {
         checker.report(

@@ -51,6 +51,15 @@ impl Stored {
         }
     }
 
+    /// The name of the file that is damaged or missing, if the other one can replace it.
+    pub(crate) fn damaged_name(&self) -> Option<&'static str> {
+        if self.restored().is_some() {
+            return Some(FILE);
+        }
+        let has = |bytes: &Option<Vec<u8>>| bytes.as_deref().is_some_and(is_intact);
+        (has(&self.file) && !has(&self.copy)).then_some(COPY)
+    }
+
     /// Makes both files say `properties`, with a checksum, unless they do already.
     pub(crate) fn renew(
         &self,
@@ -174,6 +183,15 @@ mod tests {
             file.resize(intact().len(), 0);
             assert_eq!(restored(Some(file), Some(intact())), Some(intact()));
         }
+    }
+
+    #[test]
+    fn the_damaged_one_of_the_two_files_is_named() {
+        let name = |file, copy| Stored { file, copy }.damaged_name();
+        assert_eq!(name(Some(intact()), Some(intact())), None);
+        assert_eq!(name(None, Some(intact())), Some(FILE));
+        assert_eq!(name(Some(intact()), Some(Vec::new())), Some(COPY));
+        assert_eq!(name(Some(TEXT.into()), None), None, "an earlier release");
     }
 
     #[test]
