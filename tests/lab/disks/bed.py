@@ -7,6 +7,7 @@ import struct
 import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
+from multiprocessing.pool import ThreadPool
 from pathlib import Path
 from typing import TypeVar
 
@@ -37,6 +38,13 @@ def group_of(number: int, count: int) -> str:
         return int(struct.unpack("i", struct.pack("I", sum(ord(c) * 31 ** n for n, c in enumerate(reversed(name))) % 2 ** 32))[0])
     # Names with a negative hash are avoided, so that it does not matter how the sign is dropped.
     return next(name for n in itertools.count() if (hashed := java_hash(name := f"g{n}")) >= 0 and hashed % count == number)
+
+
+def remove_nodes(directory: Path) -> None:
+    """Removes the nodes' data directories. On a disk that discards freed blocks, one thread would take milliseconds for each file."""
+    with ThreadPool(16) as pool:
+        pool.map(shutil.rmtree, [path for path in directory.glob("*/*") if path.is_dir()])
+    shutil.rmtree(directory)
 
 
 class Bed:
@@ -231,8 +239,13 @@ class Bed:
     def restore(self) -> dict[Partition, Log]:
         """Puts the intact data back while no node runs, and returns what the partitions hold."""
         self.cluster.kill()
-        shutil.rmtree(self.cluster.data)
+        remove_nodes(self.cluster.data)
         run("cp", "-a", self.directory / "intact", self.cluster.data)
         for node in self.cluster.nodes:
             node.log.unlink()
         return {partition: log.copy() for partition, log in self.intact.items()}
+
+    def remove(self) -> None:
+        self.cluster.kill()
+        remove_nodes(self.cluster.data)
+        remove_nodes(self.directory / "intact")

@@ -191,6 +191,7 @@ class Sweep:
                 shutil.copytree(bed.cluster.data, directory.parent / plan.name, ignore=shutil.ignore_patterns(".ballast", "spare.log"))
                 lines += [f"    damaged on node {played.victim.number}: {done}" for done in played.damages if plan.kinds]
             say("\n".join(lines + [f"    {problem}" for problem in played.problems]))
+        bed.remove()
 
     def run(self, states: Sequence[str]) -> None:
         selection, jobs = os.environ.get("ROUNDS", ""), size("JOBS", small=1, full=2)
