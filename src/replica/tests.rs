@@ -24,6 +24,7 @@ use super::request::{
 use super::view::{Change, Led};
 use super::*;
 
+mod damage;
 mod directories;
 mod directory_moves;
 

@@ -7,7 +7,7 @@
 //! - Only sealed segments are cleaned, and only below the high watermark, the last stable offset, and the recovery
 //!   point that the journal holds: no later truncation, no aborted transaction and no recovery scan can meet them.
 //! - Offsets, epochs, sequences and the order of records never change. A copy ends at the offset at which its originals
-//!   end, so that a hole between two segments still means that a crash has lost something.
+//!   end, so that a gap between two segments still means that something is lost.
 //! - Every leader epoch keeps its first batch, empty if need be: where an epoch begins can be found in the batches.
 //! - The latest value of each key is served throughout. The copies appear at once in the view, and on the disk in steps
 //!   after each of which a crash leaves either the originals or the copies (`swap`).

@@ -177,11 +177,14 @@ impl Journal {
     /// [`JournalError`]; nothing was changed.
     pub fn open(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Self, JournalError> {
         let journal = Self::read(fs, dir, None)?;
+        let mut head = [0; format::HEADER_BYTES];
+        let path = dir.join(FILE_NAME);
+        let read = journal.lock().file.read_at(&mut head, 0);
+        if read.is_ok() {
+            decode_header(&head).map_err(|error| JournalError::of_header(path.clone(), error))?;
+        }
         let cut = journal.cut_torn_tail();
-        cut.map_err(|source| JournalError::Io {
-            path: dir.join(FILE_NAME),
-            source,
-        })?;
+        cut.map_err(|source| JournalError::Io { path, source })?;
         Ok(journal)
     }
 

@@ -199,6 +199,14 @@ impl Segment {
         segment
     }
 
+    /// Like [`Segment::sealed`], for a segment that is already being salvaged, so that further damage is not reported.
+    pub(crate) fn damaged(base: Offset, home: Arc<Home>, size: u64) -> Self {
+        Self {
+            is_suspect: AtomicBool::new(true),
+            ..Self::sealed(base, home, size)
+        }
+    }
+
     /// Like [`Segment::sealed`], but reads the file if it has the size of a placeholder.
     pub(crate) fn found(base: Offset, home: Arc<Home>, size: u64) -> io::Result<Self> {
         let mut segment = Self::sealed(base, home, size);

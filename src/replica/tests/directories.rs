@@ -284,7 +284,10 @@ fn a_log_that_can_not_be_opened_is_told_as_lost() {
     drop(replica);
     let pair = pair.restarted();
     let metadata = PathBuf::from("/data/t-0/partition.metadata");
-    pair.disks[0].plant(&metadata, b"version: 0\ntopic_id: no id\n".to_vec());
+    pair.disks[0].plant(
+        &metadata,
+        b"version: 0\ntopic_id: 6vqwWuVFTgiWvyWXgV8mYg".to_vec(),
+    );
     let replica = pair.hear(partition(0), ME, pair.id(0));
     assert!(pair.told().is_empty());
     pair.replicas.recover().unwrap();

@@ -1,7 +1,7 @@
 //! Which records stay, batch by batch.
 //!
 //! - Of the records of a key the one with the highest offset stays. A tombstone stays until the delete horizon that the
-//!   first round to meet it writes into its batch (KIP-534); so does a marker that nobody needs. Both also stay until every
+//!   first round to meet it writes into its batch (KIP-534); so does a marker that nobody needs. R10: both also stay until every
 //!   replica has cleaned past them, because a replica that missed them would keep what they delete or abort.
 //! - Records without a key go: nothing supersedes them, and a compacted topic accepts none.
 //! - What lies at or above the end of the mapped part stays as it is, except for aborted records: a cleaned segment has none,

@@ -56,7 +56,7 @@ struct Job {
 }
 
 impl LogDir {
-    /// Repairs an open log, which is handed over. `done` is called on the I/O thread.
+    /// Repairs an open log, which is handed over. `done` is called on one of the directory's threads.
     pub fn repair(&self, log: PartitionLog, repair: Repair, done: Done<Repaired>) {
         let (catalog, has_threads) = (Arc::clone(&self.catalog), self.tuning.threads > 0);
         self.directory.queue.post(Box::new(move |directory| {
@@ -138,7 +138,7 @@ fn plan(directory: &Directory, log: &PartitionLog, repair: &Repair) -> Option<Ve
 }
 
 impl Job {
-    /// Copying a segment takes seconds, which the I/O thread must not spend on one log.
+    /// Copying a segment or replaying the log takes seconds, which the I/O thread must not spend on one log.
     fn start(self, directory: &Arc<Directory>, has_threads: bool) {
         let job = Arc::new(Mutex::new(Some(self)));
         let directory = Arc::clone(directory);
@@ -150,9 +150,7 @@ impl Job {
                 tracing::error!(log = %job.key, error = error as &dyn std::error::Error, "could not repair a log");
                 open::draw_consequence(&directory, error);
             }
-            directory.queue.post(Box::new(move |directory| {
-                job.reopen(directory, outcome.is_ok(), OPEN_ATTEMPTS);
-            }));
+            job.reopen(&directory, outcome.is_ok(), OPEN_ATTEMPTS);
         };
         let thread = std::thread::Builder::new().name("log-repair".to_owned());
         if !has_threads || thread.spawn(work.clone()).is_err() {

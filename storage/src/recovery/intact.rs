@@ -14,7 +14,7 @@ use crate::segment::checked::IndexCursor;
 use crate::segment::reader::BatchReader;
 use crate::segment::scan::ScanError;
 use crate::segment::visible::VisibleSegment;
-use crate::segment::{Home, Segment};
+use crate::segment::{FileKind, Home, Segment};
 
 const CHUNK_BYTES: usize = 1 << 20;
 
@@ -54,8 +54,7 @@ struct Run {
     offsets: Range<Offset>,
     epoch: Option<LeaderEpoch>,
     is_single: bool,
-    /// The last offset that the index has for the first batch, if it has one.
-    indexed: Option<Offset>,
+
     /// Whether a neighbour, the index or an end of the segment confirms the offsets.
     is_confirmed: bool,
 }
@@ -93,12 +92,20 @@ fn read_runs(
     file: &dyn File,
     size: u64,
 ) -> Result<Vec<Run>, ScanError> {
-    let segment = Arc::new(Segment::sealed(base, Arc::clone(home), size));
+    let segment = Arc::new(Segment::damaged(base, Arc::clone(home), size));
     let mut index = IndexCursor::new(VisibleSegment {
         segment: &segment,
         size,
         index: None,
     });
+    let index_crc = home.checksums.of(&FileKind::OffsetIndex.name(base));
+    // An index without a checksum may be the damaged one of the two.
+    let is_index_guarded = index_crc
+        .map_err(|source| ScanError::Io {
+            position: 0,
+            source,
+        })?
+        .is_some();
     let mut reader = BatchReader::new(file, size, CHUNK_BYTES);
     let mut runs: Vec<Run> = Vec::new();
     loop {
@@ -117,6 +124,12 @@ fn read_runs(
             header.base_offset()..header.next_offset(),
         );
         let epoch = header.leader_epoch();
+        let is_as_indexed = index
+            .last_offset_at(position)
+            .map(|last| last == header.last_offset());
+        if is_index_guarded && is_as_indexed == Some(false) {
+            continue;
+        }
         match runs.last_mut() {
             Some(run)
                 if (run.bytes.end, run.offsets.end, run.epoch)
@@ -129,8 +142,7 @@ fn read_runs(
                 offsets,
                 epoch,
                 is_single: true,
-                indexed: index.last_offset_at(position),
-                is_confirmed: false,
+                is_confirmed: is_as_indexed == Some(true),
             }),
         }
     }
@@ -203,9 +215,8 @@ fn confirm(runs: &mut [Run], outline: Outline<'_>) {
             .checked_sub(1)
             .map_or(outline.base, |before| runs[before].offsets.end);
         let end_after = runs.get(at + 1).map_or(end, |after| after.offsets.start);
-        let is_indexed = run.indexed.map(Offset::next) == Some(run.offsets.end);
-        runs[at].is_confirmed = !run.is_single
-            || is_indexed
+        runs[at].is_confirmed = run.is_confirmed
+            || !run.is_single
             || run.offsets.start == start_before
             || run.offsets.end == end_after;
     }
@@ -232,7 +243,7 @@ impl Outline<'_> {
         let jumps = position == run.bytes.start
             && offset < self.recovery_point
             && self.recovery_point < run.offsets.end;
-        is_inside && (run.is_confirmed || (run.indexed.is_none() && !jumps))
+        is_inside && (run.is_confirmed || !jumps)
     }
 }
 

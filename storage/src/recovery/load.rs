@@ -187,7 +187,7 @@ fn split(site: &Site, state: &LogState, listing: &Listing) -> Result<Option<Spli
     Ok(Some((sealed, active)))
 }
 
-fn rebuild_index(site: &Site, base: Offset, size: u64) -> Result<(), OpenError> {
+pub(super) fn rebuild_index(site: &Site, base: Offset, size: u64) -> Result<(), OpenError> {
     let path = site.home.path(base, FileKind::Log);
     let file = site
         .home

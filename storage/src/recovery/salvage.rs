@@ -11,9 +11,9 @@ use std::sync::Arc;
 use super::intact::{self, Contents, Hole, Outline, Piece};
 use super::{
     Fault, FileKind, Home, LeaderEpoch, LogState, Offset, OpenError, ReadError, Site, epochs,
-    leftovers,
+    leftovers, load,
 };
-use crate::batch::{SPAN_MAX, placeholder};
+use crate::batch::{HEADER_SIZE, SPAN_MAX, placeholder};
 use crate::compact::swap::SWAP;
 use crate::epoch_cache::EpochCache;
 use crate::fs::{File, OpenMode, bypass_cache, write_all_at};
@@ -29,7 +29,16 @@ enum Part<'a> {
     Hole(Range<Offset>, Option<LeaderEpoch>),
 }
 
-/// Salvages the segment that begins at `base`, whose file may be missing. Its indexes are left to be rebuilt.
+impl Part<'_> {
+    fn size(&self) -> u64 {
+        match self {
+            Self::Copy(_, bytes) => bytes.end - bytes.start,
+            Self::Hole(..) => HEADER_SIZE as u64,
+        }
+    }
+}
+
+/// Salvages the segment that begins at `base`, whose file may be missing. It rebuilds the indexes too.
 pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<(), OpenError> {
     let home = &site.home;
     let next = leftovers::tidy(home)?
@@ -94,7 +103,15 @@ pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<(),
         None => age_of(home, next)?.unwrap_or(site.now),
     };
     let replaced = (!is_whole && size > 0).then_some(site.now);
-    put_in_place(home, base, parts, (modified, replaced))?;
+    let mut sizes: Vec<_> = parts
+        .iter()
+        .map(|(start, part)| (*start, part.size()))
+        .collect();
+    sizes.extend(is_whole.then_some((base, size)));
+    put_in_place(home, base..end, parts, (modified, replaced))?;
+    for (start, size) in sizes {
+        load::rebuild_index(site, start, size)?;
+    }
     if is_whole {
         tracing::info!(dir = %home.dir.display(), %base, "the segment's records are intact, and its indexes are rebuilt");
     }
@@ -163,24 +180,28 @@ fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offse
     parts
 }
 
-/// Writes the parts of the segment at `base`. With a time, the segment's own file is set aside.
+/// Writes the parts of a segment whose intact batches reach over `intact`. With a time, the segment's own file is set aside.
 fn put_in_place(
     home: &Home,
-    base: Offset,
+    intact: Range<Offset>,
     mut parts: Vec<(Offset, Part<'_>)>,
     (modified, replaced): (WallMillis, Option<WallMillis>),
 ) -> Result<(), Fault> {
     let sync_names = || home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir);
+    let base = intact.start;
     let path = home.path(base, FileKind::Log);
     let swap = path.with_added_extension(SWAP);
     parts.sort_by_key(|(start, _)| std::cmp::Reverse(*start));
     for (start, part) in &parts {
-        if *start == base {
-            // After a crash the swap file replaces the damaged one, so the later pieces must be durable before it.
-            sync_names()?;
-        } else {
+        if *start >= intact.end {
+            // A hole at the end may stand for missing segments too, of which the transaction index says nothing.
+            remove_indexes(home, *start)?;
+            remove(home, *start, FileKind::TransactionIndex)?;
+        } else if *start != base {
             inherit_indexes(home, base, *start)?;
         }
+        // After a crash each name that has survived counts, so whatever it relies on must be durable before it.
+        sync_names()?;
         let name = if *start == base {
             swap.clone()
         } else {

@@ -90,6 +90,8 @@ pub(crate) struct CheckedReader<'a> {
 struct Order<'a> {
     expected: Expected<'a>,
     next: Anchor,
+    /// The position and the last offset of the batch that was read last.
+    previous: Option<(u64, Offset)>,
     index: IndexCursor<'a>,
 }
 
@@ -109,6 +111,7 @@ impl<'a> CheckedReader<'a> {
             order: Order {
                 expected,
                 next: from,
+                previous: None,
                 index,
             },
         }
@@ -144,7 +147,8 @@ impl<'a> CheckedReader<'a> {
         let is_right = if self.batches.is_at_end() {
             self.order.is_complete()
         } else {
-            self.batches.peek()?.base_offset() >= self.order.next.offset()
+            let base = self.batches.peek()?.base_offset();
+            self.order.may_follow(base)
         };
         if is_right {
             Ok(())
@@ -159,17 +163,32 @@ impl Order<'_> {
         let (base, last) = (header.base_offset(), header.last_offset());
         let is_in_place = match self.next {
             Anchor::Indexed(entry) => entry.offset == last,
-            Anchor::After(_, next) if base > next => self
-                .index
-                .last_offset_at(position)
-                .is_none_or(|indexed| indexed == last),
-            Anchor::After(_, next) => base == next,
+            Anchor::After(_, next) => {
+                self.may_follow(base) && (base == next || self.is_as_indexed((position, last)))
+            }
         };
+        self.previous = Some((position, last));
         self.next = Anchor::After(position + header.size() as u64, header.next_offset());
         let epoch = self.expected.epochs.epoch_for_offset(last);
         is_in_place
             && last < self.expected.end
             && (epoch.is_none() || epoch == header.leader_epoch())
+    }
+
+    /// Whether a batch may begin at `base`. A gap may also mean that the batch before it has a wrong base offset.
+    fn may_follow(&mut self, base: Offset) -> bool {
+        let next = self.next.offset();
+        base == next
+            || (base > next
+                && self
+                    .previous
+                    .is_none_or(|previous| self.is_as_indexed(previous)))
+    }
+
+    fn is_as_indexed(&mut self, (position, last): (u64, Offset)) -> bool {
+        self.index
+            .last_offset_at(position)
+            .is_none_or(|indexed| indexed == last)
     }
 
     fn is_complete(&self) -> bool {

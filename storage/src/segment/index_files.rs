@@ -97,7 +97,9 @@ impl<'a> IndexFiles<'a> {
         ) {
             checked.get_or_init(|| false);
             // A salvage makes new indexes.
-            self.segment.suspect(&"an index is missing or damaged");
+            self.segment
+                .suspect(&format_args!("its {} file: {reason}", kind.extension()));
+            return None;
         }
         let path = self.segment.path(kind);
         tracing::warn!(path = %path.display(), error = %reason, "segment without index");

@@ -375,8 +375,8 @@ fn many_logs_flush_with_one_sync_of_the_journal() {
     }
     let before = disk.counts().file_syncs;
     bench.dir.run_pending();
-    // Of each log the segment and the epochs, and the journal once.
-    assert_eq!(disk.counts().file_syncs - before, 21);
+    // Of each log the segment, the epochs and their checksum, and the journal once.
+    assert_eq!(disk.counts().file_syncs - before, 31);
     assert!(logs.iter().all(|log| log.flushed_end() == offset(1)));
 }
 

@@ -14,6 +14,7 @@
 mod append;
 mod compaction;
 mod crash;
+mod damage;
 mod directory;
 mod faults;
 mod flush;

@@ -8,7 +8,6 @@ use ottla_storage::OpenError;
 use ottla_storage::epoch_cache::EpochEnd;
 use ottla_storage::fs::{Fs, OpenMode, StdFs};
 use ottla_storage::log::PartitionLog;
-use ottla_storage::log_dir::LogStatus;
 
 use crate::support::*;
 
@@ -260,9 +259,9 @@ fn leftovers_of_a_crash_are_finished_or_removed() {
     assert!(!bench.files().iter().any(odd));
 }
 
-/// A log that has lost what was on stable storage is offline: opened shorter, it could be elected.
+/// Opened shorter, a log that has lost what was on stable storage would give the same offsets to other records.
 #[test]
-fn a_log_that_lost_synced_records_is_not_opened() {
+fn a_log_that_lost_synced_records_keeps_its_end_and_names_them() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = small_config();
@@ -277,20 +276,16 @@ fn a_log_that_lost_synced_records_is_not_opened() {
     disk.plant(&name, bytes);
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     bench.recover(&config);
-    let LogStatus::Offline(reason) = bench.dir.status(key(0)) else {
-        panic!("{:?}", bench.dir.status(key(0)));
-    };
-    assert!(matches!(&*reason, OpenError::LostSynced { .. }), "{reason}");
-    assert!(bench.create(key(0), &config).is_err());
-    assert!(
-        bench.dir.failure().is_none(),
-        "the directory serves its other logs"
+    let log = bench.create(key(0), &config).unwrap();
+    assert_eq!(log.log_end(), offset(6));
+    assert_eq!(
+        log.view().holes().collect::<Vec<_>>(),
+        [offset(1)..offset(2)]
     );
-    bench.create(key(1), &config).unwrap();
 }
 
 #[test]
-fn a_missing_directory_is_offline_and_an_unknown_one_is_taken_up() {
+fn a_missing_directory_is_made_again_and_an_unknown_one_is_taken_up() {
     let root = tempfile::tempdir().unwrap();
     let config = small_config();
     let bench = start(Arc::new(StdFs), root.path()).unwrap();
@@ -302,8 +297,8 @@ fn a_missing_directory_is_offline_and_an_unknown_one_is_taken_up() {
     bench.dir.stop(7).unwrap();
     StdFs.remove(&root.path().join("orders-1")).unwrap();
     let bench = start(Arc::new(StdFs), root.path()).unwrap();
-    assert_eq!(bench.dir.clean_broker_epoch(), Some(7));
-    assert!(matches!(bench.dir.status(key(1)), LogStatus::Offline(_)));
+    assert_eq!(bench.dir.clean_broker_epoch(), None);
+    assert_eq!(bench.dir.unrecovered(), [key(1)]);
     assert!(bench.create(key(1), &config).is_err());
     drop(bench);
     StdFs

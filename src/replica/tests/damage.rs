@@ -1,0 +1,202 @@
+//! What a replica does about its own damage, and about a leader that lacks committed records.
+
+use ottla_metadata::ids::DIRECTORY_DAMAGED;
+use ottla_metadata::record::REPAIR_SINCE;
+use ottla_storage::fs::Fs;
+
+use super::*;
+use crate::following::{Answer, LeaderState};
+use crate::repair::{Condition, Lent, Need};
+
+const OTHER: BrokerId = BrokerId::from_wire(2).unwrap();
+
+impl World {
+    /// This broker has led in epoch 0, and has committed three records.
+    fn with_three_records() -> Self {
+        let world = Self::opened(&[]);
+        for _ in 0..3 {
+            world.produce(Acks::All, LONG);
+        }
+        world.run_io();
+        world.replicas.set_feature_level(REPAIR_SINCE);
+        world
+    }
+
+    fn follow_other(&self, epoch: u16, change: impl FnOnce(&mut PartitionImage)) {
+        let mut partition = PartitionImage {
+            replicas: vec![ME, OTHER],
+            directories: vec![self.dir.id(); 2],
+            isr: vec![OTHER],
+            elr: Vec::new(),
+            last_known_elr: Vec::new(),
+            adding_replicas: Vec::new(),
+            removing_replicas: Vec::new(),
+            leader: Some(OTHER),
+            leader_epoch: epoch.into(),
+            partition_epoch: PartitionEpoch::from_wire(epoch.into()).unwrap(),
+            recovery_state: RecoveryState::Recovered,
+            unclean_epoch: None,
+        };
+        change(&mut partition);
+        let (topic, config) = (Arc::from("t"), self.topic_config());
+        self.replicas.apply(vec![PartitionChange {
+            key: key(),
+            topic: &topic,
+            partition: &partition,
+            config: &config,
+        }]);
+        self.run_io();
+    }
+
+    fn condition(&self) -> Condition {
+        self.replica().condition().unwrap()
+    }
+
+    fn hear(&self, answer: Answer) {
+        let Condition {
+            leader_epoch,
+            log_end,
+            ..
+        } = self.condition();
+        self.replica().leader_said(FromLeader {
+            leader_epoch,
+            offset: log_end,
+            answer,
+        });
+        self.run_io();
+    }
+
+    fn files(&self) -> Vec<String> {
+        let entries = Fs::list(&self.disk.mount(), "/data/t-0".as_ref());
+        entries
+            .unwrap_or_default()
+            .into_iter()
+            .map(|entry| entry.name)
+            .collect()
+    }
+
+    /// Damages the batch at `offset` as a follower, lets a read meet it, and returns the intact batch.
+    fn damage(&self, offset: u32) -> bytes::Bytes {
+        let need = Need {
+            leader_epoch: LeaderEpoch::ZERO,
+            offsets: offset.into()..(offset + 1).into(),
+        };
+        let Some(Lent::Records { records, .. }) = self.replica().lend(&need, 1000) else {
+            panic!("nothing is lent")
+        };
+        self.follow_other(1, |_| {});
+        let file = self
+            .disk
+            .mount()
+            .open("/data/t-0/00000000000000000000.log".as_ref())
+            .unwrap();
+        file.write_some_at(u64::from(offset) * records.len() as u64 + 65, b"!")
+            .unwrap();
+        let View::Followed(followed) = &*self.replica().view_owned() else {
+            panic!("it does not follow")
+        };
+        assert!(followed.log.scrub(Offset::ZERO, 1000).is_damaged);
+        self.run_io();
+        assert_eq!(self.condition().holes, [need.offsets]);
+        assert_eq!(self.replicas.lies_in(key()), Some(DIRECTORY_DAMAGED));
+        records
+    }
+}
+
+fn nothing_new() -> Answer {
+    let state = LeaderState {
+        high_watermark: 3.into(),
+        log_start: Offset::ZERO,
+    };
+    Answer::Records {
+        records: bytes::Bytes::new(),
+        state,
+    }
+}
+
+#[test]
+fn r8_a_follower_is_patched_only_once_its_leader_agrees_with_its_log() {
+    let world = World::with_three_records();
+    let records = world.damage(1);
+    let need = Need {
+        leader_epoch: 1.into(),
+        offsets: 1.into()..2.into(),
+    };
+    let patch = || {
+        let mut done = world.replica().patch(
+            need.clone(),
+            Lent::Records {
+                records: records.clone(),
+                end: 2.into(),
+            },
+        );
+        world.run_io();
+        done.try_recv().unwrap()
+    };
+    assert!(world.replica().needs().is_empty() && !patch());
+    world.hear(nothing_new());
+    assert_eq!(world.replica().needs(), std::slice::from_ref(&need));
+    assert_eq!(
+        world.replica().lend(&need, 1000),
+        Some(Lent::Lacks { until: 2.into() })
+    );
+    assert!(patch());
+    assert_eq!(world.replicas.lies_in(key()), Some(world.dir.id()));
+    assert!(world.replicas.damaged().is_empty());
+}
+
+#[test]
+fn a_hole_at_the_end_is_cut_off_only_once_the_replica_cannot_be_elected() {
+    let world = World::with_three_records();
+    world.damage(2);
+    world.hear(nothing_new());
+    assert_eq!(world.condition().log_end, 3.into());
+    world.follow_other(2, |partition| partition.directories[0] = DIRECTORY_DAMAGED);
+    let Condition {
+        log_end,
+        holes,
+        is_in_doubt,
+        ..
+    } = world.condition();
+    assert_eq!((log_end, holes.len(), is_in_doubt), (2.into(), 0, true));
+}
+
+#[test]
+fn r9_committed_records_are_cut_off_only_after_a_chosen_unclean_election() {
+    let world = World::with_three_records();
+    let diverged = || Answer::Diverged {
+        epoch: LeaderEpoch::ZERO,
+        end: 1.into(),
+    };
+    world.follow_other(1, |_| {});
+    world.hear(diverged());
+    assert_eq!(
+        (world.condition().log_end, world.condition().conflict),
+        (3.into(), Some(1.into()))
+    );
+    assert_eq!(world.replicas.lies_in(key()), Some(DIRECTORY_DAMAGED));
+    world.follow_other(2, |partition| partition.unclean_epoch = Some(2.into()));
+    world.hear(diverged());
+    world.hear(nothing_new());
+    assert_eq!(
+        (world.condition().log_end, world.condition().conflict),
+        (1.into(), None)
+    );
+    assert!(
+        world
+            .files()
+            .iter()
+            .any(|name| name.rsplit('.').next() == Some("aside"))
+    );
+}
+
+#[test]
+fn an_offline_log_goes_with_its_topic() {
+    let world = World::with_three_records();
+    world.replica().log_event(LogEvent::RecoveryFailed);
+    world.run_io();
+    assert!(!world.files().is_empty());
+    world.replicas.delete(&[key()], Refusal::Gone);
+    world.run_io();
+    assert!(world.files().is_empty() && world.dir.log_count() == 0);
+}

@@ -1,0 +1,699 @@
+//! A disk that returns something other than what was written: readers get the right batches or an error, and a repair restores all.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_sim_disk::SimDisk;
+use ottla_storage::batch::{BatchBuilder, BatchView, Batches, EndTxnMarker, ProducerStamp};
+use ottla_storage::fs::{Fs, OpenMode, StdFs, write_all_at};
+use ottla_storage::log::{LogConfig, PartitionLog};
+use ottla_storage::log_dir::{Repair, Repaired};
+use ottla_storage::producer_state::{AppendOrigin, TxnContext};
+use ottla_storage::time::WallMillis;
+use ottla_storage::{
+    LogEvent, LogView, Offset, ProducerEpoch, ProducerId, ReadError, Sequence, verify,
+};
+
+use crate::compaction::support::{DATA, clean_with, config, file, keyed, open, settle, tools};
+use crate::support::*;
+
+/// The first offset and the marker of each aborted transaction.
+type Aborted = BTreeSet<(Offset, Offset)>;
+
+const FIRST: &str = "00000000000000000000.log";
+
+fn stamp(sequence: Option<i32>) -> ProducerStamp {
+    let base_sequence = sequence.and_then(Sequence::from_wire);
+    ProducerStamp {
+        id: ProducerId::from_wire(7).unwrap(),
+        epoch: ProducerEpoch::ZERO,
+        base_sequence,
+    }
+}
+
+/// Writes three segments in three leader epochs. Transactions are aborted and committed in turn, and most keys repeat.
+fn fill(log: &mut PartitionLog) {
+    for round in 0..7_u16 {
+        let (leader, time) = (epoch(1 + round / 3), 1_000_000 + 10 * i64::from(round));
+        let own = format!("key {round}");
+        append(
+            log,
+            leader,
+            keyed(BatchBuilder::new(), &[(&own, Some("kept"))], time),
+        )
+        .unwrap();
+        let data = BatchBuilder::new()
+            .producer(stamp(Some(round.into())))
+            .transactional(true);
+        append(log, leader, keyed(data, &[("t", Some("x"))], time + 2)).unwrap();
+        let marker = EndTxnMarker {
+            is_commit: round % 2 == 1,
+            coordinator_epoch: 0,
+        };
+        let marker = BatchBuilder::end_txn(stamp(None), marker, WallMillis::from_millis(time + 3));
+        append_as(
+            log,
+            leader,
+            marker.unwrap().build().unwrap(),
+            (AppendOrigin::Coordinator, TxnContext::default()),
+        )
+        .unwrap();
+        append(
+            log,
+            leader,
+            keyed(
+                BatchBuilder::new(),
+                &[("a", Some("1")), ("b", Some("2"))],
+                time + 4,
+            ),
+        )
+        .unwrap();
+    }
+    log.note_high_watermark(log.log_end());
+}
+
+/// A cleanly stopped directory, and what its log held.
+struct Original {
+    disk: SimDisk,
+    config: Arc<LogConfig>,
+    answers: Answers,
+}
+
+/// Everything that clients can ask of a log.
+#[derive(Debug, PartialEq)]
+struct Answers {
+    bounds: Range<Offset>,
+    batches: Vec<Vec<u8>>,
+    aborted: Aborted,
+    by_time: Vec<Option<Offset>>,
+    epoch_ends: Vec<Option<Offset>>,
+}
+
+fn offsets_of(batch: &[u8]) -> Range<Offset> {
+    let header = *BatchView::parse(batch).unwrap().header();
+    header.base_offset()..header.next_offset()
+}
+
+/// The batches with records or a producer within `offsets`, and the aborted transactions among them.
+fn read(view: &LogView, offsets: Range<Offset>) -> Result<(Vec<Vec<u8>>, Aborted), ReadError> {
+    let (mut batches, mut aborted, mut at) = (Vec::new(), BTreeSet::new(), offsets.start);
+    while at < offsets.end {
+        let range = view.read(at, limits(200))?;
+        assert!(!range.is_empty(), "a reader is stuck at {at}");
+        aborted.extend(
+            view.aborted_in(at, &range)?
+                .iter()
+                .map(|txn| (txn.first_offset, txn.last_offset)),
+        );
+        for batch in Batches::new(&range.read_to_vec().unwrap()) {
+            let (batch, was) = (batch.unwrap(), at);
+            at = batch.header().next_offset();
+            assert!(at > was);
+            if batch.header().record_count() > 0 || batch.header().producer_id().is_some() {
+                batches.push(batch.bytes().to_vec());
+            }
+        }
+    }
+    Ok((batches, aborted))
+}
+
+fn answers(view: &LogView) -> Result<Answers, ReadError> {
+    let bounds = view.log_start()..view.log_end();
+    let by_time = (1_000_000..1_000_070).step_by(3).map(|time| {
+        Ok(view
+            .offset_for_timestamp(WallMillis::from_millis(time), usize::MAX)?
+            .map(|hit| hit.offset))
+    });
+    let by_time = by_time.collect::<Result<_, _>>()?;
+    let (batches, aborted) = read(view, bounds.clone())?;
+    let epoch_ends = (1..=3)
+        .map(|raw| view.end_offset_for(epoch(raw)).map(|end| end.end))
+        .collect();
+    Ok(Answers {
+        bounds,
+        batches,
+        aborted,
+        by_time,
+        epoch_ends,
+    })
+}
+
+fn repair(bench: &Bench, log: PartitionLog, repair: Repair) -> Repaired {
+    let (sender, receiver) = std::sync::mpsc::sync_channel(1);
+    bench.dir.repair(
+        log,
+        repair,
+        Box::new(move |repaired| sender.send(repaired).unwrap()),
+    );
+    bench.dir.run_pending();
+    receiver.recv().unwrap()
+}
+
+fn repaired(bench: &Bench, log: PartitionLog, what: Repair) -> PartitionLog {
+    let Repaired { log, is_done } = repair(bench, log, what);
+    assert!(is_done);
+    log.unwrap()
+}
+
+impl Original {
+    fn new(is_compacted: bool) -> Self {
+        let config = if is_compacted {
+            config()
+        } else {
+            small_config()
+        };
+        let (disk, bench, mut log) = open(&config);
+        fill(&mut log);
+        settle(&mut log, &bench);
+        if is_compacted {
+            clean_with(&mut log, &bench, &tools(), |_, _, _| {}).unwrap();
+        }
+        let answers = answers(&log.view()).unwrap();
+        bench.close(log);
+        bench.dir.stop(7).unwrap();
+        disk.kill();
+        Self {
+            disk,
+            config,
+            answers,
+        }
+    }
+
+    /// The files of the log and of the directory.
+    fn files(&self) -> Vec<PathBuf> {
+        let fs = self.disk.mount();
+        let of = |dir: PathBuf| {
+            Fs::list(&fs, &dir)
+                .unwrap()
+                .into_iter()
+                .filter(|entry| !entry.is_dir)
+                .map(move |entry| dir.join(entry.name))
+        };
+        let all = of(file("")).chain(of(DATA.into()));
+        all.filter(|path| !path.to_string_lossy().contains("meta.properties"))
+            .collect()
+    }
+
+    /// A copy of the disk on which the file has other contents, or is missing.
+    fn with(&self, path: &Path, bytes: Option<Vec<u8>>) -> SimDisk {
+        let disk = self.disk.fork();
+        if let Some(bytes) = bytes {
+            disk.plant(path, bytes);
+        } else {
+            Fs::remove(&disk.mount(), path).unwrap();
+            disk.mount().sync_dir(path.parent().unwrap()).unwrap();
+        }
+        disk
+    }
+
+    fn start(&self, disk: &SimDisk) -> (Bench, PartitionLog) {
+        let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+        bench.recover(&self.config);
+        let log = bench.create(key(0), &self.config).unwrap();
+        (bench, log)
+    }
+
+    /// Starts on the disk and has everything salvaged that a reader meets.
+    fn salvage(&self, disk: &SimDisk, what: &str) -> (Bench, PartitionLog) {
+        let (bench, mut log) = self.start(disk);
+        for _ in 0..4 {
+            let view = log.view();
+            if let Ok(found) = answers(&view) {
+                assert_eq!(found, self.answers, "{what}");
+            }
+            for batch in &self.answers.batches {
+                if let Ok((found, _)) = read(&view, offsets_of(batch)) {
+                    assert_eq!(found.first(), Some(batch), "{what}");
+                }
+            }
+            if !view.is_suspect() {
+                return (bench, log);
+            }
+            bench.dir.run_pending();
+            assert!(
+                bench.events.of(key(0)).contains(&LogEvent::Damaged),
+                "{what}"
+            );
+            log = repaired(&bench, log, Repair::Salvage);
+        }
+        panic!("{what}: the salvage does not end");
+    }
+
+    fn patch_for(&self, offsets: Range<Offset>) -> Repair {
+        let within = self
+            .answers
+            .batches
+            .iter()
+            .filter(|batch| offsets.contains(&offsets_of(batch).start));
+        Repair::Patch {
+            records: within.flatten().copied().collect(),
+            offsets,
+        }
+    }
+
+    /// Checks that the log is as it was once its holes are patched, and returns how many batches had been lost.
+    fn heal(&self, disk: &SimDisk, what: &str) -> usize {
+        let (bench, mut log) = self.salvage(disk, what);
+        let view = log.view();
+        let holes: Vec<_> = view.holes().collect();
+        let mut lost_count = 0;
+        for batch in &self.answers.batches {
+            let is_lost = holes
+                .iter()
+                .any(|hole| hole.contains(&offsets_of(batch).start));
+            let found = view.read(offsets_of(batch).start, limits(1));
+            assert_eq!(
+                is_lost,
+                matches!(found, Err(ReadError::Lost { .. })),
+                "{what}: {found:?}"
+            );
+            lost_count += usize::from(is_lost);
+        }
+        for hole in holes {
+            log = repaired(&bench, log, self.patch_for(hole));
+        }
+        log.note_high_watermark(log.log_end());
+        assert_eq!(answers(&log.view()).unwrap(), self.answers, "{what}");
+        assert_eq!(
+            log.view().last_stable_offset(log.log_end()),
+            log.log_end(),
+            "{what}"
+        );
+        assert!(
+            !log.view().is_suspect() && bench.dir.failure().is_none(),
+            "{what}"
+        );
+        append_values(&mut log, epoch(4), &["after"]);
+        lost_count
+    }
+}
+
+fn is_segment(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "log")
+}
+
+#[test]
+fn s9_a_flipped_bit_in_any_byte_of_any_file_costs_at_most_the_batch_that_holds_it() {
+    for is_compacted in [false, true] {
+        let original = Original::new(is_compacted);
+        for path in original.files() {
+            let whole = original.disk.read(&path).unwrap();
+            for at in 0..whole.len() {
+                let mut bytes = whole.clone();
+                bytes[at] ^= 1 << (at % 7);
+                let what = format!("byte {at} of {}, compacted: {is_compacted}", path.display());
+                let lost_count = original.heal(&original.with(&path, Some(bytes)), &what);
+                assert!(
+                    lost_count <= usize::from(is_segment(&path)),
+                    "{what}: {lost_count} batches are lost"
+                );
+            }
+        }
+    }
+}
+
+/// No CRC covers these fields, and after compaction a wrong base offset can fall into a gap.
+#[test]
+fn s9_every_low_bit_of_every_base_offset_and_epoch_is_checked() {
+    for is_compacted in [false, true] {
+        let original = Original::new(is_compacted);
+        for path in original.files().into_iter().filter(|path| is_segment(path)) {
+            let whole = original.disk.read(&path).unwrap();
+            let mut position = 0;
+            for batch in Batches::new(&whole) {
+                for (field, bit) in [7, 15]
+                    .into_iter()
+                    .flat_map(|field| (0..6).map(move |bit| (field, bit)))
+                {
+                    let mut bytes = whole.clone();
+                    bytes[position + field] ^= 1 << bit;
+                    let what = format!(
+                        "bit {bit} of byte {field} at {position} of {}, compacted: {is_compacted}",
+                        path.display()
+                    );
+                    assert!(
+                        original.heal(&original.with(&path, Some(bytes)), &what) <= 1,
+                        "{what}"
+                    );
+                }
+                position += batch.unwrap().bytes().len();
+            }
+        }
+    }
+}
+
+#[test]
+fn s10_a_file_may_be_cut_zeroed_or_removed() {
+    for is_compacted in [false, true] {
+        let original = Original::new(is_compacted);
+        for path in original.files() {
+            let whole = original.disk.read(&path).unwrap();
+            let mut contents = vec![None];
+            for at in (0..whole.len()).step_by(17) {
+                let mut zeroed = whole.clone();
+                zeroed[at..whole.len().min(at + 128)].fill(0);
+                contents.extend([Some(whole[..at].to_vec()), Some(zeroed)]);
+            }
+            for (number, bytes) in contents.into_iter().enumerate() {
+                let what = format!(
+                    "variant {number} of {}, compacted: {is_compacted}",
+                    path.display()
+                );
+                let lost_count = original.heal(&original.with(&path, bytes), &what);
+                assert!(is_segment(&path) || lost_count == 0, "{what}");
+            }
+        }
+    }
+}
+
+#[test]
+fn s8_the_transaction_indexes_and_their_flag_may_all_be_removed() {
+    let original = Original::new(false);
+    assert_eq!(original.answers.aborted.len(), 4);
+    let disk = original.disk.fork();
+    for path in original.files() {
+        if ["txnindex", "has-aborted-transactions"]
+            .iter()
+            .any(|end| path.to_string_lossy().ends_with(end))
+        {
+            Fs::remove(&disk.mount(), &path).unwrap();
+        }
+    }
+    assert_eq!(original.heal(&disk, "without transaction indexes"), 0);
+}
+
+#[test]
+fn s10_a_removed_directory_is_a_hole_and_the_stop_does_not_count_as_clean() {
+    let original = Original::new(false);
+    let (bench, log) = original.start(&original.with(&Path::new(DATA).join("orders-0"), None));
+    assert_eq!(
+        log.view().holes().collect::<Vec<_>>(),
+        [original.answers.bounds.clone()]
+    );
+    assert_eq!(bench.dir.clean_broker_epoch(), None);
+    let log = repaired(
+        &bench,
+        log,
+        original.patch_for(original.answers.bounds.clone()),
+    );
+    assert_eq!(answers(&log.view()).unwrap(), original.answers);
+}
+
+#[test]
+fn s11_a_damaged_journal_deletes_nothing_and_brings_no_deleted_record_back() {
+    let config = small_config();
+    let (disk, bench, mut log) = open(&config);
+    append_many(&mut log, 60);
+    log.advance_log_start(offset(30));
+    assert!(log.apply_retention(arrival().now, log.log_end()).segments > 0);
+    let expected = contents(&log);
+    bench.close(log);
+    bench.dir.stop(7).unwrap();
+    disk.kill();
+    let path = Path::new(DATA).join("partition-journal");
+    let whole = disk.read(&path).unwrap();
+    for at in 0..whole.len() {
+        let mut flipped = whole.clone();
+        flipped[at] ^= 4;
+        for bytes in [flipped, whole[..at].to_vec()] {
+            let disk = disk.fork();
+            disk.plant(&path, bytes);
+            let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+            assert_eq!(bench.dir.clean_broker_epoch(), None, "byte {at}");
+            bench.recover(&config);
+            assert_eq!(
+                contents(&bench.create(key(0), &config).unwrap()),
+                expected,
+                "byte {at}"
+            );
+        }
+    }
+}
+
+fn with_flipped_bit(original: &Original, at: usize) -> SimDisk {
+    let mut bytes = original.disk.read(&file(FIRST)).unwrap();
+    bytes[at] ^= 1;
+    original.with(&file(FIRST), Some(bytes))
+}
+
+#[test]
+fn a_crash_at_any_step_of_a_salvage_or_a_patch_loses_nothing_more() {
+    let original = Original::new(false);
+    for is_patch in [false, true] {
+        for changes in 0.. {
+            let disk = with_flipped_bit(&original, 300);
+            let (bench, log) = if is_patch {
+                original.salvage(&disk, "before the crash")
+            } else {
+                original.start(&disk)
+            };
+            assert!(answers(&log.view()).is_err());
+            let what = log
+                .view()
+                .holes()
+                .next()
+                .map_or(Repair::Salvage, |hole| original.patch_for(hole));
+            disk.crash_in(changes, changes);
+            let is_over = repair(&bench, log, what).is_done && bench.dir.failure().is_none();
+            disk.crash(changes);
+            drop(bench);
+            let lost_count = original.heal(&disk, &format!("{changes} changes, patch: {is_patch}"));
+            assert!(lost_count <= 1);
+            if is_over {
+                assert_eq!(lost_count, usize::from(!is_patch));
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_hole_is_filled_in_any_order_and_only_with_batches_that_fit() {
+    let original = Original::new(false);
+    let (bench, mut log) = original.salvage(
+        &original.with(&file(FIRST), None),
+        "without the first segment",
+    );
+    let hole = log.view().holes().next().unwrap();
+    let Repair::Patch { records, .. } = original.patch_for(offset(0)..offset(2)) else {
+        unreachable!()
+    };
+    let mut damaged = records.to_vec();
+    damaged[70] ^= 1;
+    for (offsets, records) in [
+        (offset(0)..offset(1), records.clone()),
+        (offset(1)..offset(2), records),
+        (offset(0)..offset(2), damaged.into()),
+    ] {
+        let refused = repair(&bench, log, Repair::Patch { offsets, records });
+        assert!(!refused.is_done);
+        log = refused.log.unwrap();
+    }
+    for offsets in [
+        offset(5)..offset(7),
+        offset(7)..hole.end,
+        offset(0)..offset(2),
+        offset(2)..offset(5),
+    ] {
+        log = repaired(&bench, log, original.patch_for(offsets));
+    }
+    while let Some(hole) = {
+        let view = log.view();
+        view.holes().next()
+    } {
+        log = repaired(&bench, log, original.patch_for(hole));
+    }
+    assert_eq!(answers(&log.view()).unwrap(), original.answers);
+}
+
+/// The batch at offset 2 is the marker that aborts the record at offset 1.
+#[test]
+fn a_skip_makes_a_lost_abort_marker_again() {
+    let original = Original::new(false);
+    let marker_at = original.answers.batches[..2].concat().len() + 65;
+    for has_index in [true, false] {
+        let disk = with_flipped_bit(&original, marker_at);
+        if !has_index {
+            Fs::remove(&disk.mount(), &file("00000000000000000000.txnindex")).unwrap();
+        }
+        let (bench, mut log) = original.salvage(&disk, "a lost marker");
+        log.note_high_watermark(log.log_end());
+        let stable_end = if has_index { log.log_end() } else { offset(1) };
+        assert_eq!(log.view().last_stable_offset(log.log_end()), stable_end);
+        let log = repaired(&bench, log, Repair::Skip);
+        let found = answers(&log.view()).unwrap();
+        assert_eq!(found.aborted, original.answers.aborted);
+        assert!(
+            BatchView::parse(&found.batches[2])
+                .unwrap()
+                .header()
+                .attributes()
+                .is_control()
+        );
+        assert_eq!(log.view().last_stable_offset(log.log_end()), log.log_end());
+    }
+}
+
+#[test]
+fn a_damaged_file_and_records_that_are_cut_off_are_kept_for_a_day() {
+    let original = Original::new(false);
+    let (bench, log) = original.salvage(&with_flipped_bit(&original, 300), "a flipped bit");
+    let aside_count = || {
+        bench
+            .files()
+            .iter()
+            .filter(|name| name.ends_with(".aside"))
+            .count()
+    };
+    let pass = |hours| {
+        bench.dir.run_pending();
+        bench.clock.advance(Duration::from_hours(hours));
+        bench.dir.run_pending();
+    };
+    pass(30);
+    assert_eq!(aside_count(), 1, "it stays while records are missing");
+    let hole = log.view().holes().next().unwrap();
+    let mut log = repaired(&bench, log, original.patch_for(hole));
+    pass(0);
+    assert_eq!(aside_count(), 0);
+    log.truncate_and_set_aside(offset(10), ottla_storage::Clock::wall(&*bench.clock))
+        .unwrap();
+    pass(23);
+    let kept = bench
+        .files()
+        .into_iter()
+        .filter(|name| name.ends_with(".aside"));
+    let kept: Vec<u8> = kept
+        .flat_map(|name| ottla_storage::fs::read_all(&*bench.fs, &file(&name), 1 << 20).unwrap())
+        .collect();
+    assert_eq!(kept, original.answers.batches[8..].concat());
+    pass(2);
+    assert_eq!(aside_count(), 0);
+}
+
+fn overwrite(fs: &dyn Fs, path: &Path, position: u64) {
+    let file = fs.open(path, OpenMode::Existing).unwrap();
+    write_all_at(&*file, b"!", position).unwrap();
+    file.sync().unwrap();
+}
+
+#[test]
+fn s9_only_bytes_that_were_lately_written_or_verified_go_unchecked() {
+    let (_disk, bench, mut log) = open(&small_config());
+    append_many(&mut log, 3);
+    let is_checked = |log: &PartitionLog| {
+        log.view()
+            .locate(offset(0), limits(1000))
+            .unwrap()
+            .is_checked()
+    };
+    assert!(is_checked(&log));
+    bench.clock.advance(Duration::from_secs(10));
+    assert!(!is_checked(&log));
+    contents(&log);
+    assert!(is_checked(&log));
+    overwrite(&*bench.fs, &file(FIRST), 70);
+    log.view().distrust();
+    assert!(log.view().read(offset(0), limits(1000)).is_err() && log.view().is_suspect());
+}
+
+#[test]
+fn a_scrub_and_an_offline_check_find_damage_that_no_reader_has_met() {
+    let root = tempfile::tempdir().unwrap();
+    let (fs, config): (Arc<dyn Fs>, _) = (Arc::new(StdFs), small_config());
+    let bench = start(fs.clone(), root.path()).unwrap();
+    let mut log = bench.create(key(0), &config).unwrap();
+    append_many(&mut log, 30);
+    let size = log.view().size_bytes();
+    bench.close(log);
+    let scrub = |step: &dyn Fn(Offset) -> Option<ottla_storage::Scrubbed>| {
+        let (mut next, mut bytes, mut damaged_count) = (Some(Offset::ZERO), 0, 0);
+        while let Some(from) = next {
+            let scrubbed = step(from)?;
+            (next, bytes) = (scrubbed.next, bytes + scrubbed.bytes);
+            damaged_count += usize::from(scrubbed.is_damaged);
+        }
+        Some((bytes, damaged_count))
+    };
+    assert!(
+        scrub(&|from| bench.dir.scrub(key(0), from, 300)).is_some_and(|(bytes, _)| bytes >= size)
+    );
+    let segment = root.path().join("orders-0").join(FIRST);
+    overwrite(&*fs, &segment, 220);
+    assert_eq!(scrub(&|from| bench.dir.scrub(key(0), from, 300)), None);
+    let log = bench.create(key(0), &config).unwrap();
+    assert_eq!(
+        scrub(&|from| Some(log.view().scrub(from, 300))).unwrap().1,
+        1
+    );
+    assert!(log.view().is_suspect());
+    bench.close(log);
+    assert!(matches!(
+        verify::directory(&fs, root.path(), drop),
+        Err(verify::VerifyError::InUse(_))
+    ));
+    bench.dir.stop(7).unwrap();
+    let mut findings = Vec::new();
+    let summary = verify::directory(&fs, root.path(), |finding| {
+        findings.push((finding.path, finding.lost))
+    })
+    .unwrap();
+    assert_eq!((summary.logs, summary.bytes), (1, size));
+    assert_eq!(findings, [(segment, Some(offset(2)..offset(3)))]);
+}
+
+#[test]
+fn a_tombstone_stays_until_every_replica_has_cleaned_past_it() {
+    let (_disk, bench, mut log) = open(&config());
+    log.hold_deletes();
+    append(
+        &mut log,
+        epoch(1),
+        keyed(BatchBuilder::new(), &[("gone", None)], 1_000_000),
+    )
+    .unwrap();
+    let mut has_tombstone_after_a_round = |allowed: u32| {
+        bench.dir.compacted()[0].allow_deletes_below(offset(allowed));
+        for _ in 0..15 {
+            append(
+                &mut log,
+                epoch(1),
+                keyed(BatchBuilder::new(), &[("other", Some("value"))], 1_000_000),
+            )
+            .unwrap();
+        }
+        bench.clock.advance(Duration::from_hours(1));
+        settle(&mut log, &bench);
+        clean_with(&mut log, &bench, &tools(), |_, _, _| {}).unwrap();
+        offsets_of(&read(&log.view(), offset(0)..log.log_end()).unwrap().0[0]).start == offset(0)
+    };
+    assert_eq!(
+        [0, 0, 0, 1].map(&mut has_tombstone_after_a_round),
+        [true, true, true, false]
+    );
+}
+
+#[test]
+fn a_directory_that_was_in_use_starts_on_a_full_disk() {
+    let (disk, bench, mut log) = open(&small_config());
+    let expected = append_many(&mut log, 3);
+    bench.close(log);
+    bench.dir.stop(7).unwrap();
+    disk.kill();
+    disk.limit_space(Some(50_000));
+    let bench = start_with(Arc::new(disk.mount()), Path::new(DATA), |options| {
+        options.tuning.ballast_bytes = 60_000
+    })
+    .unwrap();
+    assert!(bench.dir.is_disk_full());
+    assert_eq!(
+        contents(&bench.create(key(0), &small_config()).unwrap()),
+        expected
+    );
+    disk.limit_space(None);
+    bench.settle();
+    assert!(!bench.dir.is_disk_full());
+}
