@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 use super::Settings;
 use super::exchange::{self, ExchangeError};
-use super::partitions::{Partitions, Ready, position};
+use super::partitions::{Followed, Partitions, Ready, position};
 use super::session::{Position, Session};
 use crate::clock;
 use crate::metadata::{BrokerId, PartitionIndex, TopicId};
@@ -44,6 +44,9 @@ struct Leader {
     throttled: BTreeSet<ReplicaKey>,
     /// What has had all that is committed with the last answer.
     caught_up: BTreeSet<ReplicaKey>,
+    /// The leader's last state of each partition whose replica is not aligned yet: the answer told it to truncate, or came
+    /// while its log was closed. The session does not name an idle partition again.
+    unaligned: BTreeMap<ReplicaKey, LeaderState>,
 }
 
 /// Why a round ended without an answer.
@@ -71,6 +74,7 @@ pub(super) async fn run(
         pause: PAUSE_MIN,
         throttled: BTreeSet::new(),
         caught_up: BTreeSet::new(),
+        unaligned: BTreeMap::new(),
     };
     while leader.take_orders().await {
         leader.round().await;
@@ -271,6 +275,7 @@ impl Leader {
             return Ok(());
         }
         self.session.answered(response.session_id);
+        let mut omitted = std::mem::take(&mut self.unaligned);
         for topic in &response.responses {
             let Some(id) = TopicId::from_wire(*topic.topic_id.as_bytes()) else {
                 continue;
@@ -283,6 +288,7 @@ impl Leader {
                     topic: id,
                     partition,
                 };
+                omitted.remove(&key);
                 let records = data.records.as_ref().and_then(Records::as_slice);
                 let records = records.unwrap_or_default();
                 if self.throttled.contains(&key) {
@@ -302,7 +308,28 @@ impl Leader {
                 }
             }
         }
+        for (key, state) in omitted {
+            self.repeat(key, asked.get(&key), state);
+        }
         Ok(())
+    }
+
+    /// Gives a replica the answer that the leader implied by leaving its partition out: the logs agree, and nothing has changed.
+    fn repeat(&mut self, key: ReplicaKey, asked: Option<&Position>, state: LeaderState) {
+        let Some(Followed { replica, .. }) = self.partitions.find(key) else {
+            return;
+        };
+        if let Some(asked) = asked {
+            let records = Bytes::new();
+            replica.leader_said(FromLeader {
+                leader_epoch: asked.leader_epoch,
+                offset: asked.offset,
+                answer: Answer::Records { records, state },
+            });
+        }
+        if !asked.is_some_and(|asked| replica.is_aligned_in(asked.leader_epoch)) {
+            self.unaligned.insert(key, state);
+        }
     }
 
     /// Brings one partition's answer to its replica.
@@ -346,6 +373,9 @@ impl Leader {
             offset: asked.offset,
             answer,
         });
+        if !data.error_code.is_error() && !replica.is_aligned_in(asked.leader_epoch) {
+            self.unaligned.insert(key, state_of(data));
+        }
         let is_where_it_was = |position: Position| {
             (position.offset, position.last_epoch) == (asked.offset, asked.last_epoch)
         };
@@ -369,10 +399,14 @@ pub fn said(frame: &Bytes, data: &PartitionData<'_>) -> Answer {
     let records = data.records.as_ref().and_then(Records::as_slice);
     Answer::Records {
         records: frame.slice_ref(records.unwrap_or_default()),
-        state: LeaderState {
-            high_watermark: offset(data.high_watermark),
-            log_start: offset(data.log_start_offset),
-        },
+        state: state_of(data),
+    }
+}
+
+fn state_of(data: &PartitionData<'_>) -> LeaderState {
+    LeaderState {
+        high_watermark: offset(data.high_watermark),
+        log_start: offset(data.log_start_offset),
     }
 }
 

@@ -143,6 +143,11 @@ impl Replica {
         })
     }
 
+    /// Whether this follower has heard from the leader of `leader_epoch` that its log is a prefix of the leader's.
+    pub fn is_aligned_in(&self, leader_epoch: LeaderEpoch) -> bool {
+        self.trouble().aligned == Some(leader_epoch)
+    }
+
     /// The leader epoch in which this replica is aligned, and its log.
     fn aligned(&self) -> Option<(LeaderEpoch, Arc<LogView>)> {
         match &**self.view() {

@@ -89,6 +89,9 @@ impl Driver {
         }
         match from.answer {
             Answer::Records { records, state } if records.is_empty() => {
+                // An empty log is a prefix of every log.
+                self.damage.trouble.aligned = Some(from.leader_epoch);
+                self.damage.is_stale = true;
                 let replicated = effect::Event::Replicated {
                     leader_epoch: from.leader_epoch,
                     state,
