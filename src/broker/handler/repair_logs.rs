@@ -6,11 +6,10 @@ use ottla_wire::messages::repair_logs::{
 };
 use uuid::Uuid;
 
-use super::named_logs::{PARTITIONS_MAX, by_topic, find_replica, topic_name, unavailable};
-use crate::Broker;
+use super::named_logs::{PARTITIONS_MAX, by_topic, find_replica, topic_name};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
-use crate::partitions::{Named, find_leader_now};
+use crate::partitions::{Named, find_leader_now, find_led};
 use crate::repair::skip;
 
 pub(crate) async fn handle(
@@ -48,7 +47,7 @@ pub(crate) async fn handle(
         let mut partitions = Vec::new();
         for partition_index in indexes {
             let outcome = if request.skip_lost {
-                skip_lost(broker, topic_id, partition_index, request.force).await
+                skip_lost(cx, topic_id, partition_index, request.force).await
             } else {
                 find_replica(broker, &image, topic_id, partition_index).map(|replica| {
                     to_scrub.push(replica.key());
@@ -76,17 +75,16 @@ pub(crate) async fn handle(
 }
 
 async fn skip_lost(
-    broker: &Broker,
+    cx: &Context,
     topic: Uuid,
     partition: i32,
     force: bool,
 ) -> Result<RepairedLog<'static>, ErrorCode> {
-    let replica = find_leader_now(broker, Named::Id(topic), partition).await?;
-    if unavailable(&replica) == ErrorCode::KafkaStorageError {
-        return Err(ErrorCode::KafkaStorageError);
-    }
+    // This waits for a closed log to be opened.
+    find_led(cx, Named::Id(topic), partition, -1).await?;
+    let replica = find_leader_now(&cx.broker, Named::Id(topic), partition).await?;
     let mut log = RepairedLog::default();
-    match skip::lost(broker, &replica, force).await {
+    match skip::lost(&cx.broker, &replica, force).await {
         Ok(skipped) => {
             log.skipped
                 .extend(skipped.iter().map(|offsets| SkippedOffsets {

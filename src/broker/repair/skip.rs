@@ -48,7 +48,6 @@ pub(crate) async fn lost(
     replica: &Replica,
     force: bool,
 ) -> Result<Vec<Range<Offset>>, SkipError> {
-    replica.ask_open();
     let condition = replica.condition().filter(|it| !it.is_suspect);
     let condition = condition.ok_or(SkipError::Busy)?;
     if condition.holes.is_empty() {
