@@ -1,5 +1,6 @@
 //! `ottla cluster`: the state of the whole, once or as it changes, whether it is well, and the level that it works at.
 
+mod damage;
 mod disks;
 mod enforcement;
 mod health;

@@ -24,9 +24,9 @@ pub(crate) struct Leaderless {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Wait {
     /// Their brokers are fenced.
-    pub(crate) down: Vec<i32>,
+    down: Vec<i32>,
     /// Their brokers run, but the controller has not been able to use their logs.
-    pub(crate) running: Vec<i32>,
+    running: Vec<i32>,
     /// Each of them has all committed records, so the first one that returns is elected.
     is_one_enough: bool,
 }
@@ -98,8 +98,14 @@ impl Wait {
         }
     }
 
+    pub(crate) fn brokers(&self) -> Vec<i32> {
+        let mut brokers = [&self.down[..], &self.running[..]].concat();
+        brokers.sort_unstable();
+        brokers
+    }
+
     /// The brokers, and what ends the wait without a loss.
-    pub(crate) fn explain(&self) -> String {
+    fn explain(&self) -> String {
         let brokers = |ids: &[i32]| match ids {
             [one] => format!("broker {one}"),
             _ if self.is_one_enough => format!("one of the brokers {}", joined(ids)),

@@ -26,11 +26,13 @@ mod log;
 mod log_dirs;
 mod node;
 mod output;
+mod partition;
 mod produce;
 mod producer;
 mod quorum;
 mod quota;
 mod reassign;
+mod replica_logs;
 mod stops;
 mod top;
 mod topic;
@@ -79,6 +81,9 @@ enum Command {
     /// Create, list, describe, change and delete topics
     #[command(subcommand)]
     Topic(topic::Command),
+    /// Choose a leader for partitions that have none, or whose replicas conflict
+    #[command(subcommand)]
+    Partition(partition::Command),
     /// Write lines from standard input or from files to a topic
     Produce(produce::Options),
     /// Read records from topics and print them
@@ -120,7 +125,7 @@ enum Command {
     /// Measure throughput and latency
     #[command(subcommand)]
     Bench(bench::Command),
-    /// Inspect the files in a data directory, without a running node
+    /// Inspect the files of a data directory, check logs for damage, and see what is being repaired
     #[command(subcommand)]
     Log(log::Command),
     /// Collect diagnostics for a bug report
@@ -232,6 +237,7 @@ pub fn run(arguments: Vec<OsString>, server: &Server<'_>) -> ExitCode {
 async fn ask_cluster(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Topic(command) => topic::run(command).await,
+        Command::Partition(command) => partition::run(command).await,
         Command::Produce(options) => produce::run(options).await,
         Command::Consume(options) => consume::run(options).await,
         Command::Find(options) => consume::find::run(options).await,
@@ -311,6 +317,9 @@ mod tests {
             "topic delete t",
             "topic alter t --set a=b",
             "topic offsets t",
+            "partition elect",
+            "log verify",
+            "log repair",
             "produce t",
             "consume t",
             "find t",

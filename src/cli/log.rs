@@ -1,4 +1,4 @@
-//! `ottla log dump`: what files of a data directory say, without a node.
+//! `ottla log`, and its verb `dump`: what files of a data directory say, without a node.
 //!
 //! - The kind of a file follows from its name, and where two kinds share a name, from its first
 //!   bytes.
@@ -8,8 +8,11 @@
 mod batches;
 mod indexes;
 mod quorum;
+mod repair;
+mod scrub;
 mod sink;
 mod states;
+mod verify;
 
 use std::fs::File;
 use std::io::Read;
@@ -21,12 +24,16 @@ use ottla_storage::{Offset, checkpoint, clean_shutdown, journal, meta_properties
 
 use self::sink::Sink;
 use super::output::OutputFormat;
-use super::{message, say};
+use super::{block_on, message, say};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
     /// Print batches, index entries, journals, checkpoints, quorum segments and snapshots
     Dump(Dump),
+    /// Check a stopped node's data directory for damage, or start a scrub on a running cluster
+    Verify(verify::Options),
+    /// Show damaged replicas and lost offsets, and skip the offsets that no replica has
+    Repair(repair::Options),
 }
 
 #[derive(Debug, clap::Args)]
@@ -65,7 +72,14 @@ enum Kind {
 const SMALL_FILE_SIZE_MAX: u64 = 1 << 30;
 
 pub(super) fn run(command: &Command) -> Result<()> {
-    let Command::Dump(dump) = command;
+    match command {
+        Command::Dump(dump) => dump_files(dump),
+        Command::Verify(options) => verify::run(options),
+        Command::Repair(options) => block_on(repair::run(options)),
+    }
+}
+
+fn dump_files(dump: &Dump) -> Result<()> {
     let mut sink = Sink::new(dump.output);
     let mut failed = 0;
     for file in &dump.files {

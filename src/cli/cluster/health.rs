@@ -1,7 +1,7 @@
 //! `ottla cluster health`: one answer, as an exit code and a line that says what is missing.
 //!
-//! - Healthy: the brokers that are to be live are, the metadata quorum has a leader, every partition has a leader and
-//!   its whole ISR.
+//! - Healthy: the brokers that are to be live are, the metadata quorum has a leader that a majority confirms, every
+//!   partition has a leader and its whole ISR, and no replica is damaged.
 //! - A cluster that can't be asked is not healthy; with `--wait` it is asked again. So is one that refuses the login: the first
 //!   administrator appears a moment after the last node has started.
 

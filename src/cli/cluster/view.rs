@@ -11,6 +11,7 @@ use ottla_client::{Client, ClientError, Cluster, Metadata, Topics};
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
+use super::damage::Damage;
 use super::disks::{self, BadDirectory};
 use crate::leaderless::{self, Leaderless};
 use crate::output::{Report, Table, joined, optional};
@@ -28,6 +29,8 @@ pub(super) struct View {
     quorum: Option<Quorum>,
     brokers: Vec<BrokerView>,
     bad_directories: Vec<BadDirectory>,
+    #[serde(flatten)]
+    damage: Damage,
     /// What `ottla cluster health` would say.
     missing: Vec<String>,
     #[serde(skip)]
@@ -86,8 +89,12 @@ impl View {
             .filter(|broker| !broker.is_fenced)
             .map(|broker| broker.id)
             .collect();
+        // A broker that hangs delays both questions, so they are asked at the same time.
+        let (bad_directories, damage) =
+            tokio::join!(disks::ask(client, &live), Damage::ask(client, &metadata));
         let view = Self {
-            bad_directories: disks::ask(client, &live).await,
+            bad_directories,
+            damage,
             leaderless: leaderless::ask(client, &metadata).await?,
             lost_majority,
             ..Self::of(cluster, quorum, counts)
@@ -119,6 +126,7 @@ impl View {
             quorum,
             brokers,
             bad_directories: Vec::new(),
+            damage: Damage::default(),
             missing: Vec::new(),
             leaderless: Vec::new(),
             lost_majority: None,
@@ -176,6 +184,7 @@ impl View {
             missing.push(format!("under-replicated partitions: {under_replicated}"));
         }
         missing.extend(self.bad_directories.iter().map(ToString::to_string));
+        missing.extend(self.damage.missing());
         missing
     }
 
@@ -202,13 +211,14 @@ impl View {
         format!(
             "live={} fenced={} controller={} quorum-leader={} voters={} topics={topics} partitions={partitions} \
              under-replicated={under_replicated_partitions} under-min-isr={under_min_isr_partitions} \
-             leaderless={leaderless_partitions} offline={offline_replicas} bad-directories={}",
+             leaderless={leaderless_partitions} offline={offline_replicas} bad-directories={} damaged={}",
             ids(false),
             ids(true),
             or_none(optional(self.controller)),
             or_none(optional(leader)),
             or_none(optional(voters)),
             self.bad_directories.len(),
+            self.damage.damaged_replicas.len(),
         )
     }
 
@@ -299,6 +309,7 @@ impl Report for View {
             ]);
         }
         brokers.write(out)?;
+        self.damage.write_table(out)?;
         if self.bad_directories.is_empty() {
             return Ok(());
         }

@@ -1,0 +1,263 @@
+//! `ottla partition elect`: shows the replicas of partitions that need a decision, and elects the one that the operator chooses.
+//!
+//! The request names the leader epoch in which the replicas were compared. If the controller has elected a leader in the
+//! meantime, it refuses the request, so a confirmation never applies to a situation that the operator has not seen.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+
+use anyhow::{Result, bail};
+use ottla_client::{Client, ClientError, Metadata, told};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::elect_replica::ElectReplicaRequest;
+use serde::Serialize;
+
+use super::losses;
+use crate::leaderless::{self, Leaderless};
+use crate::output::{Report, Table, joined, optional, print, printable};
+use crate::replica_logs::{self, ReplicaLog, State};
+use crate::{Reporting, confirm, say};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Only this topic [default: all topics]
+    #[arg(value_name = "TOPIC")]
+    topic: Option<String>,
+    /// Only this partition of the topic, which is shown even if it has a leader
+    #[arg(short, long, value_name = "N", requires = "topic", value_parser = clap::value_parser!(i32).range(0..))]
+    partition: Option<i32>,
+    /// Make the replica on this broker the leader; the other replicas discard the records that it lacks
+    #[arg(long, value_name = "BROKER", requires = "topic", value_parser = clap::value_parser!(i32).range(0..))]
+    replica: Option<i32>,
+    /// Do not ask for confirmation
+    #[arg(short, long, requires = "replica")]
+    yes: bool,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Debug, Serialize)]
+struct Elections {
+    partitions: Vec<Election>,
+    /// Why the list may be incomplete.
+    warnings: Vec<String>,
+}
+
+/// A partition as it was before this command elected anything.
+#[derive(Debug, Serialize)]
+struct Election {
+    topic: String,
+    partition: i32,
+    leader: Option<i32>,
+    leader_epoch: i32,
+    /// The brokers that the controller waits for, while there is no leader.
+    waits_for: Vec<i32>,
+    /// The best of the replicas that have answered.
+    most_complete: Option<i32>,
+    /// The replica that this command has made the leader.
+    elected: Option<i32>,
+    /// What the election of the replica of `--replica` loses.
+    losses: Vec<String>,
+    /// Why that replica was not elected.
+    error: Option<String>,
+    replicas: Vec<ReplicaLog>,
+}
+
+pub(super) async fn run(options: &Options) -> Result<()> {
+    let mut client = options.reporting.connect.client()?;
+    let metadata =
+        replica_logs::scope(&mut client, options.topic.as_ref(), options.partition).await?;
+    let leaderless = leaderless::ask(&mut client, &metadata).await?;
+    let mut elections = Elections::ask(&client, &metadata, &leaderless, options).await?;
+    for warning in &elections.warnings {
+        say(&format!("warning: {warning}"));
+    }
+    if let Some(replica) = options.replica {
+        elect_all(&mut client, &mut elections.partitions, replica, options.yes).await?;
+    }
+    let printed = print(&elections, options.reporting.format());
+    let errors = elections
+        .partitions
+        .iter()
+        .filter_map(|one| one.error.as_deref());
+    let errors: Vec<_> = errors.collect();
+    if !errors.is_empty() {
+        bail!("{}", errors.join("\n"));
+    }
+    if options.replica.is_none() {
+        say(if elections.partitions.iter().any(Election::is_open) {
+            "to choose a leader, run `ottla partition elect TOPIC -p N --replica BROKER`, which first says what would be lost"
+        } else {
+            NOTHING_TO_ELECT
+        });
+    }
+    printed
+}
+
+const NOTHING_TO_ELECT: &str = "each partition has a leader, and no replica reports a conflict";
+
+async fn elect_all(
+    client: &mut Client,
+    partitions: &mut [Election],
+    replica: i32,
+    yes: bool,
+) -> Result<()> {
+    let mut open: Vec<_> = partitions.iter_mut().filter(|one| one.is_open()).collect();
+    if open.is_empty() {
+        bail!(
+            "there is nothing to elect: {NOTHING_TO_ELECT}; to prefer another leader, change the order of the replicas with `ottla reassign`"
+        );
+    }
+    for one in &mut open {
+        one.prepare(replica);
+    }
+    open.retain(|one| one.error.is_none());
+    for one in &open {
+        let losses = match one.losses.as_slice() {
+            [] => "no other replica has records that it lacks".to_owned(),
+            losses => losses.join("; "),
+        };
+        say(&format!(
+            "{} with broker {replica} as its leader: {losses}",
+            one.name()
+        ));
+    }
+    if !yes && !open.is_empty() {
+        confirm::ask(&format!("Elect broker {replica}?"), "nothing was elected")?;
+    }
+    for one in open {
+        match elect(client, one, replica).await {
+            Ok(()) => one.elected = Some(replica),
+            Err(error) => one.error = Some(format!("{}: {}", one.name(), explain(&error))),
+        }
+    }
+    Ok(())
+}
+
+async fn elect(client: &mut Client, election: &Election, replica: i32) -> Result<(), ClientError> {
+    let request = ElectReplicaRequest {
+        topic: election.topic.as_str().into(),
+        partition_index: election.partition,
+        replica_id: replica,
+        leader_epoch: election.leader_epoch,
+        timeout_ms: client.timeout_ms(),
+    };
+    let answer = client.call_any(&request).await?;
+    let response = answer.decode()?;
+    told(response.error_code, response.error_message.as_deref())
+}
+
+fn explain(error: &ClientError) -> String {
+    match error {
+        ClientError::Told {
+            code: ErrorCode::FencedLeaderEpoch,
+            ..
+        } => "its leadership has changed in the meantime, so nothing was elected; run the command again".to_owned(),
+        _ => error.to_string(),
+    }
+}
+
+impl Elections {
+    async fn ask(
+        client: &Client,
+        metadata: &Metadata,
+        leaderless: &[Leaderless],
+        options: &Options,
+    ) -> Result<Self> {
+        let answers = replica_logs::troubled(client, metadata).await;
+        let warnings = replica_logs::gaps(&answers)?;
+        let waits = leaderless
+            .iter()
+            .map(|one| ((one.topic.clone(), one.partition), &one.wait));
+        let waits: BTreeMap<_, _> = waits.collect();
+        let mut names: BTreeSet<_> = waits.keys().cloned().collect();
+        let damaged = replica_logs::damaged(answers).into_iter();
+        let conflicts = damaged.filter(|one| one.state == State::Conflict);
+        names.extend(conflicts.map(|one| (one.topic, one.partition)));
+        names.extend(options.topic.clone().zip(options.partition));
+        let described = replica_logs::of_partitions(client, metadata, names).await;
+        let partitions = described.into_iter().filter_map(|(name, replicas)| {
+            let known = metadata.topics.get(&name.0)?.partitions.get(&name.1)?;
+            Some(Election {
+                leader: known.leader,
+                leader_epoch: known.leader_epoch,
+                waits_for: waits
+                    .get(&name)
+                    .map(|wait| wait.brokers())
+                    .unwrap_or_default(),
+                most_complete: losses::most_complete(&replicas, known.leader_epoch),
+                elected: None,
+                losses: Vec::new(),
+                error: None,
+                topic: name.0,
+                partition: name.1,
+                replicas,
+            })
+        });
+        Ok(Self {
+            partitions: partitions.collect(),
+            warnings,
+        })
+    }
+}
+
+impl Election {
+    fn name(&self) -> String {
+        format!("{}-{}", printable(&self.topic), self.partition)
+    }
+
+    /// Whether the partition needs a decision. Forcing a leader on any other partition could only lose records.
+    fn is_open(&self) -> bool {
+        self.leader.is_none() || self.replicas.iter().any(|one| one.state == State::Conflict)
+    }
+
+    /// Works out what the election of `replica` loses, or why it is impossible.
+    fn prepare(&mut self, replica: i32) {
+        let name = self.name();
+        match self.replicas.iter().find(|one| one.broker == replica) {
+            None => {
+                let brokers: Vec<_> = self.replicas.iter().map(|one| one.broker).collect();
+                self.error = Some(format!(
+                    "{name} has no replica on broker {replica}: choose one of {}",
+                    joined(&brokers)
+                ));
+            }
+            Some(chosen) if matches!(chosen.state, State::Down | State::Offline) => {
+                self.error = Some(format!(
+                    "{name} cannot be led by broker {replica}, whose replica is {}: bring it back, or choose another replica",
+                    chosen.state.word()
+                ));
+            }
+            Some(chosen) => self.losses = losses::of_electing(chosen, &self.replicas, self.leader),
+        }
+    }
+}
+
+impl Report for Elections {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        if self.partitions.is_empty() {
+            return Ok(());
+        }
+        let mut table = Table::new(&[
+            "TOPIC",
+            "PARTITION",
+            "LEADER",
+            "WAITS-FOR",
+            "MOST-COMPLETE",
+            "ELECTED",
+        ]);
+        for one in &self.partitions {
+            table.row([
+                &one.topic,
+                &one.partition,
+                &optional(one.leader),
+                &joined(&one.waits_for),
+                &optional(one.most_complete),
+                &optional(one.elected),
+            ]);
+        }
+        table.write(out)?;
+        writeln!(out)?;
+        replica_logs::write_table(self.partitions.iter().flat_map(|one| &one.replicas), out)
+    }
+}
