@@ -10,6 +10,7 @@ mod catalog;
 mod clients;
 mod cluster;
 mod counters;
+mod damage;
 pub mod dump;
 mod groups;
 mod health;
@@ -150,6 +151,7 @@ impl Monitor {
         cluster::of_node(page, broker);
         groups::of_node(page, groups);
         logs::of_directories(page, broker);
+        damage::of_node(page, broker, self.started);
         clients::write(page, broker);
     }
 

@@ -143,7 +143,7 @@ metrics! {
         Replicas: gauge [] ottla_replicas kafka_server_replicamanager_partitioncount
             = "Replicas on this node.";
         OfflineReplicas: gauge [] ottla_offline_replicas kafka_server_replicamanager_offlinereplicacount
-            = "Replicas on this node whose log or directory has failed.";
+            = "Replicas on this node whose log or directory has failed, or that are damaged.";
         Leaders: gauge [] ottla_leaders kafka_server_replicamanager_leadercount
             = "Partitions that this node leads.";
         UnderReplicated: gauge [] ottla_under_replicated_partitions kafka_server_replicamanager_underreplicatedpartitions
@@ -242,6 +242,28 @@ metrics! {
             = "The highest percentage of uncompacted data in any log, from 0 to 100.";
         Uncleanable: gauge [] ottla_cleaner_uncleanable_partitions kafka_log_logcleanermanager_uncleanable_partitions_count
             = "Logs that cannot be compacted. The node logs the reason.";
+    }
+    "Damage and repair" {
+        DamagedReplicas: gauge [] ottla_damaged_replicas
+            = "Replicas on this node that have failed a check, lack offsets, or conflict with their leader.";
+        MissingOffsets: gauge [] ottla_missing_offsets
+            = "Offsets that this node's replicas lack because of damage, including the lost ones.";
+        LostOffsets: gauge [] ottla_lost_offsets
+            = "Offsets that this node's replicas lack and that no other replica has. Consumers stop at them until they are skipped.";
+        ConflictingReplicas: gauge [] ottla_conflicting_replicas
+            = "Replicas on this node that have stopped following because they hold committed records that their leader lacks.";
+        DamagedRanges: counter [] ottla_damaged_ranges_total
+            = "Damaged ranges of offsets that this node has found in its logs.";
+        RepairedBytes: counter [] ottla_repaired_bytes_total
+            = "Bytes that this node has copied from other replicas to fill holes in its logs.";
+        SkippedOffsets: counter [] ottla_skipped_offsets_total
+            = "Lost offsets that this node has skipped as a leader, at the request of an operator.";
+        ScrubAge: gauge [] ottla_scrub_age_seconds
+            = "Time since the last scheduled scrub finished, or since the process started if none has finished yet.";
+        ScrubInterval: gauge [] ottla_scrub_interval_seconds
+            = "The value of log.scrub.interval.ms, or 0 if scheduled scrubs are turned off.";
+        ScrubbedBytes: counter [] ottla_scrubbed_bytes_total
+            = "Bytes that scheduled and requested scrubs have verified.";
     }
     "Groups" {
         Groups: gauge [state] ottla_groups

@@ -1,4 +1,4 @@
-//! The node's [`Counters`] as metrics: traffic, the events of replication, the cleaner.
+//! The node's [`Counters`] as metrics: traffic, the events of replication, repairs, the cleaner.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const FLOWS: [(Metric, Metric, Flow); 7] = [
 
 pub(super) fn of_node(page: &mut Page, counters: &Counters) {
     let Counters {
-        repairs: _,
+        repairs,
         isr,
         elections,
         fences,
@@ -60,6 +60,10 @@ pub(super) fn of_node(page: &mut Page, counters: &Counters) {
     ] {
         page.add(metric, &[&label], counter.get());
     }
+
+    page.set(Metric::DamagedRanges, repairs.damaged_ranges.get());
+    page.set(Metric::RepairedBytes, repairs.repaired_bytes.get());
+    page.set(Metric::SkippedOffsets, repairs.skipped_offsets.get());
 
     page.set(Metric::CleanerRounds, cleaner.rounds());
     page.set(Metric::CleanerFailed, cleaner.failed_rounds());

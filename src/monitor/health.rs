@@ -51,6 +51,9 @@ pub struct Health {
     pub status: String,
     logs_to_recover: usize,
     logs_recovered: usize,
+    /// A damaged replica makes the node unready only by leaving its in-sync set. As the last member it stays in the set, because
+    /// an unready node would stop serving the intact records too.
+    damaged_replicas: usize,
 }
 
 impl Monitor {
@@ -84,6 +87,10 @@ impl Monitor {
             },
             logs_to_recover: total,
             logs_recovered: done,
+            damaged_replicas: self
+                .broker
+                .get()
+                .map_or(0, |broker| broker.replicas.damaged().len()),
         }
     }
 

@@ -52,6 +52,33 @@ groups:
         expr: ottla_log_dir_offline == 1
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.dir }} on {{ $labels.instance }} is offline"}
+      - alert: OttlaDamageFound
+        # `increase` misses what a new process counts before its first scrape.
+        expr: >-
+          increase(ottla_damaged_ranges_total[1h]) > 0
+          or (ottla_damaged_ranges_total > 0 and on (job, instance) time() - process_start_time_seconds < 3600)
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has found damage in its logs; check its disk"}
+      - alert: OttlaReplicaDamaged
+        expr: ottla_damaged_replicas > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} replicas on {{ $labels.instance }} are still damaged; `ottla log repair` says why"}
+      - alert: OttlaRecordsLost
+        expr: ottla_lost_offsets > 0
+        labels: {severity: critical}
+        annotations: {summary: "No replica has {{ $value }} offsets that {{ $labels.instance }} lacks; `ottla log repair` names them"}
+      - alert: OttlaReplicaConflict
+        expr: ottla_conflicting_replicas > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} replicas on {{ $labels.instance }} have committed records that their leaders lack"}
+      - alert: OttlaScrubOverdue
+        # A pass starts one interval after the previous one, and may take a whole interval itself.
+        expr: ottla_scrub_age_seconds > 3 * (ottla_scrub_interval_seconds > 0)
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has not finished a scrub for {{ $value | humanizeDuration }}"}
       - alert: OttlaGroupLagging
         # One scrape without the lag must not restart the wait.
         expr: max by (job, group) (last_over_time(ottla_group_lag_seconds[1m])) > 300

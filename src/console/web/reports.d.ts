@@ -11,6 +11,8 @@ export interface Setting { key: string; value: string | null; source: string }
 export interface Partition { partition: number; leader: number | null; replicas: number[]; isr: number[]; log_start_offset: number | null; high_watermark: number | null; bytes: number | null }
 export interface Broker { id: number; rack: string | null; host: string; port: number; state: string; assignments: string; controller: boolean; leaders: number; replicas: number }
 export interface Directory { path: string; error: string | null; log_bytes: number; free_bytes: number | null; total_bytes: number | null }
+export interface Offsets { start_offset: number; end_offset: number }
+export interface DamagedReplica { topic: string; partition: number; broker: number; state: string; missing: Offsets[]; lost: Offsets[] }
 export interface Voter { id: number; role: string; lag: number | null; address: string | null }
 export interface Move { topic: string; partition: number; adding: number[]; removing: number[]; copied_bytes: number; total_bytes: number; waits_for: number[] }
 export interface DirectoryMove { topic: string; partition: number; broker: number; to: string; copied_bytes: number; total_bytes: number }
@@ -33,6 +35,7 @@ export interface Reports {
   "cluster status": {
     cluster_id: string; controller: number | null; topics: number; partitions: number; under_min_isr_partitions: number; missing: string[];
     brokers: { id: number; host: string; port: number; fenced: boolean }[]; quorum: { members: Voter[] } | null;
+    damaged_replicas: DamagedReplica[]; repairs: { broker: number; repaired_bytes: number; last_scrub_ms: number | null }[];
   };
   top: { topics?: Log[]; partitions?: Log[]; clients?: Client[]; groups?: Group[]; lag?: Lag[]; client_metrics?: Instance[]; warnings: string[] };
   "broker list": { brokers: Broker[] };

@@ -2,12 +2,12 @@
 
 import { run, user } from "../api.js";
 import { facts, fill, h, href, link, panel, stack } from "../dom.js";
-import { bytes, count } from "../format.js";
+import { bytes, count, duration } from "../format.js";
 import { table } from "../table.js";
-import { BEHIND, TOPIC, TRAFFIC, brokerLink } from "./columns.js";
+import { BEHIND, PARTITION, TOPIC, TRAFFIC, brokerLink, partitionKey } from "./columns.js";
 
 /** @import { Place } from "../dom.js" */
-/** @import { Group, Log, Reports } from "../reports" */
+/** @import { DamagedReplica, Group, Log, Offsets, Reports } from "../reports" */
 
 /** @param {Reports["cluster status"]} status */
 function troubles({ brokers, missing, under_min_isr_partitions: short }) {
@@ -18,10 +18,36 @@ function troubles({ brokers, missing, under_min_isr_partitions: short }) {
   return [...gone, ...others, ...(gone.length > 0 ? [] : affected)];
 }
 
+/** @param {Offsets[]} ranges */
+const offsets = (ranges) => ranges.map(({ start_offset: first, end_offset: end }) => (end - first > 1 ? `${first}-${end - 1}` : `${first}`)).join(", ");
+
+function damagedReplicas() {
+  return table((/** @type {DamagedReplica} */ row) => `${partitionKey(row)} ${row.broker}`, [
+    TOPIC,
+    PARTITION,
+    { title: "Broker", value: (row) => row.broker, show: (row) => brokerLink(row.broker), number: count },
+    { title: "Damage", value: (row) => row.state },
+    { title: "Offsets being repaired", value: (row) => offsets(row.missing), wide: true },
+    { title: "Lost offsets", value: (row) => offsets(row.lost) },
+  ], { empty: "", page: 8 });
+}
+
+/**
+ * The oldest of the brokers' last scrubs.
+ * @param {Reports["cluster status"]["repairs"]} repairs
+ */
+function lastScrub(repairs) {
+  const oldest = Math.min(...repairs.map(({ last_scrub_ms: finished }) => finished ?? 0));
+  return repairs.length > 0 && oldest > 0 ? `${duration(Math.max(0, Date.now() - oldest))} ago` : "not yet";
+}
+
 /** @param {Place} place */
 export function overview(place) {
   const health = h("div", { class: "notice dim", role: "status" }, "Asking the cluster\u2026");
   const [cluster, traffic] = [facts(), facts()];
+  const damaged = damagedReplicas();
+  const damage = h("div", {}, damaged.node);
+  damage.hidden = true;
   const about = h("p", { class: "dim" });
   const behind = table((/** @type {Group} */ row) => row.group, BEHIND, { empty: "Every group has read everything.", page: 8 });
   const busiest = table((/** @type {Log} */ row) => row.topic, [TOPIC, ...TRAFFIC], { empty: "There are no topics yet.", page: 8 });
@@ -41,7 +67,11 @@ export function overview(place) {
       Controller: brokerLink(status.controller),
       Topics: link(count(status.topics), "topics"),
       Partitions: count(status.partitions),
+      Repaired: bytes(status.repairs.reduce((total, one) => total + one.repaired_bytes, 0)),
+      "Last scrub": lastScrub(status.repairs),
     });
+    damaged.set(status.damaged_replicas);
+    damage.hidden = status.damaged_replicas.length === 0;
     fill(about, `Cluster ${status.cluster_id} \u00b7 this node runs ottla ${user.version}`);
   }
 
@@ -67,7 +97,7 @@ export function overview(place) {
   return stack(
     h("h1", {}, "Overview"),
     health,
-    panel(place, { command: "ottla cluster status", pause: 500 }, lookAtCluster, cluster.node, about),
+    panel(place, { command: "ottla cluster status", pause: 500 }, lookAtCluster, cluster.node, damage, about),
     panel(place, { title: "Groups that are behind", command: "ottla top groups --sort lag" }, lookAtGroups, behind.node),
     panel(place, { title: "Traffic", command: "ottla top topics" }, lookAtTopics, traffic.node, busiest.node),
   );
