@@ -58,6 +58,7 @@ DISPENSABLE_KINDS = [
     Kind("checksums of a directory", "checksums"),
     Kind("copy of meta.properties", r"meta\.properties\.copy"),
     Kind("end of the quorum log", "raft/log/durable"),
+    Kind("progress of the scrub", "scrub-progress"),
     Kind("spare quorum segment", r"raft/log/spare\.log", (FLIPPED, CUT, REMOVED)),
     Kind("ballast", r"\.ballast", (FLIPPED, CUT, REMOVED)),
     Kind("lock", r"\.lock", (REMOVED,)),
