@@ -6,6 +6,7 @@ A round starts the nodes once. It either damages one file in each of many logs, 
 import itertools
 import os
 import random
+import re
 import shutil
 import time
 from collections import Counter
@@ -157,7 +158,7 @@ class Round:
 
 
 class Sweep:
-    """ROUNDS selects the rounds whose names contain its text, and JOBS is the number of beds for the rounds that damage a node's files."""
+    """Reads the variables ROUNDS and JOBS, which the proofs describe."""
 
     def __init__(self, count: int, play: Callable[[Round], None]) -> None:
         self.count, self.play = count, play
@@ -195,9 +196,9 @@ class Sweep:
 
     def run(self, states: Sequence[str]) -> None:
         selection, jobs = os.environ.get("ROUNDS", ""), size("JOBS", small=1, full=2)
-        of_logs = [plan for plan in map(Plan, states) if selection in plan.name]
-        of_nodes = [plan for plan in node_plans(self.roles) if selection in plan.name]
-        check(of_logs or of_nodes, f"no round has {selection!r} in its name")
+        of_logs = [plan for plan in map(Plan, states) if re.search(selection, plan.name)]
+        of_nodes = [plan for plan in node_plans(self.roles) if re.search(selection, plan.name)]
+        check(of_logs or of_nodes, f"no name of a round matches {selection!r}")
         beds = [(of_logs, log_faults(self.roles)), *((of_nodes[job::jobs], {}) for job in range(jobs))]
         with workdir() as work:
             # The threads of this pool do not keep a proof alive that is being terminated.
