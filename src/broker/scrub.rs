@@ -31,7 +31,7 @@ pub struct Pass {
     pub logs_done: u32,
     /// The logs in which it met damage.
     pub logs_damaged: u32,
-    /// The logs that it could not read, because they were offline or did not open.
+    /// The logs that it could not read completely, for example because they were offline.
     pub logs_unread: u32,
     /// The bytes that it has verified.
     pub bytes_done: u64,

@@ -20,6 +20,8 @@ use super::schedule::LOG_BYTES_MIN;
 const STEP_BYTES: u64 = 1 << 20;
 /// How long a pass waits for a log to be opened, recovered or salvaged.
 const PATIENCE: Duration = Duration::from_mins(2);
+/// How often a step that fails is repeated before the pass goes on with the next segment.
+const REPEATS_MAX: u32 = 4;
 
 #[derive(Debug)]
 pub(super) struct Walk {
@@ -40,6 +42,8 @@ struct Reading {
     end: Option<Offset>,
     bytes: u64,
     is_damaged: bool,
+    is_unread: bool,
+    repeats: u32,
     waits_since: Option<MonoMillis>,
 }
 
@@ -141,7 +145,7 @@ impl Walk {
                     partition = reading.key.partition.get(),
                     "the scrubber left out a log that is offline or does not open"
                 );
-                self.pass.logs_unread += 1;
+                reading.is_unread = true;
                 self.finish(&reading);
                 0
             }
@@ -153,6 +157,7 @@ impl Walk {
     fn finish(&mut self, reading: &Reading) {
         self.pass.logs_done += 1;
         self.pass.logs_damaged += u32::from(reading.is_damaged);
+        self.pass.logs_unread += u32::from(reading.is_unread);
     }
 }
 
@@ -164,6 +169,8 @@ impl Reading {
             end: None,
             bytes: 0,
             is_damaged: false,
+            is_unread: false,
+            repeats: 0,
             waits_since: None,
         }
     }
@@ -186,11 +193,18 @@ impl Reading {
             return Ok(None);
         };
         let (scrubbed, log_end) = scrub(replicas, replica, from)?;
+        self.is_damaged |= scrubbed.is_damaged;
+        self.waits_since = None;
+        // A repair that is under way reopens the log, which forgets the damage that was found in the earlier view.
+        if (scrubbed.is_damaged || scrubbed.is_unread) && self.repeats < REPEATS_MAX {
+            self.repeats += 1;
+            return Err(Obstacle::NotNow);
+        }
         let end = *self.end.get_or_insert(log_end);
         self.next = scrubbed.next.filter(|next| *next < end);
         self.bytes = self.bytes.saturating_add(scrubbed.bytes);
-        self.is_damaged |= scrubbed.is_damaged;
-        self.waits_since = None;
+        self.is_unread |= scrubbed.is_unread;
+        self.repeats = 0;
         Ok(Some(scrubbed.bytes))
     }
 

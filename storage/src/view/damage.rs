@@ -22,6 +22,8 @@ pub struct Scrubbed {
     pub bytes: u64,
     /// Whether a segment failed a check. It is then suspect, and the next step continues after it.
     pub is_damaged: bool,
+    /// Whether the rest of a segment was left out, because it cannot be read at the moment.
+    pub is_unread: bool,
 }
 
 impl LogView {
@@ -66,6 +68,7 @@ impl LogView {
             next: Some(self.end_of(at)),
             bytes: 0,
             is_damaged: false,
+            is_unread: false,
         };
         let segment = self
             .visible(at)
@@ -97,8 +100,9 @@ impl LogView {
                     scrubbed.is_damaged = true;
                 }
                 Err(error) => {
+                    scrubbed.is_unread = true;
                     let error = &error as &dyn std::error::Error;
-                    tracing::info!(path = %segment.segment.path(FileKind::Log).display(), error, "the scrub leaves out a segment that it cannot read now");
+                    tracing::info!(path = %segment.segment.path(FileKind::Log).display(), error, "the scrub cannot read a segment now");
                 }
             }
         }
