@@ -23,4 +23,5 @@ mod cli;
 mod cluster;
 mod node;
 mod quorum;
+mod repair;
 mod secure;
