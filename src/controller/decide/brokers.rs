@@ -118,6 +118,11 @@ fn restart(
     let is_unplaced = directory == DIRECTORY_UNASSIGNED || directory == DIRECTORY_DAMAGED;
     if is_proved && ((is_unplaced && has_all) || is_there(&directory)) {
         Departure::Clean
+    } else if command
+        .previous_epoch
+        .is_some_and(|epoch| epoch < old.epoch)
+    {
+        Departure::Restored
     } else {
         Departure::Unclean
     }
@@ -289,6 +294,8 @@ enum Departure {
     Clean,
     /// Perhaps without: it is out of ISR and ELR.
     Unclean,
+    /// With a data directory from before its last run, so its log proves nothing to an unclean recovery.
+    Restored,
     /// Perhaps without, and nobody knows any more where the replica lies, if it does.
     Lost,
 }
@@ -309,12 +316,14 @@ fn depart(
                 Departure::Unclean => {
                     partition.isr.contains(&broker) || partition.elr.contains(&broker)
                 }
-                Departure::Lost => true,
+                Departure::Restored | Departure::Lost => true,
             }
     };
     let leave = |update: &mut PartitionUpdate<'_>| match departure(update.old()) {
         Departure::Clean => update.leave_isr(broker),
         Departure::Unclean => update.lose(broker),
+        Departure::Restored if update.is_recovered_by_logs() => update.replace(broker),
+        Departure::Restored => update.lose(broker),
         Departure::Lost => {
             update.lose(broker);
             update.set_directory(broker, DIRECTORY_LOST);

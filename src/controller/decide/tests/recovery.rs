@@ -148,6 +148,22 @@ fn with_flush_on_ack_one_intact_member_suffices() {
     assert!(!world.is_election_chosen());
 }
 
+/// The log of an older copy of the data directory is intact, and yet it lacks acknowledged records.
+#[test]
+fn a_replica_that_returns_from_an_older_copy_does_not_suffice() {
+    let mut world = world(&[FLUSHED]);
+    world.restart(1, false);
+    let older = BrokerEpoch::from_wire(world.epoch(2).get() - 1);
+    world.join(RegisterBroker {
+        incarnation: Incarnation(Uuid::from_bytes([0x77; 16])),
+        previous_epoch: older,
+        ..registration(2)
+    });
+    world.change(3, BrokerState::Fenced);
+    let logs = [(1, 0, 8, true), (2, 0, 9, true)];
+    assert_eq!(world.recover(&logs, MUCH_LATER), None);
+}
+
 /// A damaged follower may cut its log and fetch it again, so it is whole and yet lacks acknowledged records.
 #[test]
 fn a_repaired_replica_does_not_suffice() {
