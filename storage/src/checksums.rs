@@ -69,6 +69,11 @@ impl Checksums {
         self.with(|entries| entries.get(name).copied())
     }
 
+    /// The names of all files that have an entry, in ascending order.
+    pub(crate) fn names(&self) -> io::Result<Vec<String>> {
+        self.with(|entries| entries.keys().cloned().collect())
+    }
+
     /// Reads a guarded file. The error is `InvalidData` if the file does not match its entry.
     pub(crate) fn read(&self, name: &str, bytes_max: u64) -> io::Result<Vec<u8>> {
         let bytes = read_all(&*self.fs, &self.dir.join(name), bytes_max)?;

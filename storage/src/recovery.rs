@@ -48,17 +48,39 @@ pub(crate) fn recover(
     suspects: &[Offset],
 ) -> Result<Recovered, OpenError> {
     check_metadata(site)?;
+    let first = leftovers::tidy(&site.home)?
+        .bases
+        .first()
+        .copied()
+        .filter(|first| *first > state.log_start);
+    let start = first
+        .map(|first| epochs::start_after_retention(&site.home, first))
+        .transpose()?
+        .flatten();
+    // If the journal has lost the record that moved the log start, it may have lost a later recovery point too.
+    let mut is_in_doubt = start.is_some();
+    let log_start = start.unwrap_or(state.log_start);
+    let state = &LogState {
+        log_start,
+        recovery_point: state.recovery_point.max(log_start),
+        ..state.clone()
+    };
     let mut salvaged = BTreeSet::new();
     let mut due = suspects.to_vec();
     loop {
         for base in due.drain(..) {
-            salvage::salvage(site, state, base)?;
+            is_in_doubt |= salvage::salvage(site, state, base)?;
             salvaged.insert(base);
         }
         let outcome = scan::recover(site, state);
         match outcome.as_ref().err().and_then(OpenError::damaged_segment) {
             Some(base) if !salvaged.contains(&base) => due.push(base),
-            _ => return outcome,
+            _ => {
+                return outcome.map(|found| Recovered {
+                    is_in_doubt: is_in_doubt || found.is_in_doubt,
+                    ..found
+                });
+            }
         }
     }
 }

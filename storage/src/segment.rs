@@ -236,6 +236,26 @@ impl Segment {
         }
     }
 
+    pub(crate) fn has_bad_index(&self) -> bool {
+        self.checked.is_bad.load(Ordering::Acquire)
+    }
+
+    /// Stops using the index files, and asks once for them to be rebuilt.
+    pub(crate) fn reject_index(&self, kind: FileKind, why: &io::Error) {
+        if !self.checked.is_bad.swap(true, Ordering::AcqRel)
+            && self.home.owner.is_some()
+            && !self.is_suspect()
+        {
+            tracing::warn!(path = %self.path(kind).display(), %why, "rebuilding an index");
+            self.home.report_damage();
+        }
+    }
+
+    /// The index files have been rebuilt.
+    pub(crate) fn accept_index(&self) {
+        self.checked.is_bad.store(false, Ordering::Release);
+    }
+
     /// Marks the segment as suspect if the error means that its file is damaged or missing.
     pub(crate) fn judge(&self, error: &scan::ScanError) {
         if error.is_damage() {

@@ -240,7 +240,10 @@ impl Driver {
     pub(super) fn log_event(&mut self, now: MonoMillis, event: LogEvent) {
         match event {
             LogEvent::Flushed { .. } => self.moved(now),
-            LogEvent::Damaged => self.damage.is_stale = true,
+            LogEvent::Damaged => {
+                self.damage.is_stale = true;
+                self.with_log(|log| log.rebuild_indexes());
+            }
             LogEvent::FlushFailed | LogEvent::RecoveryFailed => {
                 self.end(now, effect::Event::Offline, Disposal::Keep);
             }

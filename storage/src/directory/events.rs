@@ -51,7 +51,8 @@ pub enum LogEvent {
     /// An unclean log could not be recovered; its status has the reason.
     RecoveryFailed,
     /// A segment of an open log has failed a check. If [`LogView::is_suspect`](crate::LogView::is_suspect) still says so, the log
-    /// must be [salvaged](crate::log_dir::Repair::Salvage).
+    /// must be [salvaged](crate::log_dir::Repair::Salvage). An index only has to be
+    /// [rebuilt](crate::log::PartitionLog::rebuild_indexes).
     Damaged,
 }
 

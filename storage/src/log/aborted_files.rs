@@ -38,6 +38,38 @@ pub(crate) fn read(home: &Home, base: Offset) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
+/// One index for all segments that held `offsets`, some of which may be missing. `None` unless the checksums list their indexes and
+/// each is intact.
+pub(crate) fn collect(
+    home: &Home,
+    offsets: std::ops::Range<Offset>,
+) -> io::Result<Option<Vec<u8>>> {
+    let names = home.checksums.names()?;
+    let files = names.iter().filter_map(|name| FileKind::parse(name));
+    let mut bases: Vec<_> = files
+        .filter(|(base, kind)| *kind == FileKind::TransactionIndex && *base < offsets.end)
+        .map(|(base, _)| base)
+        .collect();
+    let Some(first) = bases.iter().rposition(|base| *base <= offsets.start) else {
+        return Ok(None);
+    };
+    bases.push(offsets.end);
+    let mut all = Vec::new();
+    for segment in bases[first..].windows(2) {
+        let Some(entries) =
+            read(home, segment[0])?.and_then(|bytes| AbortedTransaction::decode_all(&bytes))
+        else {
+            return Ok(None);
+        };
+        all.extend(
+            entries
+                .into_iter()
+                .filter(|entry| (segment[0]..segment[1]).contains(&entry.last_offset)),
+        );
+    }
+    Ok(Some(AbortedTransaction::encode_all(all.into_iter())))
+}
+
 /// The offsets of each segment that holds any below `end`.
 fn segments_below(view: &LogView, end: Offset) -> impl Iterator<Item = (Offset, Offset)> {
     let all = view.segments.iter().enumerate();

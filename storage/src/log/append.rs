@@ -382,6 +382,11 @@ impl PartitionLog {
         result.map_err(|source| {
             // The view counts the write, so that the log can be marked clean again.
             self.publish();
+            if source.kind() == io::ErrorKind::NotFound {
+                // Somebody has removed the log's directory. The salvage makes it again, or finds that the whole disk is gone.
+                segment.suspect(&source);
+                return WriteError::OutOfResources;
+            }
             let fault = Fault::of_call(source);
             let error = match &fault {
                 Fault::Full => WriteError::DiskFull,

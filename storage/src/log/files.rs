@@ -289,7 +289,7 @@ impl PartitionLog {
     /// Brings everything to stable storage, with what makes the next opening quick, and marks the log clean. On the
     /// I/O thread, by the log's last owner.
     pub(crate) fn close(mut self) -> Result<(), Fault> {
-        let result = self.write_last_state();
+        let result = Arc::clone(&self.shared).in_directory(|| self.write_last_state());
         // Even after a failure, no job that is still posted may touch the files: the log may be opened again.
         self.shared.close();
         result

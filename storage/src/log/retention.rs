@@ -212,7 +212,7 @@ fn take_away(
     if directory.is_offline() || log.is_closed() {
         return;
     }
-    match rename_all(directory, log, &removed) {
+    match log.in_directory(|| rename_all(directory, log, &removed)) {
         Ok(()) => files::remove_later(directory, &log.home, removed, delay),
         Err(fault) => {
             if fault.is_passing() {
@@ -234,6 +234,8 @@ fn rename_all(
     directory.journal.sync().map_err(Fault::Sync)?;
     // As it is now: what has come since is in a file, and what goes next has its own turn here.
     let view = log.view.load();
+    // Should the journal be damaged later, the first epoch still shows that these segments were removed on purpose.
+    log.write_epochs(&view)?;
     files::keep_end(&log.home, view.segments.len(), view.active_base())?;
     files::rename_all(&log.home, removed)
 }

@@ -141,7 +141,7 @@ impl Sealed {
         if directory.is_offline() || log.is_closed() || self.segment.is_disowned() {
             return;
         }
-        match self.write_files(log) {
+        match log.in_directory(|| self.write_files(log)) {
             Ok(()) => {
                 self.segment.drop_index();
                 // Then the recovery point can move to the next segment's base.

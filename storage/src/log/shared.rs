@@ -18,8 +18,9 @@ use crate::compact::desk::Desk;
 use crate::directory::queue::Later;
 use crate::directory::{Directory, Fault, RETRY_AFTER};
 use crate::epoch_cache::EpochCache;
+use crate::fs::OpenMode;
 use crate::ids::Offset;
-use crate::journal::{LogKey, LogState};
+use crate::journal::{self, LogKey, LogState};
 use crate::segment::{Home, Segment};
 use crate::view::LogView;
 
@@ -303,6 +304,34 @@ impl LogShared {
 
     /// Brings everything in `view` to stable storage: segments, names, epochs. On the I/O thread only.
     pub(crate) fn sync(&self, view: &LogView) -> Result<(), Fault> {
+        self.in_directory(|| self.sync_files(view))
+    }
+
+    /// Does some file work. If somebody has removed the log's directory, it makes the directory again, marks every segment as suspect
+    /// and repeats the work, so that the other logs on the disk stay online. On the I/O thread only.
+    pub(crate) fn in_directory(
+        &self,
+        mut work: impl FnMut() -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let (fs, result) = (&self.home.fs, work());
+        let is_missing = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
+        let is_removed = matches!(&result, Err(Fault::Call(error) | Fault::Sync(error)) if is_missing(error))
+        && fs.list(&self.home.dir).is_err_and(|error| is_missing(&error))
+        // Otherwise the whole disk is gone.
+        && fs.open(&self.directory.path.join(journal::FILE_NAME), OpenMode::Read).is_ok();
+        if !is_removed || self.is_closed() {
+            return result;
+        }
+        fs.create_dir(&self.home.dir).map_err(Fault::of_call)?;
+        self.view
+            .load()
+            .segments
+            .iter()
+            .for_each(|segment| segment.suspect(&"the log's directory was removed"));
+        work()
+    }
+
+    fn sync_files(&self, view: &LogView) -> Result<(), Fault> {
         self.take_tails_off(false)?;
         // A power cut may bring back what retention took. With a hole at its end, recovery would take all behind it for lost.
         let leaving = std::mem::take(&mut *self.leaving());

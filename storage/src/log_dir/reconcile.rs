@@ -13,8 +13,8 @@ use crate::directory::{Directory, Fault};
 use crate::fs::{DirEntry, read_all};
 use crate::ids::Offset;
 use crate::journal::{FILE_NAME, LogKey, LogState};
-use crate::recovery::{is_garbled, read_metadata};
-use crate::segment::FileKind;
+use crate::recovery::{epochs, is_garbled, read_metadata};
+use crate::segment::{FileKind, Home};
 
 /// A line for each of a million logs with the longest names.
 const CHECKPOINT_BYTES_MAX: u64 = 256 << 20;
@@ -100,7 +100,10 @@ fn take_up(
         bases.first().copied().unwrap_or_default(),
         bases.last().copied().unwrap_or_default(),
     );
-    if first > Offset::ZERO && directory.journal.was_there() {
+    let home = Home::new(Arc::clone(&directory.fs), dir.clone());
+    let was_retained =
+        || epochs::start_after_retention(&home, first).is_ok_and(|start| start.is_some());
+    if first > Offset::ZERO && directory.journal.was_there() && !was_retained() {
         // An intact journal hears of a log, durably, before anything is flushed or removed. So this log lost its beginning in a
         // power failure. Taken up as it is, it would claim that the beginning was deleted.
         tracing::error!(dir = %dir.display(), start = %first, "what was not synced is lost at the log's beginning: set aside");

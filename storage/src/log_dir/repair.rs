@@ -130,10 +130,11 @@ fn plan(directory: &Directory, log: &PartitionLog, repair: &Repair) -> Option<Ve
             view.holes().map(skip).collect::<Option<_>>()?
         }
     };
-    let has_room = directory
-        .fs
-        .space(&directory.path)
-        .is_ok_and(|space| space.available > bytes + directory.ballast_bytes);
+    let space = directory.fs.space(&directory.path);
+    // If the disk does not answer, the repair finds out why.
+    let has_room = space
+        .ok()
+        .is_none_or(|space| space.available > bytes + directory.ballast_bytes);
     (has_room && !directory.is_full() && !directory.is_offline()).then_some(patches)
 }
 

@@ -142,12 +142,13 @@ fn retain(
         }
         let removed = view.segments.iter().take(count);
         let removed: Vec<_> = removed.map(|segment| RemovedSegment::of(segment)).collect();
-        let active_base = shortened.active_base;
+        let (active_base, log_start) = (shortened.active_base, shortened.log_start);
         directory
             .journal
             .put(key, shortened)
             .map_err(Fault::of_call)?;
         directory.journal.sync().map_err(Fault::Sync)?;
+        recovery::epochs::note_start(&site.home, log_start)?;
         files::keep_end(&site.home, view.segments.len() - count, active_base)?;
         files::rename_all(&site.home, &removed)?;
         let delay = config.retention.file_delete_delay;

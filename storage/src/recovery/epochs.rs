@@ -6,7 +6,7 @@
 use std::io;
 
 use super::{Fault, FileKind, Home, Offset, OpenError, ReadError, Site};
-use crate::checkpoint::{LEADER_EPOCH_FILE, decode_epochs};
+use crate::checkpoint::{LEADER_EPOCH_FILE, decode_epochs, encode_epochs};
 use crate::checksums::is_damage;
 use crate::epoch_cache::EpochCache;
 use crate::fs::OpenMode;
@@ -63,6 +63,30 @@ pub(crate) fn read(home: &Home) -> Result<EpochCache, OpenError> {
     }
 }
 
+/// Where the log starts, if the checkpoint shows that everything below the segment at `first` was deleted on purpose.
+///
+/// Retention shortens the checkpoint before it removes a segment, so this holds even if the journal has lost its record of that.
+pub(crate) fn start_after_retention(
+    home: &Home,
+    first: Offset,
+) -> Result<Option<Offset>, OpenError> {
+    Ok(read(home)?
+        .entries()
+        .first()
+        .map(|entry| entry.start)
+        .filter(|start| *start >= first))
+}
+
+/// Shortens the checkpoint of a closed log to a new log start. The caller syncs the directory.
+pub(crate) fn note_start(home: &Home, start: Offset) -> Result<(), OpenError> {
+    let mut epochs = read(home)?;
+    if epochs.truncate_from_start(start) {
+        home.checksums
+            .write(&[(LEADER_EPOCH_FILE, encode_epochs(&epochs).as_bytes())])?;
+    }
+    Ok(())
+}
+
 /// Removes the checkpoint, so that the next opening reads the epochs from the batches.
 pub(super) fn discard(home: &Home) -> Result<(), Fault> {
     ignore_missing(home.fs.remove(&home.dir.join(LEADER_EPOCH_FILE))).map_err(Fault::of_call)
@@ -88,7 +112,9 @@ fn scan(
             if header.base_offset() >= end {
                 break;
             }
-            if let Some(epoch) = header.leader_epoch() {
+            // The epoch of a placeholder may be a guess that is too low.
+            let is_rising = |epoch: &_| epochs.latest().is_none_or(|latest| latest.epoch <= *epoch);
+            if let Some(epoch) = header.leader_epoch().filter(is_rising) {
                 epochs.assign(epoch, header.base_offset());
             }
         }

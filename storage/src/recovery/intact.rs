@@ -45,6 +45,8 @@ pub(crate) struct Contents {
     pub(crate) holes: Vec<Hole>,
     /// Whether several batches in a row contradict the log's epochs. Then the epochs are wrong, and not the batches.
     pub(crate) are_epochs_wrong: bool,
+    /// Whether intact batches were dropped because they lie behind a torn tail.
+    pub(crate) has_cut_batches: bool,
 }
 
 /// Batches of one epoch with no gap between their bytes or their offsets.
@@ -66,7 +68,7 @@ pub(crate) fn survey(
     file: Option<(&dyn File, u64)>,
 ) -> Result<Contents, ScanError> {
     let mut runs = match file {
-        Some((file, size)) => read_runs(home, outline.base, file, size)?,
+        Some((file, size)) => read_runs(home, outline, file, size)?,
         None => Vec::new(),
     };
     confirm(&mut runs, outline);
@@ -88,7 +90,7 @@ pub(crate) fn survey(
 
 fn read_runs(
     home: &Arc<Home>,
-    base: Offset,
+    Outline { base, next, .. }: Outline<'_>,
     file: &dyn File,
     size: u64,
 ) -> Result<Vec<Run>, ScanError> {
@@ -130,7 +132,8 @@ fn read_runs(
         if is_index_guarded && is_as_indexed == Some(false) {
             continue;
         }
-        match runs.last_mut() {
+        // What a truncation has left behind the segment's end must not spoil the run before it.
+        match runs.last_mut().filter(|_| Some(offsets.start) != next) {
             Some(run)
                 if (run.bytes.end, run.offsets.end, run.epoch)
                     == (position, offsets.start, epoch) =>
@@ -236,11 +239,12 @@ impl Outline<'_> {
     fn has_room_for(&self, run: &Run, before: Option<&Run>) -> bool {
         let is_inside =
             run.offsets.start >= self.base && self.next.is_none_or(|next| run.offsets.end <= next);
-        // Some batch ends exactly at the recovery point, so no gap can lead across it.
+        // Some batch of the last segment ends exactly at the recovery point, so no gap can lead across it.
         let (position, offset) = before.map_or((0, self.base), |before| {
             (before.bytes.end, before.offsets.end)
         });
-        let jumps = position == run.bytes.start
+        let jumps = self.next.is_none()
+            && position == run.bytes.start
             && offset < self.recovery_point
             && self.recovery_point < run.offsets.end;
         is_inside && (run.is_confirmed || !jumps)
@@ -276,6 +280,7 @@ fn arrange(runs: &[Run], outline: Outline<'_>) -> Contents {
     for run in runs {
         let follows = run.bytes.start == position;
         if !follows && offset >= outline.recovery_point {
+            contents.has_cut_batches = true;
             return contents;
         }
         if !follows && offset < run.offsets.start {

@@ -50,9 +50,6 @@ pub(super) fn tidy(home: &Home) -> Result<Listing, OpenError> {
     files.dedup();
     let logs = files.iter().filter(|(_, kind)| *kind == FileKind::Log);
     let bases = logs.map(|(base, _)| *base).collect();
-    let exists =
-        |name: &str| FileKind::parse(name).is_none_or(|file| files.binary_search(&file).is_ok());
-    home.checksums.retain(exists).map_err(Fault::of_call)?;
     Ok(Listing {
         bases,
         files,

@@ -38,6 +38,18 @@ pub(crate) fn load(site: &Site, state: &LogState) -> Result<Option<Found>, OpenE
     found.epochs = all;
     found.written_epochs = written;
     check_ends(&found.view())?;
+    // Until here, an entry without its file was evidence of a missing segment.
+    let has_segment = |base| {
+        found
+            .segments
+            .binary_search_by_key(&base, |segment| segment.base())
+            .is_ok()
+    };
+    let is_current = |name: &str| FileKind::parse(name).is_none_or(|(base, _)| has_segment(base));
+    site.home
+        .checksums
+        .retain(is_current)
+        .map_err(Fault::of_call)?;
     (found.producers, found.transactions) = files::rebuild_producers(
         &found.view(),
         &site.home,

@@ -6,8 +6,8 @@
 use std::ops::Range;
 
 use super::salvage::{age_of, inherit_indexes, remove_indexes, write_segment};
-use super::{Fault, FileKind, Offset, OpenError, Site, epochs};
-use crate::batch::{Batches, LogOrder, filler, is_filler, placeholder};
+use super::{Fault, FileKind, Offset, OpenError, Site, epochs, leftovers};
+use crate::batch::{BatchHeader, Batches, LogOrder, filler, is_filler, placeholder};
 use crate::fs::write_all_at;
 use crate::ids::LeaderEpoch;
 use crate::log::files::remove_snapshots_above;
@@ -23,6 +23,8 @@ pub(crate) struct Patch {
     bytes: Vec<u8>,
     /// Whether the batches belong to other epochs than the log had assumed for the hole.
     has_other_epochs: bool,
+    /// The epoch in which the patch ends. What is left of the hole after it has no lower one.
+    last_epoch: Option<LeaderEpoch>,
 }
 
 impl Patch {
@@ -39,8 +41,12 @@ impl Patch {
             return None;
         }
         // The first batch may begin below the log start.
+        let first = BatchHeader::decode(records)
+            .ok()
+            .filter(|first| !is_filler(first) && first.last_offset() >= hole.start && at == 0);
+        let start = first.map_or(hole.start, |first| first.base_offset().min(hole.start));
         let offsets = if offsets.start <= view.log_start {
-            hole.start
+            start
         } else {
             offsets.start
         }..offsets.end;
@@ -50,6 +56,7 @@ impl Patch {
             offsets,
             bytes: Vec::with_capacity(records.len()),
             has_other_epochs: false,
+            last_epoch: epoch,
         };
         let mut order = LogOrder::new(patch.offsets.start, None);
         for batch in Batches::new(records) {
@@ -61,11 +68,12 @@ impl Patch {
                 patch.bytes.extend_from_slice(batch.bytes());
             }
         }
+        patch.last_epoch = order.last_epoch().or(epoch);
         let rest = order.next_offset()..patch.offsets.end;
         if !rest.is_empty() {
             patch
                 .bytes
-                .extend_from_slice(&filler(&rest, order.last_epoch().or(epoch)));
+                .extend_from_slice(&filler(&rest, patch.last_epoch));
         }
         (rest.start <= rest.end).then_some(patch)
     }
@@ -94,7 +102,10 @@ impl Patch {
             remove_snapshots_above(home, hole.start)?;
         }
         if offsets.end < hole.end {
-            write(offsets.end, &placeholder(&(offsets.end..hole.end), *epoch))?;
+            write(
+                offsets.end,
+                &placeholder(&(offsets.end..hole.end), self.last_epoch.max(*epoch)),
+            )?;
         }
         write(offsets.start, &self.bytes)?;
         if hole.start < offsets.start {
@@ -102,6 +113,9 @@ impl Patch {
                 hole.start,
                 &placeholder(&(hole.start..offsets.start), *epoch),
             )?;
+        } else if offsets.start < hole.start {
+            leftovers::remove_segment(home, hole.start)?;
+            sync_names()?;
         }
         Ok(())
     }

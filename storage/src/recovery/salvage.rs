@@ -39,7 +39,9 @@ impl Part<'_> {
 }
 
 /// Salvages the segment that begins at `base`, whose file may be missing. It rebuilds the indexes too.
-pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<(), OpenError> {
+///
+/// Returns whether it has dropped intact batches that lay behind a torn tail.
+pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<bool, OpenError> {
     let home = &site.home;
     let next = leftovers::tidy(home)?
         .bases
@@ -64,6 +66,7 @@ pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<(),
         pieces,
         holes,
         are_epochs_wrong,
+        has_cut_batches,
     } = contents.map_err(|source| ReadError::Segment { base, source })?;
     if are_epochs_wrong {
         epochs::discard(home)?;
@@ -108,14 +111,29 @@ pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<(),
         .map(|(start, part)| (*start, part.size()))
         .collect();
     sizes.extend(is_whole.then_some((base, size)));
-    put_in_place(home, base..end, parts, (modified, replaced))?;
+    // A hole at the end may stand for missing segments too, of which this segment's transaction index says nothing.
+    let last_hole = holes
+        .last()
+        .map(|(hole, _)| hole.clone())
+        .filter(|hole| hole.start >= end);
+    let aborted = last_hole
+        .map(|hole| aborted_files::collect(home, hole))
+        .transpose()
+        .map_err(Fault::of_call)?
+        .flatten();
+    put_in_place(
+        home,
+        (base..end, aborted.as_deref()),
+        parts,
+        (modified, replaced),
+    )?;
     for (start, size) in sizes {
         load::rebuild_index(site, start, size)?;
     }
     if is_whole {
         tracing::info!(dir = %home.dir.display(), %base, "the segment's records are intact, and its indexes are rebuilt");
     }
-    Ok(())
+    Ok(has_cut_batches)
 }
 
 fn open(home: &Home, base: Offset) -> Result<Option<Arc<dyn File>>, Fault> {
@@ -180,10 +198,11 @@ fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offse
     parts
 }
 
-/// Writes the parts of a segment whose intact batches reach over `intact`. With a time, the segment's own file is set aside.
+/// Writes the parts of a segment whose intact batches reach over `intact`. `aborted` is the transaction index of what follows
+/// them, if it is known. With a time, the segment's own file is set aside.
 fn put_in_place(
     home: &Home,
-    intact: Range<Offset>,
+    (intact, aborted): (Range<Offset>, Option<&[u8]>),
     mut parts: Vec<(Offset, Part<'_>)>,
     (modified, replaced): (WallMillis, Option<WallMillis>),
 ) -> Result<(), Fault> {
@@ -194,9 +213,7 @@ fn put_in_place(
     parts.sort_by_key(|(start, _)| std::cmp::Reverse(*start));
     for (start, part) in &parts {
         if *start >= intact.end {
-            // A hole at the end may stand for missing segments too, of which the transaction index says nothing.
-            remove_indexes(home, *start)?;
-            remove(home, *start, FileKind::TransactionIndex)?;
+            replace_indexes(home, *start, aborted)?;
         } else if *start != base {
             inherit_indexes(home, base, *start)?;
         }
@@ -254,9 +271,14 @@ pub(super) fn write_segment(
 /// Prepares the indexes of a segment at `start` that takes over a part of the one at `base`. It gets a copy of the transaction
 /// index, of which each segment uses only its own entries.
 pub(super) fn inherit_indexes(home: &Home, base: Offset, start: Offset) -> Result<(), Fault> {
+    let aborted = aborted_files::read(home, base).map_err(Fault::of_call)?;
+    replace_indexes(home, start, aborted.as_deref())
+}
+
+fn replace_indexes(home: &Home, start: Offset, aborted: Option<&[u8]>) -> Result<(), Fault> {
     remove_indexes(home, start)?;
-    match aborted_files::read(home, base).map_err(Fault::of_call)? {
-        Some(bytes) => write_file(home, start, FileKind::TransactionIndex, &bytes),
+    match aborted {
+        Some(bytes) => write_file(home, start, FileKind::TransactionIndex, bytes),
         None => remove(home, start, FileKind::TransactionIndex),
     }
 }

@@ -219,6 +219,7 @@ impl Scanned {
                 .epoch_for_offset(header.last_offset())
                 .filter(|_| is_synced);
             let jumps = is_synced
+                && next.is_none()
                 && header.base_offset() > from
                 && header.next_offset() > state.recovery_point;
             let damaged = ScanError::Corrupt {
@@ -233,7 +234,10 @@ impl Scanned {
                 Err(CheckError::Offset { .. } | CheckError::Epoch { .. }) if self.size > 0 => {
                     return Err(damaged);
                 }
-                Err(_) => return Ok(()),
+                Err(_) => {
+                    self.hides_batches = true;
+                    return Ok(());
+                }
             }
         }
     }

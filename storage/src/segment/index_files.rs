@@ -1,12 +1,13 @@
 //! The index files of a sealed segment, opened for one lookup.
 //!
 //! - They are read where the lookup needs them, never mapped: where a disk fails, an access to a map ends the process.
-//! - Each is checked whole before it is first believed. One that is missing or damaged has no entries, and the log answers.
+//! - Each is checked whole before it is believed. One that is missing or damaged has no entries, and the log answers.
 
 use std::cell::{OnceCell, RefCell};
 use std::io;
 use std::marker::PhantomData;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::stored_index::Entries;
 use super::{FileKind, Segment};
@@ -18,11 +19,13 @@ const BLOCK_COUNT: usize = 340;
 /// The same for a file that is read from its start to its end.
 const WIDE_BLOCK_COUNT: usize = 64 * BLOCK_COUNT;
 
-/// Whether a segment's index files were found good, once they were looked at.
+/// What the checks of a segment's index files have found.
 #[derive(Debug, Default)]
 pub(super) struct Checked {
-    offsets: OnceLock<bool>,
-    times: OnceLock<bool>,
+    /// The batches confirm each entry of the offset index that is used, so one check of that file is enough.
+    are_offsets_good: AtomicBool,
+    /// Whether one of the files is missing or damaged. Neither is used until both are rebuilt.
+    pub(super) is_bad: AtomicBool,
 }
 
 /// Both files, each opened when it is first asked.
@@ -45,37 +48,40 @@ impl<'a> IndexFiles<'a> {
         let open = || {
             let size = self.segment.sealed_size().unwrap_or_default();
             let is_within = |last: OffsetEntry| u64::from(last.position) < size;
-            let checked = &self.segment.checked.offsets;
-            self.open(FileKind::OffsetIndex, checked, is_within)
+            let is_good = &self.segment.checked.are_offsets_good;
+            let file = self.open(
+                FileKind::OffsetIndex,
+                is_good.load(Ordering::Relaxed),
+                is_within,
+            );
+            is_good.store(file.is_some(), Ordering::Relaxed);
+            file
         };
         self.offsets.get_or_init(open).as_ref()
     }
 
     fn times(&self) -> Option<&EntryFile<TimeEntry>> {
-        let open = || self.open(FileKind::TimeIndex, &self.segment.checked.times, |_| true);
+        let open = || self.open(FileKind::TimeIndex, false, |_| true);
         self.times.get_or_init(open).as_ref()
     }
 
     fn open<E: IndexEntry>(
         &self,
         kind: FileKind,
-        checked: &OnceLock<bool>,
+        is_known_good: bool,
         is_good_end: impl Fn(E) -> bool,
     ) -> Option<EntryFile<E>> {
-        if checked.get() == Some(&false) {
+        if self.segment.has_bad_index() {
             return None;
         }
         let opened = EntryFile::open(self.segment, kind).and_then(|file| {
-            let is_good = match checked.get() {
-                Some(is_good) => *is_good,
-                None => file.is_good(
-                    self.segment
-                        .home
-                        .checksums
-                        .of(&kind.name(self.segment.base))?,
-                    is_good_end,
-                )?,
+            let crc = || {
+                self.segment
+                    .home
+                    .checksums
+                    .of(&kind.name(self.segment.base))
             };
+            let is_good = is_known_good || file.is_good(crc()?, is_good_end)?;
             Ok((file, is_good))
         });
         // Asked after the file was opened: it was this segment's if it is not another's even now.
@@ -83,11 +89,8 @@ impl<'a> IndexFiles<'a> {
             return None;
         }
         let reason = match opened {
-            Ok((file, true)) => {
-                checked.get_or_init(|| true);
-                return Some(file);
-            }
-            Ok((_, false)) => io::ErrorKind::InvalidData.into(),
+            Ok((file, true)) => return Some(file),
+            Ok((_, false)) => crate::checksums::mismatch(),
             Err(error) => error,
         };
         // Anything else may not happen again.
@@ -95,10 +98,7 @@ impl<'a> IndexFiles<'a> {
             reason.kind(),
             io::ErrorKind::InvalidData | io::ErrorKind::NotFound
         ) {
-            checked.get_or_init(|| false);
-            // A salvage makes new indexes.
-            self.segment
-                .suspect(&format_args!("its {} file: {reason}", kind.extension()));
+            self.segment.reject_index(kind, &reason);
             return None;
         }
         let path = self.segment.path(kind);

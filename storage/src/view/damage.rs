@@ -78,19 +78,16 @@ impl LogView {
             let is_settled = || segment.segment.home().jobs.load(Ordering::Acquire) == 0;
             let was_settled = is_settled();
             let is_first_step = from <= segment.base().max(self.log_start);
-            let indexes = if is_first_step && segment.index.is_none() {
-                check_indexes(segment.segment)
-            } else {
-                Ok(())
-            };
+            scrubbed.is_damaged = is_first_step
+                && segment.index.is_none()
+                && was_settled
+                && !check_indexes(segment.segment);
             let anchor = if is_first_step {
                 segment.start()
             } else {
                 segment.anchor(from)
             };
-            match indexes
-                .and_then(|()| read_from_disk(self.expected(at, segment), anchor, from, bytes_max))
-            {
+            match read_from_disk(self.expected(at, segment), anchor, from, bytes_max) {
                 Ok(reached) => {
                     scrubbed.bytes = reached.position() - anchor.position();
                     scrubbed.next = Some(reached.offset());
@@ -143,20 +140,20 @@ fn read_from_disk(
     Ok(reader.place())
 }
 
-fn check_indexes(segment: &Segment) -> Result<(), ScanError> {
-    for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
-        let read = segment
-            .home()
-            .checksums
-            .read(&kind.name(segment.base()), INDEX_BYTES_MAX);
-        read.map_err(|source: io::Error| {
-            let position = 0;
-            if is_damage(&source) {
-                ScanError::Corrupt { position }
-            } else {
-                ScanError::Io { position, source }
-            }
-        })?;
-    }
-    Ok(())
+/// Returns false if an index is missing or damaged.
+fn check_indexes(segment: &Segment) -> bool {
+    [FileKind::OffsetIndex, FileKind::TimeIndex]
+        .into_iter()
+        .all(|kind| {
+            let read = segment
+                .home()
+                .checksums
+                .read(&kind.name(segment.base()), INDEX_BYTES_MAX);
+            let error = read
+                .err()
+                .filter(|error| is_damage(error) || error.kind() == io::ErrorKind::NotFound);
+            error
+                .inspect(|error| segment.reject_index(kind, error))
+                .is_none()
+        })
 }

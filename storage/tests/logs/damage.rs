@@ -230,6 +230,8 @@ impl Original {
                 }
             }
             if !view.is_suspect() {
+                log.rebuild_indexes();
+                bench.dir.run_pending();
                 return (bench, log);
             }
             bench.dir.run_pending();
@@ -431,6 +433,79 @@ fn s11_a_damaged_journal_deletes_nothing_and_brings_no_deleted_record_back() {
             );
         }
     }
+}
+
+/// After a crash, a journal that has lost its end looks like one with a torn tail.
+#[test]
+fn s11_a_journal_that_has_lost_the_record_of_a_retention_deletes_nothing() {
+    let config = small_config();
+    let (disk, bench, mut log) = open(&config);
+    append_many(&mut log, 60);
+    bench.settle();
+    log.advance_log_start(offset(30));
+    log.apply_retention(arrival().now, log.log_end());
+    bench.dir.run_pending();
+    let expected = contents(&log);
+    disk.kill();
+    let path = Path::new(DATA).join("partition-journal");
+    let whole = disk.read(&path).unwrap();
+    for len in (16..whole.len()).step_by(30) {
+        let disk = disk.fork();
+        disk.plant(&path, whole[..len].to_vec());
+        let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+        bench.recover(&config);
+        assert!(
+            contents(&bench.create(key(0), &config).unwrap()).ends_with(&expected),
+            "{len} bytes"
+        );
+    }
+}
+
+#[test]
+fn s8_a_damaged_index_is_rebuilt_while_the_log_stays_open() {
+    let original = Original::new(false);
+    let path = file("00000000000000000000.timeindex");
+    let whole = original.disk.read(&path).unwrap();
+    let disk = original.with(&path, Some(whole[..12].to_vec()));
+    let (bench, log) = original.start(&disk);
+    assert_eq!(answers(&log.view()).unwrap(), original.answers);
+    log.rebuild_indexes();
+    bench.dir.run_pending();
+    assert!(!log.view().is_suspect());
+    assert_eq!(disk.read(&path), Some(whole));
+}
+
+#[test]
+fn a_directory_that_is_removed_under_an_open_log_costs_only_that_log() {
+    let root = tempfile::tempdir().unwrap();
+    let bench = start(Arc::new(StdFs), root.path()).unwrap();
+    let mut log = bench.create(key(0), &small_config()).unwrap();
+    append_many(&mut log, 5);
+    StdFs.remove(&root.path().join("orders-0")).unwrap();
+    bench.settle();
+    assert!(log.view().is_suspect());
+    let log = repaired(&bench, log, Repair::Salvage);
+    assert_eq!(log.view().holes().next(), Some(offset(0)..offset(5)));
+    assert!(bench.dir.failure().is_none());
+}
+
+/// The batch at offset 3 has two records.
+#[test]
+fn a_hole_is_patched_when_the_log_starts_inside_a_batch() {
+    let original = Original::new(false);
+    let disk = original.disk.fork();
+    let (bench, mut log) = original.start(&disk);
+    log.advance_log_start(offset(4));
+    let expected = answers(&log.view()).unwrap();
+    bench.close(log);
+    Fs::remove(&disk.mount(), &file(FIRST)).unwrap();
+    let log = bench.create(key(0), &original.config).unwrap();
+    let offsets = log.view().holes().next().unwrap();
+    let Repair::Patch { records, .. } = original.patch_for(offset(3)..offsets.end) else {
+        unreachable!()
+    };
+    let log = repaired(&bench, log, Repair::Patch { offsets, records });
+    assert_eq!(answers(&log.view()).unwrap(), expected);
 }
 
 fn with_flipped_bit(original: &Original, at: usize) -> SimDisk {

@@ -1,0 +1,70 @@
+//! Rebuilds the indexes of sealed segments while the log stays open (S8). Until then lookups scan the segment from its start.
+
+use std::sync::Arc;
+
+use super::{LogShared, PartitionLog, growing_index, observe};
+use crate::directory::{Directory, Fault};
+use crate::index::SegmentIndex;
+use crate::segment::checked::{CheckedReader, Expected};
+use crate::segment::scan::ScanError;
+use crate::segment::write_index_files;
+
+impl PartitionLog {
+    /// Has the I/O thread rebuild the indexes that have failed a check, after [`LogEvent::Damaged`](crate::LogEvent).
+    pub fn rebuild_indexes(&self) {
+        if self.segments.iter().any(|segment| segment.has_bad_index()) {
+            self.shared.post(rebuild);
+        }
+    }
+}
+
+fn rebuild(directory: &Arc<Directory>, log: &Arc<LogShared>) {
+    let view = log.view.load_full();
+    for at in 0..view.segments.len().saturating_sub(1) {
+        let Some(visible) = view.visible(at) else {
+            continue;
+        };
+        let segment = visible.segment;
+        if log.is_closed() || !segment.has_bad_index() || segment.is_hole() || segment.is_disowned()
+        {
+            continue;
+        }
+        let index = growing_index(segment.base(), &log.config().segment);
+        let written = match scan(view.expected(at, visible), index) {
+            Ok(index) => log.in_directory(|| write_index_files(&log.home, segment.base(), &index)),
+            Err(ScanError::Io { source, .. }) if crate::directory::is_shortage(&source) => {
+                Err(Fault::of_call(source))
+            }
+            Err(error) => {
+                segment.judge(&error);
+                continue;
+            }
+        };
+        match written {
+            Ok(()) => segment.accept_index(),
+            Err(fault) => {
+                if fault.is_passing() {
+                    log.post_again(rebuild);
+                }
+                return directory.handle(fault);
+            }
+        }
+    }
+}
+
+fn scan(expected: Expected<'_>, mut index: SegmentIndex) -> Result<SegmentIndex, ScanError> {
+    let mut reader = CheckedReader::new(
+        expected,
+        &**expected.segment.file()?,
+        expected.segment.start(),
+        1 << 20,
+    );
+    loop {
+        let position = reader.place().position();
+        let Some(batch) = reader.next()? else { break };
+        observe(&mut index, None, batch.header(), position);
+    }
+    // The entries of one scan rise, so closing the index cannot fail.
+    let _ = index.close();
+    Ok(index)
+}
