@@ -37,10 +37,10 @@ impl Nemesis {
             return Ok(());
         };
         self.record("scrub", numbers(&[id]));
-        let until = clock::uptime() + patience(&self.shared);
+        let within = patience(&self.shared);
+        let until = clock::uptime() + within;
         loop {
-            let left = until.saturating_sub(clock::uptime());
-            let whole = self.shared.become_whole(self.replication, left).await;
+            let whole = self.shared.become_whole(self.replication, within).await;
             if whole.is_none() {
                 self.shared.problem(not_whole());
                 break;
