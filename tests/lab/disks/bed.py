@@ -227,6 +227,12 @@ class Bed:
             batches = stored(self.cluster.node(self.replicas[log.partition.topic][log.partition.number][0]).data / str(log.partition))
             log.bases = [batch.records[0].offset for batch in batches if batch.records]
             log.markers = {batch.offsets.start for batch in batches if batch.is_marker}
+            next_marker: dict[int, int] = {}
+            for batch in reversed(batches):
+                if batch.is_marker:
+                    next_marker[batch.producer] = batch.offsets.start
+                elif batch.attributes & TRANSACTIONAL:
+                    log.marker_of |= dict.fromkeys(batch.offsets, next_marker[batch.producer])
             for node in self.cluster.nodes:
                 for batch in stored(node.data / str(log.partition)):
                     log.epochs |= {record.offset: batch.epoch for record in batch.records}

@@ -23,6 +23,8 @@ class Log:
     epochs: dict[int, int] = field(default_factory=dict)
     markers: set[int] = field(default_factory=set)
     aborted: set[int] = field(default_factory=set)
+    #: For each record of a transaction, the offset of the marker that ends it.
+    marker_of: dict[int, int] = field(default_factory=dict)
     #: The records that compaction may remove, because their key has a later record.
     superseded: set[int] = field(default_factory=set)
     end: int = 0
@@ -58,6 +60,9 @@ class Log:
             # The coordinator writes the records of a commit, so the sweep knows only those that it found in the intact files.
             if self.group and record.offset >= self.end:
                 continue
+            # A skip writes abort markers at lost offsets, because consumers need one to see where an aborted transaction ends.
+            if self.is_skipped and record.offset in self.lost and batch.is_marker and record.key == ABORT:
+                continue
             if record != self.records.get(record.offset):
                 return f"offset {record.offset} holds {record}, but {self.records.get(record.offset)} was written"
             if batch.epoch != self.epochs.get(record.offset, batch.epoch):
@@ -86,7 +91,9 @@ class Log:
                 raise Wrong(f"{request} moves the consumer to offset {position}, but the log ends at {self.end}")
             if leaked := delivered & hidden:
                 raise Wrong(f"{request} delivers the aborted records {sorted(leaked)}")
-            if missing := set(self.due(range(start, position))) - delivered - hidden:
+            # A skip may abort a transaction whose marker is lost, but no other one.
+            undecided = {at for at, marker in self.marker_of.items() if is_committed and self.is_skipped and marker in self.lost}
+            if missing := set(self.due(range(start, position))) - delivered - hidden - undecided:
                 raise Wrong(f"{request} passes over the records {sorted(missing)}")
             if position == start:
                 raise NotYet(f"{request} returns nothing; the high watermark is {fetched.high_watermark} and the log ends at {self.end}")

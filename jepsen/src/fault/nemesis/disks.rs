@@ -16,6 +16,9 @@ use crate::fault::scenario::met;
 use crate::fault::topic::{ANSWER_WITHIN, accepted};
 use crate::history::Datum;
 
+/// The scrubber has the lowest priority, so on a busy machine a scrub takes much longer than a recovery.
+const SCRUB_WITHIN: Duration = Duration::from_mins(2);
+
 impl Nemesis {
     pub(super) fn damage(&mut self, who: Who) -> Result<()> {
         let ids = self.nodes(who);
@@ -38,7 +41,7 @@ impl Nemesis {
         };
         self.record("scrub", numbers(&[id]));
         let within = patience(&self.shared);
-        let until = clock::uptime() + within;
+        let until = clock::uptime() + SCRUB_WITHIN;
         loop {
             let whole = self.shared.become_whole(self.replication, within).await;
             if whole.is_none() {
