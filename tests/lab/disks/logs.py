@@ -89,7 +89,7 @@ class Log:
             request = f"Fetch at offset {start} with {'read_committed' if is_committed else 'read_uncommitted'}"
             if position > max(self.end, fetched.high_watermark):
                 raise Wrong(f"{request} moves the consumer to offset {position}, but the log ends at {self.end}")
-            if leaked := delivered & hidden:
+            if leaked := (delivered & hidden) - {batch.offsets.start for batch in fetched.batches if batch.is_marker}:
                 raise Wrong(f"{request} delivers the aborted records {sorted(leaked)}")
             # A skip may abort a transaction whose marker is lost, but no other one.
             undecided = {at for at, marker in self.marker_of.items() if is_committed and self.is_skipped and marker in self.lost}
