@@ -61,7 +61,7 @@ fn shown(lab: &Lab, node: i32) -> Option<Shown> {
 
 /// Waits until all running nodes show a leader and exactly these replicas in sync, and returns the leader.
 #[track_caller]
-fn until_in_sync(lab: &Lab, replicas: &[i32]) -> i32 {
+pub(crate) fn until_in_sync(lab: &Lab, replicas: &[i32]) -> i32 {
     let mut leader = -1;
     for node in lab.running() {
         let is_so = |it: &Shown| it.isr == replicas && replicas.contains(&it.leader);
@@ -71,7 +71,7 @@ fn until_in_sync(lab: &Lab, replicas: &[i32]) -> i32 {
     leader
 }
 
-fn create(lab: &Lab, replicas: &[i32], settings: &[(&str, &str)]) {
+pub(crate) fn create(lab: &Lab, replicas: &[i32], settings: &[(&str, &str)]) {
     let configs = settings.iter().map(|(name, value)| CreatableTopicConfig {
         name: (*name).into(),
         value: Some((*value).into()),
@@ -100,7 +100,7 @@ fn create(lab: &Lab, replicas: &[i32], settings: &[(&str, &str)]) {
 }
 
 /// Creates the topic with [`RECORDS`] records. Each value starts with the record's offset.
-fn fill(lab: &Lab, replicas: &[i32]) {
+pub(crate) fn fill(lab: &Lab, replicas: &[i32]) {
     create(lab, replicas, &[("segment.bytes", "1048576")]);
     let mut client = lab.connect(replicas[0]);
     for offset in 0..RECORDS {
@@ -113,14 +113,14 @@ fn fill(lab: &Lab, replicas: &[i32]) {
 }
 
 /// The offsets that the values name which a consumer receives.
-fn consumed(lab: &Lab) -> Vec<i64> {
+pub(crate) fn consumed(lab: &Lab) -> Vec<i64> {
     let text = lab.run("consume t --from-beginning --exit", "");
     text.lines()
         .map(|line| line.trim().parse().unwrap())
         .collect()
 }
 
-fn all_but(missing: &[i64]) -> Vec<i64> {
+pub(crate) fn all_but(missing: &[i64]) -> Vec<i64> {
     (0..RECORDS).filter(|it| !missing.contains(it)).collect()
 }
 
@@ -141,7 +141,7 @@ fn stored(lab: &Lab, node: i32) -> Vec<u8> {
 }
 
 /// Flips one bit in the value of each of these records. The node must be stopped, because it trusts what it has just written.
-fn damage(lab: &Lab, node: i32, offsets: &[i64]) {
+pub(crate) fn damage(lab: &Lab, node: i32, offsets: &[i64]) {
     let mut count = 0;
     for path in segments(lab, node) {
         let mut bytes = fs::read(&path).unwrap();

@@ -1,0 +1,131 @@
+//! `ottla partition elect`, and what health says about partitions that need a decision.
+
+use std::process::Command;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::numbers;
+use crate::lab::http::{http_address, shows};
+use crate::lab::run::signal;
+use crate::lab::{IDS, Lab, until_answer};
+use crate::repair::{create, until_in_sync};
+
+/// The first partition that the command lists, once it is as expected.
+#[track_caller]
+fn until_listed(lab: &Lab, is_expected: impl Fn(&Value) -> bool) -> Value {
+    let first = || {
+        let listed = lab.try_run("partition elect --json", "").stdout();
+        serde_json::from_str::<Value>(&listed).unwrap_or_default()["partitions"][0].take()
+    };
+    until_answer(first, is_expected)
+}
+
+/// Health advised deleting a topic whose last leader was gone, although two whole copies existed.
+#[test]
+fn an_operator_ends_the_wait_for_a_machine_that_is_gone() {
+    let mut lab = Lab::start_three();
+    create(&lab, &[1, 2, 3], &[]);
+    lab.run("produce t", &numbers(0..50));
+    // All stop before any is killed, as in a power failure.
+    for id in IDS {
+        signal(lab.node(id).id(), Signal::STOP);
+    }
+    for id in IDS {
+        lab.take(id).kill().unwrap();
+    }
+    lab.spawn(1);
+    lab.spawn(2);
+    lab.until_ready();
+    let listed = until_listed(&lab, |it| {
+        it["waits_for"] == json!([3]) && (0..2).all(|at| it["replicas"][at]["log_end_offset"] == 50)
+    });
+    assert_eq!(
+        (&listed["most_complete"], &listed["replicas"][2]["state"]),
+        (&json!(1), &json!("down"))
+    );
+    let said = lab.try_run("cluster health", "").stdout();
+    assert!(
+        said.contains("the election for t-0 waits for broker 3 (down)"),
+        "{said}"
+    );
+    assert!(
+        said.contains("ottla partition elect") && !said.contains("delete"),
+        "{said}"
+    );
+
+    lab.try_run("partition elect t --replica 3 --yes", "")
+        .assert_failed(&["is down"]);
+    lab.try_run("partition elect t --replica 7 --yes", "")
+        .assert_failed(&["choose one of 1,2,3"]);
+    let unconfirmed = lab.try_run("partition elect t -p 0 --replica 2", "");
+    let said = unconfirmed.stderr();
+    assert!(
+        said.contains("any records that only it has are lost") && said.contains("--yes"),
+        "{said}"
+    );
+    assert!(lab.json("partition elect")["partitions"][0]["leader"].is_null());
+
+    assert_eq!(
+        lab.json("partition elect t -p 0 --replica 2 --yes")["partitions"][0]["elected"],
+        2
+    );
+    assert_eq!(until_in_sync(&lab, &[1, 2]), 2);
+    assert_eq!(
+        lab.run("consume t --from-beginning --exit", ""),
+        numbers(0..50)
+    );
+}
+
+#[test]
+fn a_conflict_lasts_until_an_operator_chooses_a_log() {
+    let mut lab = Lab::start_three();
+    create(&lab, &[1, 2], &[]);
+    lab.run("produce t", &numbers(0..50));
+    lab.stop(1);
+    let copied = Command::new("cp")
+        .arg("-a")
+        .args([lab.data(1), lab.path("backup")])
+        .status();
+    assert!(copied.unwrap().success());
+    lab.start_all();
+    until_in_sync(&lab, &[1, 2]);
+    lab.run("produce t", &numbers(50..100));
+
+    // Node 1 is the last replica in sync, and returns from the backup while node 2 is down.
+    lab.stop(2);
+    until_in_sync(&lab, &[1]);
+    lab.take(1).kill().unwrap();
+    lab.wipe(1);
+    std::fs::rename(lab.path("backup"), lab.data(1)).unwrap();
+    lab.spawn(1);
+    lab.until_ready();
+    until_answer(
+        || lab.json("partition elect t -p 0")["partitions"][0].take(),
+        |it| it["leader"] == 1 && it["replicas"][0]["log_end_offset"] == 50,
+    );
+    lab.start_all();
+
+    let listed = until_listed(&lab, |it| it["replicas"][1]["state"] == "conflict");
+    let follower = &listed["replicas"][1];
+    assert_eq!(
+        (&follower["conflict_offset"], &follower["log_end_offset"]),
+        (&json!(50), &json!(100))
+    );
+    let said = lab.try_run("cluster health", "").stdout();
+    assert!(said.contains("conflict in t-0 on broker 2"), "{said}");
+    shows(
+        &http_address(lab.node(2), "http://"),
+        "/metrics",
+        &["\nottla_conflicting_replicas 1\n"],
+    );
+    let said = lab.try_run("partition elect t --replica 1", "").stderr();
+    assert!(said.contains("broker 2 discards offsets 50-99"), "{said}");
+
+    lab.run("partition elect t --replica 2 --yes", "");
+    lab.run("cluster health --wait", "");
+    assert_eq!(
+        lab.run("consume t --from-beginning --exit", ""),
+        numbers(0..100)
+    );
+}
