@@ -278,7 +278,13 @@ impl Report for Repairs {
             ]);
         }
         table.write(out)?;
+        // After a skip, the rows of a partition's replicas would be out of date.
+        let unchanged = self.partitions.iter().filter(|one| one.skipped.is_empty());
+        let replicas: Vec<_> = unchanged.flat_map(|one| &one.replicas).collect();
+        if replicas.is_empty() {
+            return Ok(());
+        }
         writeln!(out)?;
-        replica_logs::write_table(self.replicas(), out)
+        replica_logs::write_table(replicas, out)
     }
 }

@@ -67,8 +67,8 @@ pub(super) fn run(options: &Options) -> Result<()> {
     // A reader that has closed the pipe must not turn damage into success.
     if count > 0 {
         bail!(
-            "found damage in {count} {}; start the node, which repairs what other replicas have, and then run \
-             `ottla log repair` to see whether anything is lost",
+            "found damage in {count} {}; start the node and run `ottla log verify --wait`, so that it repairs its logs \
+             from the other replicas",
             if count == 1 { "place" } else { "places" }
         );
     }

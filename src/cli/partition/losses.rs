@@ -38,6 +38,12 @@ pub(super) fn of_electing(
         ));
         return losses;
     }
+    // A replica on a replaced disk looks intact, and no other replica may be left to show what the partition held.
+    if chosen.log_end_offset == Some(0) {
+        losses.push(format!(
+            "the log on broker {id} is empty, so the partition starts again at offset 0 without any record that it had"
+        ));
+    }
     let others = replicas.iter().filter(|one| one.broker != id);
     losses.extend(others.filter_map(|other| discarded(chosen, other, leader)));
     let holes = chosen.holes();
@@ -132,6 +138,13 @@ mod tests {
         assert_eq!(losses[0], "broker 2 discards offsets 50-79");
         assert!(losses[1].starts_with("the log on broker 3 could not be described (down)"));
         assert!(of_electing(&replicas[1], &replicas[..2], None).is_empty());
+    }
+
+    #[test]
+    fn an_empty_log_loses_everything_even_if_it_is_the_only_one() {
+        let replicas = [log(3, 0, 0)];
+        let losses = of_electing(&replicas[0], &replicas, None);
+        assert!(losses[0].starts_with("the log on broker 3 is empty"));
     }
 
     #[test]
