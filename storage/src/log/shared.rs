@@ -393,9 +393,8 @@ impl LogShared {
         let is_segment_done = active_base <= durable.flushed
             && (durable.journaled < active_base || self.is_behind(&durable, active_base));
         let mut noted = Ok(());
-        // Where a flush is the promise behind an acknowledgement, recovery must know of each one to tell damage from a torn tail.
-        let is_told_now = is_settling || self.config.load().flush.on_ack;
-        if is_clean || is_segment_done || (is_told_now && durable.journaled < durable.flushed) {
+        // Recovery must know of every sync to tell damage from a torn tail, because an acknowledgement may rest on it.
+        if is_clean || is_segment_done || durable.journaled < durable.flushed {
             let is_dirty = durable.is_dirty && !is_clean;
             let state = self.state(&durable, &now, is_dirty);
             noted = self.directory.journal.put(self.key, state).map(drop);
