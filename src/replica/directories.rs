@@ -207,6 +207,12 @@ impl Directories {
         }
     }
 
+    /// Whether a recovery has found damage in the replica's log.
+    pub(crate) fn was_salvaged(&self, replica: &Replica) -> bool {
+        let home = replica.directory().and_then(|id| self.find(id));
+        home.is_some_and(|home| home.was_salvaged(log_key(replica.key())))
+    }
+
     /// The home of a replica that is to be opened now, or why it has none.
     fn home(&self, replica: &Replica, is_led: bool) -> Result<&Arc<LogDir>, OpenFailure> {
         self.settle(replica);

@@ -276,7 +276,7 @@ impl Replicas {
         if self.lies_in(key).is_some_and(|found| found != assigned) {
             self.directories.doubt(key);
         }
-        if assigned == DIRECTORY_DAMAGED {
+        if assigned == DIRECTORY_DAMAGED || self.directories.was_salvaged(&replica) {
             // Only an open log is repaired, or found to be whole.
             replica.ask_open();
         }

@@ -162,6 +162,8 @@ struct Catalog {
     looked: Mutex<BTreeMap<LogKey, retain::Looked>>,
     /// Those whose recovery could not tell damage from a torn tail.
     doubted: Mutex<BTreeSet<LogKey>>,
+    /// Those in which a segment was salvaged since the start.
+    salvaged: Mutex<BTreeSet<LogKey>>,
 }
 
 /// The right to work on the files of a closed log; it ends when this is dropped.
@@ -204,6 +206,10 @@ impl Catalog {
 
     fn doubted(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
         self.doubted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn salvaged(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
+        self.salvaged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn is_leaving(&self, key: LogKey) -> bool {
@@ -304,6 +310,11 @@ impl LogDir {
     /// Whether the log may have lost records that were synced, without knowing which.
     pub fn is_in_doubt(&self, key: LogKey) -> bool {
         self.directory.journal.outdated().is_some() || self.catalog.doubted().contains(&key)
+    }
+
+    /// Whether a segment of the log was salvaged since the start. Opening the log shows whether that has left holes.
+    pub fn was_salvaged(&self, key: LogKey) -> bool {
+        self.catalog.salvaged().contains(&key)
     }
 
     /// The offset below which the cleaner has cleaned a log.

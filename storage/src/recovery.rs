@@ -39,6 +39,8 @@ pub(crate) struct Recovered {
     pub(crate) state: LogState,
     /// Whether intact batches were cut off after damage, so that the damage may not have been a torn tail.
     pub(crate) is_in_doubt: bool,
+    /// Whether a segment was salvaged, which may have left holes.
+    pub(crate) was_salvaged: bool,
 }
 
 /// Scans a log that is not known to be clean. It first salvages the segments at `suspects`, and later any that fails a check.
@@ -78,6 +80,7 @@ pub(crate) fn recover(
             _ => {
                 return outcome.map(|found| Recovered {
                     is_in_doubt: is_in_doubt || found.is_in_doubt,
+                    was_salvaged: !salvaged.is_empty(),
                     ..found
                 });
             }

@@ -183,9 +183,14 @@ impl Lab {
         assert!(status.success(), "node {id} stopped with {status}");
     }
 
+    /// Sends SIGKILL.
+    pub(crate) fn kill(&mut self, id: i32) {
+        self.take(id).kill().unwrap();
+    }
+
     /// `kill -9`, then the same node again.
     pub(crate) fn crash_and_restart(&mut self, id: i32) {
-        self.take(id).kill().unwrap();
+        self.kill(id);
         self.spawn(id);
         self.until_serves(id);
     }

@@ -250,6 +250,13 @@ impl Driver {
             LogEvent::Recovered { .. } => match &mut self.log {
                 Log::Recovering => self.start_opening(now),
                 Log::Opening { is_scanned } => *is_scanned = true,
+                // Only an open log reports its holes, and nobody may read this one for a long time.
+                Log::Closed => {
+                    let replica = self.replica.upgrade();
+                    if replica.is_some_and(|it| self.directories.was_salvaged(&it)) {
+                        self.open(now);
+                    }
+                }
                 _ => {}
             },
             LogEvent::CleanerWaits => {

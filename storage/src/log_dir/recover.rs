@@ -123,7 +123,14 @@ pub(super) fn recover(
     let state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
     let name = names::log_dir_name(&state.topic, key.partition);
     let site = Site::new(directory, key, &name, Arc::clone(config));
-    let Recovered { state, is_in_doubt } = recovery::recover(&site, &state, suspects)?;
+    let Recovered {
+        state,
+        is_in_doubt,
+        was_salvaged,
+    } = recovery::recover(&site, &state, suspects)?;
+    if was_salvaged {
+        catalog.salvaged().insert(key);
+    }
     if is_in_doubt {
         catalog.doubted().insert(key);
     }

@@ -70,6 +70,7 @@ pub(super) fn recover(site: &Site, state: &LogState) -> Result<Recovered, OpenEr
     Ok(Recovered {
         state: apply(site, state, outcome)?,
         is_in_doubt,
+        was_salvaged: false,
     })
 }
 

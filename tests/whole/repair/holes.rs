@@ -1,9 +1,15 @@
 //! Replicas repair each other, and an operator skips the offsets that none of them has.
 
+use std::fs;
+
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::elect_leaders::ElectLeadersRequest;
 
-use super::{all_but, consumed, damage, fill, holes, scrub, shown, skip, stored, until_in_sync};
+use super::{
+    all_but, consumed, create, damage, fill, holes, scrub, segments, shown, skip, stored,
+    until_in_sync,
+};
+use crate::lab::records::{batch, produce};
 use crate::lab::{Lab, assert_says, until, until_answer};
 
 #[test]
@@ -80,6 +86,23 @@ fn where_the_damage_of_two_replicas_overlaps_only_the_overlap_is_lost() {
     until("the replicas are equal", || {
         stored(&lab, 1) == stored(&lab, 2)
     });
+}
+
+/// The journal did not hear of the syncs, so recovery took the missing records for an unfinished write and reused their offsets.
+#[test]
+fn records_that_were_synced_before_a_crash_are_named_as_lost_without_a_reader() {
+    let mut lab = Lab::start();
+    create(&lab, &[1], &[("flush.on.ack", "true")]);
+    let mut client = lab.connect(1);
+    for offset in 0..5 {
+        let answer = produce(&mut client, "t", -1, &batch(&["value"]));
+        assert_eq!(answer, (ErrorCode::None, offset));
+    }
+    lab.kill(1);
+    let bytes = stored(&lab, 1);
+    fs::write(&segments(&lab, 1)[0], &bytes[..bytes.len() / 5 * 2]).unwrap();
+    lab.start_all();
+    assert_says(lab.node(1), &["records are lost", "offsets=2-4"]);
 }
 
 #[test]
