@@ -151,6 +151,7 @@ fn kind_of(name: &str, start: &[u8]) -> Result<Kind> {
         _ if start.starts_with(b"OTRS") => Kind::QuorumSnapshot,
         _ => match name.rsplit_once('.').map(|(_, extension)| extension) {
             Some("log") => Kind::Batches,
+            Some("aside") if name.contains(".log.") => Kind::Batches,
             Some("index") => Kind::OffsetIndex,
             Some("timeindex") => Kind::TimeIndex,
             Some("txnindex") => Kind::TransactionIndex,

@@ -113,7 +113,7 @@ error_codes! {
     TransactionalIdAuthorizationFailed 53 "TRANSACTIONAL_ID_AUTHORIZATION_FAILED" no "Not authorized for this transactional id.",
     SecurityDisabled 54 "SECURITY_DISABLED" no "No security is configured.",
     OperationNotAttempted 55 "OPERATION_NOT_ATTEMPTED" no "Not tried, as another operation of the request failed.",
-    KafkaStorageError 56 "KAFKA_STORAGE_ERROR" yes "The disk that holds the log has failed or is full.",
+    KafkaStorageError 56 "KAFKA_STORAGE_ERROR" yes "The disk that holds the log has failed or is full, or records are damaged; `ottla cluster health` shows which.",
     LogDirNotFound 57 "LOG_DIR_NOT_FOUND" no "The broker has no such log directory.",
     SaslAuthenticationFailed 58 "SASL_AUTHENTICATION_FAILED" no "The authentication failed.",
     UnknownProducerId 59 "UNKNOWN_PRODUCER_ID" no "Nothing is known of this producer id any more.",

@@ -76,7 +76,7 @@ impl Damage {
             (
                 "records are lost in",
                 lost.collect(),
-                "no replica has them, and consumers stop there until you skip them with `ottla log repair --skip-lost`",
+                "no replica has them, so consumers stop there and writes may be refused until you skip them with `ottla log repair --skip-lost`",
             ),
             (
                 "conflict in",
