@@ -321,9 +321,8 @@ fn depart(
     };
     let leave = |update: &mut PartitionUpdate<'_>| match departure(update.old()) {
         Departure::Clean => update.leave_isr(broker),
-        Departure::Unclean => update.lose(broker),
         Departure::Restored if update.is_recovered_by_logs() => update.replace(broker),
-        Departure::Restored => update.lose(broker),
+        Departure::Unclean | Departure::Restored => update.lose(broker),
         Departure::Lost => {
             update.lose(broker);
             update.set_directory(broker, DIRECTORY_LOST);

@@ -393,7 +393,7 @@ fn s10_a_removed_directory_is_a_hole_and_the_stop_does_not_count_as_clean() {
     let (bench, log) = original.start(&original.with(&Path::new(DATA).join("orders-0"), None));
     assert_eq!(
         log.view().holes().collect::<Vec<_>>(),
-        [original.answers.bounds.clone()]
+        std::slice::from_ref(&original.answers.bounds)
     );
     assert_eq!(bench.dir.clean_broker_epoch(), None);
     let log = repaired(
@@ -713,7 +713,7 @@ fn a_scrub_and_an_offline_check_find_damage_that_no_reader_has_met() {
     bench.dir.stop(7).unwrap();
     let mut findings = Vec::new();
     let summary = verify::directory(&fs, root.path(), |finding| {
-        findings.push((finding.path, finding.lost))
+        findings.push((finding.path, finding.lost));
     })
     .unwrap();
     assert_eq!((summary.logs, summary.bytes), (1, size));
@@ -760,7 +760,7 @@ fn a_directory_that_was_in_use_starts_on_a_full_disk() {
     disk.kill();
     disk.limit_space(Some(50_000));
     let bench = start_with(Arc::new(disk.mount()), Path::new(DATA), |options| {
-        options.tuning.ballast_bytes = 60_000
+        options.tuning.ballast_bytes = 60_000;
     })
     .unwrap();
     assert!(bench.dir.is_disk_full());
