@@ -11,9 +11,9 @@ use super::{names, remove};
 use crate::checkpoint::{LOG_START_FILE, LogName, RECOVERY_POINT_FILE, decode_offsets};
 use crate::directory::{Directory, Fault};
 use crate::fs::{DirEntry, read_all};
-use crate::ids::Offset;
+use crate::ids::{LogId, Offset};
 use crate::journal::{FILE_NAME, LogKey, LogState};
-use crate::recovery::{epochs, is_garbled, read_metadata};
+use crate::recovery::{OpenError, epochs, is_garbled, read_metadata};
 use crate::segment::{FileKind, Home};
 
 /// A line for each of a million logs with the longest names.
@@ -56,7 +56,7 @@ pub(super) fn reconcile(
         let is_trusted =
             |keys: &BTreeSet<LogKey>| outdated.is_none_or(|outdated| keys.is_disjoint(outdated));
         if !keys.is_some_and(is_trusted) {
-            take_up(directory, &entry.name, keys, &checkpoints)?;
+            take_up(directory, &entry.name, keys, (&checkpoints, was_clean))?;
         }
     }
     if outdated.is_some() {
@@ -70,17 +70,25 @@ fn take_up(
     directory: &Arc<Directory>,
     name: &str,
     keys: Option<&BTreeSet<LogKey>>,
-    checkpoints: &Checkpoints,
+    (checkpoints, was_clean): (&Checkpoints, bool),
 ) -> io::Result<()> {
     let Some((topic, partition)) = names::parse_log_dir_name(name) else {
         return Ok(());
     };
     let dir = directory.path.join(name);
+    let is_unknown = keys.is_none();
     let mut keys = keys.into_iter().flatten().copied();
     let key = match read_metadata(&*directory.fs, &dir) {
         Ok(Some(log)) => keys
             .find(|key| is_garbled(log, key.log))
             .or(Some(LogKey { log, partition })),
+        Err(OpenError::DamagedMetadata(_)) if is_unknown => {
+            // Nothing says whose log this is. Left in place, it would keep the partition from making a new one.
+            tracing::error!(dir = %dir.display(), "setting aside a log whose partition.metadata is damaged and that the journal does not know");
+            let log = LogId::new(uuid::Uuid::nil());
+            remove::set_aside(directory, &dir, topic, LogKey { log, partition })?;
+            return directory.fs.sync_dir(&directory.path);
+        }
         Ok(None) | Err(_) => keys.next(),
     };
     let Some(key) = key else {
@@ -117,7 +125,16 @@ fn take_up(
         topic: topic.to_owned(),
         partition,
     };
-    let log_start = first
+    // A power failure can tear the journal and take the log's first segment as well. Missing segments then become a hole, because
+    // a replica that took them for deleted would have the other replicas delete them too.
+    let may_lack_beginning =
+        !was_clean && directory.journal.outdated().is_some() && !was_retained();
+    let deleted_below = if may_lack_beginning {
+        Offset::ZERO
+    } else {
+        first
+    };
+    let log_start = deleted_below
         .max(of_old(|old| old.log_start))
         .max(checkpoints.starts.get(&line).copied().unwrap_or_default());
     // A record that is lost may have told of a truncation, which always begins a new segment.
@@ -126,7 +143,7 @@ fn take_up(
         .get(&line)
         .copied()
         .unwrap_or_else(|| of_old(|old| old.recovery_point).min(last));
-    let recovery_point = synced.max(log_start);
+    let recovery_point = synced.max(log_start).max(first);
     let state = LogState {
         topic: Arc::from(topic),
         recovery_point,

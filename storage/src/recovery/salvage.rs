@@ -180,9 +180,11 @@ fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offse
     let mut parts = Vec::new();
     let mut start = offsets.start;
     while start < offsets.end {
+        // The first entry moves up with the log start, which may lie inside a batch. No batch would fit a hole that is split there.
         let next_epoch = epochs
             .entries()
             .iter()
+            .skip(1)
             .map(|entry| entry.start)
             .find(|next| *next > start);
         let end = offsets
@@ -191,7 +193,10 @@ fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offse
             .min(next_epoch.unwrap_or(Offset::MAX));
         parts.push((
             start,
-            Part::Hole(start..end, epochs.epoch_for_offset(start).max(*before)),
+            Part::Hole(
+                start..end,
+                epochs.epoch_for_offset(end.saturating_sub(1)).max(*before),
+            ),
         ));
         start = end;
     }

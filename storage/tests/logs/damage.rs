@@ -508,6 +508,33 @@ fn a_hole_is_patched_when_the_log_starts_inside_a_batch() {
     assert_eq!(answers(&log.view()).unwrap(), expected);
 }
 
+/// A power cut took the journal's record, and the topic id was damaged. The directory stayed, and the replica was offline for ever.
+#[test]
+fn a_log_that_nothing_identifies_is_set_aside_and_made_again() {
+    let original = Original::new(false);
+    let disk = original.with(&Path::new(DATA).join("partition-journal"), None);
+    disk.plant(&file("partition.metadata"), b"damaged".to_vec());
+    let (_bench, log) = original.start(&disk);
+    assert_eq!(log.log_end(), offset(0));
+    let names = disk.mount().list(Path::new(DATA)).unwrap();
+    assert!(names.iter().any(|name| name.ends_with("-stray")));
+}
+
+/// A power cut tore the journal and took the first segment. The replica then claimed that the records in it had been deleted.
+#[test]
+fn s11_a_first_segment_that_goes_with_the_journal_in_a_crash_is_a_hole() {
+    let original = Original::new(false);
+    let disk = original.with(&file(FIRST), None);
+    let path = Path::new(DATA).join("partition-journal");
+    let journal = vec![0xff; disk.read(&path).unwrap().len()];
+    disk.plant(&path, journal);
+    disk.lose(&Path::new(DATA).join(".kafka_cleanshutdown"));
+    let (_bench, log) = original.start(&disk);
+    let view = log.view();
+    assert_eq!(view.log_start()..view.log_end(), original.answers.bounds);
+    assert_eq!(view.holes().next().unwrap().start, offset(0));
+}
+
 fn with_flipped_bit(original: &Original, at: usize) -> SimDisk {
     let mut bytes = original.disk.read(&file(FIRST)).unwrap();
     bytes[at] ^= 1;
@@ -582,6 +609,31 @@ fn a_hole_is_filled_in_any_order_and_only_with_batches_that_fit() {
         log = repaired(&bench, log, original.patch_for(hole));
     }
     assert_eq!(answers(&log.view()).unwrap(), original.answers);
+}
+
+/// The hole was split at the log start, so the batch that contains the log start fitted neither part and was refused for ever.
+#[test]
+fn a_hole_is_filled_although_the_log_starts_inside_its_first_batch() {
+    let mut original = Original::new(false);
+    let patch = original.patch_for(offset(3)..offset(5));
+    let (bench, mut log) = original.start(&original.disk);
+    assert!(log.advance_log_start(offset(4)));
+    settle(&mut log, &bench);
+    bench.close(log);
+    bench.dir.stop(8).unwrap();
+    original.disk.kill();
+    let mut zeroed = original.disk.read(&file(FIRST)).unwrap();
+    zeroed.fill(0);
+    let (bench, log) = original.start(&original.with(&file(FIRST), Some(zeroed)));
+    assert!(log.view().read(offset(4), limits(1)).is_err());
+    let log = repaired(&bench, log, Repair::Salvage);
+    let Repair::Patch { records, .. } = patch else {
+        unreachable!()
+    };
+    let offsets = offset(4)..offset(5);
+    let log = repaired(&bench, log, Repair::Patch { offsets, records });
+    let (found, _) = read(&log.view(), offset(4)..offset(5)).unwrap();
+    assert_eq!(found[0], original.answers.batches.remove(3));
 }
 
 /// The batch at offset 2 is the marker that aborts the record at offset 1.
