@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::broker::lifecycle::{End, Lifecycle, Registration, State};
-use crate::broker::{Broker, alter_partition, assign_replicas, unclean_recovery};
+use crate::broker::{Broker, alter_partition, assign_replicas};
 use crate::clock;
 use crate::config::layers::MIN_INSYNC_REPLICAS;
 use crate::config::{Endpoint, Listener as ListenerConfig, NodeConfig};
@@ -316,8 +316,6 @@ impl Node {
         quorum.runtime().spawn(carrying);
         let placing = assign_replicas::run(broker.clone(), channel.clone());
         quorum.runtime().spawn(placing);
-        let recovering = unclean_recovery::run(broker.clone());
-        quorum.runtime().spawn(recovering);
         let lifecycle = Lifecycle::start(
             quorum.runtime(),
             broker.clone(),

@@ -41,6 +41,7 @@ pub async fn run(broker: Arc<Broker>) {
             recovery.forget();
         } else if recovery.follow() {
             if recovery.step().await.is_err() {
+                recovery.forget();
                 tokio::time::sleep(WAIT_STEP).await;
             }
             continue;

@@ -280,6 +280,10 @@ impl Replicas {
             // Only an open log is repaired, or found to be whole.
             replica.ask_open();
         }
+        if replica.directory().is_none() && self.holds_up_recovery(partition) {
+            // Opening gives it a new directory, so that it can tell the controller that its log is empty.
+            replica.ask_open();
+        }
         if partition.leader == Some(self.me) {
             replica.play(Part::Lead(leadership(partition)));
             self.order(FetchOrder::Stop(key));
@@ -301,6 +305,15 @@ impl Replicas {
             },
             None => FetchOrder::Stop(key),
         });
+    }
+
+    /// Whether an unclean recovery may be waiting for this broker, and could do without its log. If no other replica is known to
+    /// have held every record, the partition keeps waiting for the missing disk or for an operator.
+    fn holds_up_recovery(&self, partition: &PartitionImage) -> bool {
+        partition.leader.is_none()
+            && partition.replicas.len() > 1
+            && partition.last_known_elr != [self.me]
+            && self.directories.knows_unclean_elections()
     }
 
     fn order(&self, order: FetchOrder) {

@@ -3,6 +3,7 @@
 mod bootstrap;
 mod copies;
 mod damaged_metadata;
+mod elections;
 mod fetchers;
 mod joining;
 mod leaving;

@@ -1,0 +1,100 @@
+//! Elections of replicas that are not known to be in sync.
+
+use std::fs;
+
+use ottla::wire::error_code::ErrorCode;
+use ottla::wire::messages::elect_leaders::ElectLeadersRequest;
+use ottla::wire::messages::elect_replica::ElectReplicaRequest;
+
+use crate::lab::{Lab, until};
+
+const RECORDS: &str = "a\nb\nc\n";
+
+impl Lab {
+    /// Creates "t" with one partition and three records, and returns its replicas. The first one leads.
+    fn fill(&self, replicas: usize) -> Vec<i32> {
+        self.run(
+            &format!("topic create t -p 1 -r {replicas} -c min.insync.replicas=1"),
+            "",
+        );
+        self.run("produce t", RECORDS);
+        self.shown(1, "t").unwrap().replicas
+    }
+
+    fn until_led_by(&self, leader: i32) {
+        for id in self.running() {
+            until(&format!("node {id} sees the leader {leader}"), || {
+                self.shown(id, "t")
+                    .is_some_and(|shown| shown.leader == leader)
+            });
+        }
+    }
+
+    fn records(&self) -> String {
+        self.run("consume t --from-beginning --exit", "")
+    }
+}
+
+/// The controller elected the last leader although its log was the shortest, and the other replicas cut theirs to match.
+#[test]
+fn after_all_nodes_crashed_the_most_complete_log_leads() {
+    let mut lab = Lab::start_three();
+    let replicas = lab.fill(2);
+    let (last_leader, follower) = (replicas[0], replicas[1]);
+    lab.take(follower).kill().unwrap();
+    until("the follower is out of the ISR", || {
+        lab.whole("t").is_none()
+    });
+    for id in lab.running() {
+        lab.take(id).kill().unwrap();
+    }
+    // A power failure takes the records that were only in the page cache.
+    let segment = lab.data(last_leader).join("t-0/00000000000000000000.log");
+    fs::write(segment, "").unwrap();
+    lab.start_all();
+    until("both replicas are in sync", || lab.whole("t").is_some());
+    assert_eq!(lab.records(), RECORDS);
+}
+
+#[test]
+fn an_operator_elects_the_replica_that_answers_or_names_one() {
+    let mut lab = Lab::start_three();
+    let replicas = lab.fill(2);
+    let (first, second) = (replicas[0], replicas[1]);
+    lab.stop(second);
+    lab.take(first).kill().unwrap();
+    lab.spawn(second);
+    lab.until_serves(second);
+    lab.until_led_by(-1);
+
+    let elect = |lab: &Lab, through, replica_id| {
+        let request = ElectReplicaRequest {
+            topic: "t".into(),
+            replica_id,
+            timeout_ms: 30_000,
+            ..ElectReplicaRequest::default()
+        };
+        let mut client = lab.connect(through);
+        client.call(0, &request, |response| response.error_code)
+    };
+    for through in lab.running() {
+        let refusal = ErrorCode::EligibleLeadersNotAvailable;
+        assert_eq!(elect(&lab, through, first), refusal);
+    }
+    let unclean = ElectLeadersRequest {
+        election_type: 1,
+        topic_partitions: None,
+        timeout_ms: 30_000,
+    };
+    let result = lab.connect(second).call(2, &unclean, |response| {
+        response.replica_election_results[0].partition_result[0].error_code
+    });
+    assert_eq!(result, ErrorCode::None);
+    lab.until_led_by(second);
+
+    lab.start_all();
+    until("both replicas are in sync", || lab.whole("t").is_some());
+    assert_eq!(elect(&lab, second, first), ErrorCode::None);
+    lab.until_led_by(first);
+    assert_eq!(lab.records(), RECORDS);
+}
