@@ -7,6 +7,7 @@
 //!   history, step by step, and its trace hash says so.
 //! - After every step the invariants of ARCHITECTURE.md (R, M, S) and the rules that `check` names are checked; at the end
 //!   everything is healed and has to come together.
+//! - `disks` adds damage to the files, and plays the scrubber and the repair task.
 //! - Outside of it: groups and transactions (which have their own, `groups` and `transactions`), full disks.
 //! - A plan that fails is cut down to the shortest list of events that was found to fail.
 
@@ -16,7 +17,9 @@ mod check;
 mod client;
 mod controller;
 mod count;
+mod damage;
 mod decide;
+pub mod disks;
 mod fetch;
 mod following;
 pub mod groups;
@@ -33,6 +36,7 @@ mod node;
 mod plan;
 mod quorum;
 mod recovery;
+mod repair;
 mod rules;
 mod run;
 mod shrink;

@@ -220,6 +220,22 @@ impl SimDisk {
         state.image.names.plant(path, id);
     }
 
+    /// Changes a file's bytes behind the back of those who have it open. The file is durable afterwards.
+    pub fn corrupt(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
+        let image = &mut self.lock().image;
+        let id = image.names.find(path);
+        if let Some(inode) = id.and_then(|id| image.inodes.get_mut(&id)) {
+            change(&mut inode.live);
+            inode.durable.clone_from(&inode.live);
+            inode.pending.clear();
+        }
+    }
+
+    /// Removes a file, or a directory with its files, durably at once. Those who have a file open can still use it.
+    pub fn lose(&self, path: &Path) {
+        self.lock().image.names.lose(path);
+    }
+
     /// Another disk with the same content, durable and pending.
     #[must_use]
     pub fn fork(&self) -> Self {

@@ -203,6 +203,16 @@ impl Names {
         }
     }
 
+    /// Removes a name durably, and all names within it.
+    pub(super) fn lose(&mut self, path: &Path) {
+        if let Some(inode) = self.find(path) {
+            self.unlink(path, inode);
+        }
+        self.sync_dir(path);
+        self.remove_dir(path);
+        self.sync_dir(parent(path));
+    }
+
     pub(super) fn sync_dir(&mut self, path: &Path) {
         let Some(dir) = self.live.dirs.get(path).copied() else {
             return;

@@ -8,13 +8,14 @@ use ottla::broker::lifecycle;
 use ottla::controller::command::Assignment;
 use ottla::replica::ReplicaKey;
 use ottla::replica::view::View;
+use ottla::wire::error_code::ErrorCode;
 use ottla_storage::time::MonoMillis;
 
 use super::call::{
     AlterReassignments, Asked, Command, CreateTopics, DeleteTopics, ElectLeaders, ElectionKind,
     NewTopic, Reassignment, TopicRef,
 };
-use super::check::Violation;
+use super::check::{Violation, broken};
 use super::machine::Ending;
 use super::node::{broker, position};
 use super::plan::Act;
@@ -138,6 +139,10 @@ impl World<'_> {
                 partitions: None,
             })),
             Act::ElectUncleanly => self.elect_uncleanly(),
+            Act::Damage(node, damage) => self.damage(node, damage),
+            Act::Scrub(node) => self.scrub(node),
+            Act::BackUp(node) => self.back_up(node),
+            Act::Restore(node) => self.restore(node),
         }
         Ok(())
     }
@@ -234,6 +239,10 @@ impl World<'_> {
             config("segment.ms", "300".to_owned()),
             config("file.delete.delay.ms", "50".to_owned()),
         ];
+        if shape.has_damage {
+            // A hole is as old as its file, and simulated files are all from 1970.
+            configs.push(config("retention.ms", "-1".to_owned()));
+        }
         configs.extend(
             more.iter()
                 .map(|(key, value)| config(key, (*value).to_owned())),
@@ -373,7 +382,9 @@ impl World<'_> {
         if self.nodes.get(node).is_some_and(|node| node.is_paused) {
             return Ok(());
         }
-        let back = self.rng.below(30);
+        // Damage may be anywhere in the log.
+        let reach = if self.plan.shape.has_damage { 150 } else { 30 };
+        let back = self.rng.below(reach);
         let Some(replica) = self.process(node).and_then(|process| process.replica(key)) else {
             return Ok(());
         };
@@ -396,7 +407,12 @@ impl World<'_> {
             bytes_left: 1 << 20,
             is_one_batch_due: true,
         };
-        let Ok(read) = read_led(led, &ask, reader) else {
+        self.touch(node);
+        let read = read_led(led, &ask, reader);
+        if matches!(read, Err(ErrorCode::KafkaStorageError)) && self.plan.shape.has_damage {
+            self.counts.add("consumer read refused because of damage");
+        }
+        let Ok(read) = read else {
             return Ok(());
         };
         let bytes = read
@@ -406,7 +422,8 @@ impl World<'_> {
         let Some(Ok(bytes)) = bytes else {
             return Ok(());
         };
-        let batches = log_content::parse(&bytes).map_err(|error| Violation::new("S4", error))?;
+        let batches = log_content::parse_served(&bytes, from);
+        let batches = batches.map_err(|error| broken("wrong record", node, key, &error))?;
         self.counts.add("consumer read");
         self.oracle
             .consumed((node, key), led.state.leader_epoch, &batches)

@@ -8,6 +8,7 @@
 //! - `move`: the replicas that count are those from before a move, or a target that somebody asked for.
 //! - `orderly stop`: a node that stopped in order knows afterwards what was committed.
 //! - `refused`: a batch whose producer was told that it is not written is in no log, nor ever will be.
+//! - `wrong record`: a consumer gets whole batches with the right CRC, from the offset that it asked for and without a gap.
 //! - `compaction`, `producer`: a compacted log has the latest record of each key, and knows its producer's last batch.
 //!
 //! How it is checked:
@@ -16,6 +17,8 @@
 //!   one, every clean leader begins with all of it, and whoever is in sync has it (R4).
 //! - Only an unclean election that the topic's setting or an operator chose may cut it: what was acknowledged is excused from
 //!   there on. An election by the most complete log must lose nothing.
+//! - The logs of a node with damaged files are not read until the node is whole again, because a read would find the damage on the
+//!   node's behalf. Their offsets are still checked, and so is whatever consumers and other replicas get from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -27,7 +30,7 @@ use ottla::metadata::{
 };
 use ottla::replica::view::View;
 use ottla::replica::{Replica, ReplicaKey, Replicas};
-use ottla_storage::{LeaderEpoch, LogView};
+use ottla_storage::{LeaderEpoch, LogView, Offset};
 
 use super::count::Counts;
 use super::history::{History, refused_and_appended};
@@ -35,8 +38,8 @@ use super::log_content::{Batch, batches, raw};
 use super::mark::{Content, Left, Mark};
 use super::node::{Node, broker, position};
 use super::rules::{
-    check_members, check_minimum, check_move, check_order, check_recovered, count_move, eligible,
-    is_removed_in, standing,
+    check_members, check_minimum, check_move, check_order, check_recovered, check_recovered_length,
+    count_move, eligible, is_removed_in, may_let_in_and_elect, standing,
 };
 use super::table::Writer;
 use crate::decisions::state;
@@ -80,6 +83,8 @@ pub(super) struct Oracle {
     /// The compacted topic, whose logs need not be the same, and what they must hold.
     pub(super) table: Option<TopicId>,
     pub(super) writer: Writer,
+    /// Even a chosen unclean election must lose nothing, because an operator asks for one only when all nodes are back.
+    pub(super) excuses_nothing: bool,
 }
 
 /// What a check needs besides the past.
@@ -95,6 +100,10 @@ impl Scene<'_> {
             .topics()
             .by_id(key.topic)?
             .partition(key.partition)
+    }
+
+    fn is_injured(&self, node: usize) -> bool {
+        self.nodes.get(node).is_some_and(Node::is_injured)
     }
 
     /// The logs of those that are in sync by the metadata, as far as they run and are the processes that the metadata mean.
@@ -138,7 +147,7 @@ impl Scene<'_> {
     }
 }
 
-fn log_of(view: &View) -> Option<Arc<LogView>> {
+pub(super) fn log_of(view: &View) -> Option<Arc<LogView>> {
     match view {
         View::Led(led) => Some(led.log.clone()),
         View::Followed(followed) => Some(followed.log.clone()),
@@ -214,6 +223,7 @@ impl Oracle {
             let known = self.known_at_stop.remove(&(node, key));
             if let Some(known) = known.filter(|known| *known > mark.high_watermark)
                 && before.is_none()
+                && !machine.is_injured()
                 && mark.log_end >= known
             {
                 let text = format!(
@@ -223,7 +233,11 @@ impl Oracle {
                 return Err(broken("orderly stop", node, key, &text));
             }
             if let Some(left) = self.left.remove(&(node, key)) {
-                check_recovered(&left, self.histories.get(&key), log, (mark, node, key))?;
+                if machine.is_injured() {
+                    check_recovered_length(&left, (mark, node, key))?;
+                } else {
+                    check_recovered(&left, self.histories.get(&key), log, (mark, node, key))?;
+                }
             }
             if before.is_some_and(|before| {
                 before.epoch == mark.epoch
@@ -280,35 +294,9 @@ impl Oracle {
             }
         }
         let boot = scene.nodes.get(node).map_or(0, |machine| machine.boot);
-        let known = before.map_or(0, |before| before.log_end.min(now.log_end));
-        let history = self.histories.entry(key).or_default();
-        let found = history.match_logs((node, key), log, known)?;
-        if before.is_none()
-            && found
-                .first()
-                .is_some_and(|first| first.base < now.log_start)
-        {
-            counts.add("first batch with the log start inside");
-        }
-        let content = self.contents.entry((node, boot, key)).or_default();
-        content.start = now.log_start;
-        let is_longer = before.is_some_and(|before| {
-            before.log_end <= now.log_end && before.log_start == now.log_start
-        });
-        if is_longer {
-            let end = content.batches.last().map_or(0, |batch| batch.last + 1);
-            let fresh = found.into_iter().filter(|batch| batch.base >= end);
-            content.batches.extend(fresh);
-        } else {
-            content.batches =
-                batches(log, 0, u64::MAX).map_err(|error| broken("S5", node, key, &error))?;
-        }
-        // A replica of before an unclean election knows a past that is over, until its leader has told it.
-        if history.unclean.is_empty() {
-            let from = before.filter(|_| is_longer);
-            let from = from.map_or(0, |before| before.high_watermark);
-            let to = now.high_watermark.min(history.end);
-            history.check_range((node, key), "divergence", log, (from, to))?;
+        let is_injured = scene.is_injured(node);
+        if !is_injured {
+            self.check_content((node, boot, key), (before, now), log, counts)?;
         }
         if !now.is_led {
             return Ok(());
@@ -349,11 +337,17 @@ impl Oracle {
         let is_late = history.latest > Some(now.epoch);
         history.latest = history.latest.max(Some(now.epoch));
         if is_new && !is_late {
-            history.begin_epoch((node, key), now, log)?;
+            history.begin_epoch((node, key), now, (log, is_injured))?;
         }
         if now.high_watermark > history.end {
-            let fresh = batches(log, history.end, now.high_watermark)
-                .map_err(|error| broken("S5", node, key, &error))?;
+            let fresh = match batches(log, history.end, now.high_watermark) {
+                Ok(fresh) => fresh,
+                Err(error) if !is_injured => return Err(broken("S5", node, key, &error)),
+                Err(_) => {
+                    history.unread.push(history.end..now.high_watermark);
+                    Vec::new()
+                }
+            };
             for batch in fresh {
                 let others = history.committed.range(..=batch.last).next_back();
                 if let Some((_, other)) = others
@@ -372,6 +366,47 @@ impl Oracle {
             history.end = history.end.max(now.high_watermark);
             let (epoch, end) = (now.epoch, history.end);
             self.check_in_sync(scene, (node, key), epoch, end)?;
+        }
+        Ok(())
+    }
+
+    /// Compares what is new in a log with all other logs and with what was committed.
+    fn check_content(
+        &mut self,
+        (node, boot, key): (usize, u64, ReplicaKey),
+        (before, now): (Option<Mark>, Mark),
+        log: &LogView,
+        counts: &mut Counts,
+    ) -> Result<(), Violation> {
+        let known = before.map_or(0, |before| before.log_end.min(now.log_end));
+        let history = self.histories.entry(key).or_default();
+        let found = history.match_logs((node, key), log, known)?;
+        if before.is_none()
+            && found
+                .first()
+                .is_some_and(|first| first.base < now.log_start)
+        {
+            counts.add("first batch with the log start inside");
+        }
+        let content = self.contents.entry((node, boot, key)).or_default();
+        content.start = now.log_start;
+        let is_longer = before.is_some_and(|before| {
+            before.log_end <= now.log_end && before.log_start == now.log_start
+        });
+        if is_longer {
+            let end = content.batches.last().map_or(0, |batch| batch.last + 1);
+            let fresh = found.into_iter().filter(|batch| batch.base >= end);
+            content.batches.extend(fresh);
+        } else {
+            content.batches =
+                batches(log, 0, u64::MAX).map_err(|error| broken("S5", node, key, &error))?;
+        }
+        // A replica of before an unclean election knows a past that is over, until its leader has told it.
+        if history.unclean.is_empty() {
+            let from = before.filter(|_| is_longer);
+            let from = from.map_or(0, |before| before.high_watermark);
+            let to = now.high_watermark.min(history.end);
+            history.check_range((node, key), "divergence", log, (from, to))?;
         }
         Ok(())
     }
@@ -402,7 +437,9 @@ impl Oracle {
                 );
                 return Err(broken("R4", member, key, &text));
             }
-            history.check_prefix((member, key), "R4", &log, end)?;
+            if !scene.is_injured(member) {
+                history.check_prefix((member, key), "R4", &log, end)?;
+            }
         }
         Ok(())
     }
@@ -428,7 +465,8 @@ impl Oracle {
             return Err(broken("R4", node, key, &text));
         }
         history.acked.insert(batch.base, batch);
-        for (member, log) in scene.in_sync(key) {
+        let members = scene.in_sync(key).into_iter();
+        for (member, log) in members.filter(|(member, _)| !scene.is_injured(*member)) {
             let is_current = scene
                 .partition(key)
                 .is_some_and(|now| now.leader_epoch.get() == batch.epoch);
@@ -479,9 +517,10 @@ impl Oracle {
             let Some(history) = self.histories.get(&key).filter(|_| !self.has_lost(key)) else {
                 continue;
             };
-            // Whoever was elected was in sync before, unless it was let in by what ended a move.
-            let ends_move = old.is_reassigning() && !change.new.is_reassigning();
-            if old.leader_epoch != change.new.leader_epoch && !ends_move {
+            // Whoever was elected was in sync before, unless it was let in by the same change.
+            if old.leader_epoch != change.new.leader_epoch
+                && !may_let_in_and_elect(old, &change.new)
+            {
                 continue;
             }
             let is_new = |node: &usize| !old.isr.contains(&broker(*node));
@@ -498,7 +537,9 @@ impl Oracle {
                     );
                     return Err(broken("R4", member, key, &text));
                 }
-                history.check_prefix((member, key), "R4", &log, history.end)?;
+                if !scene.is_injured(member) {
+                    history.check_prefix((member, key), "R4", &log, history.end)?;
+                }
             }
         }
         Ok(())
@@ -517,7 +558,8 @@ impl Oracle {
         if history.unclean.iter().any(|unclean| *unclean > epoch) {
             return Ok(());
         }
-        for batch in read {
+        let is_known = |batch: &&Batch| !history.unread.iter().any(|it| it.contains(&batch.base));
+        for batch in read.iter().filter(is_known) {
             if history.committed.get(&batch.base) != Some(batch) {
                 let text = format!(
                     "a consumer read {batch:?}, committed is {:?}",
@@ -571,9 +613,27 @@ impl Oracle {
 
     /// The disk of a node was replaced.
     pub(super) fn forget_disk(&mut self, node: usize) {
-        self.left.retain(|(at, _), _| *at != node);
+        self.forget_contents(node, true);
+    }
+
+    /// A node's files were damaged. Damage that spares the segments must not shorten the logs that its last process left.
+    pub(super) fn forget_contents(&mut self, node: usize, loses_records: bool) {
+        if loses_records {
+            self.left.retain(|(at, _), _| *at != node);
+        }
         self.known_at_stop.retain(|(at, _), _| *at != node);
         self.contents.retain(|(at, _, _), _| *at != node);
+    }
+
+    /// A node is whole again, so the next check reads its logs from their start.
+    pub(super) fn forget_marks(&mut self, node: usize) {
+        self.marks.retain(|(at, _, _), _| *at != node);
+    }
+
+    /// An operator has given up records from this offset on, and other batches take their place.
+    pub(super) fn give_up(&mut self, key: ReplicaKey, from: Offset) {
+        let history = self.histories.entry(key).or_default();
+        history.places.retain(|(_, base), _| *base < raw(from));
     }
 
     /// A replica that was moved away is gone, and one that comes later begins anew.
@@ -692,12 +752,23 @@ impl Oracle {
         if new.isr.len() > old.isr.len() {
             counts.add("ISR expansion");
         }
+        if new
+            .replicas
+            .iter()
+            .any(|id| new.is_damaged(*id) && !old.is_damaged(*id))
+        {
+            counts.add("replica reported as damaged");
+        }
+        let has_handed_over = |id| new.is_damaged(id) && new.leader.is_some_and(|it| it != id);
+        if old.leader.is_some_and(has_handed_over) {
+            counts.add("damaged leader replaced");
+        }
         // Whoever is elected out of neither set may lack records. A partition may be called recovering for longer.
         let winner = new.leader.filter(|_| new.leader_epoch > old.leader_epoch);
         let winner = winner.filter(|id| !old.isr.contains(id) && !old.elr.contains(id));
-        // The last one to come into sync may end a move and lead at once. That it has everything is R4.
-        let ends_move = old.is_reassigning() && !new.is_reassigning();
-        let is_let_in = ends_move && new.recovery_state == RecoveryState::Recovered;
+        // The last one to come into sync may end a move or replace a damaged leader, and lead at once. That it has everything is R4.
+        let is_let_in =
+            may_let_in_and_elect(old, new) && new.recovery_state == RecoveryState::Recovered;
         let winner = winner.filter(|_| !is_let_in);
         // Of several changes in one entry only the last is seen: the winner may have come into a set in between.
         let winner = winner.filter(|_| is_one || new.recovery_state == RecoveryState::Recovering);
@@ -707,7 +778,9 @@ impl Oracle {
                 return Err(bad("an unclean election is recorded that nobody chose"));
             }
             let history = self.histories.entry(key).or_default();
-            history.unclean.extend(new.unclean_epoch);
+            history
+                .unclean
+                .extend(new.unclean_epoch.filter(|_| !self.excuses_nothing));
             counts.add("election, unclean by choice");
         }
         if let Some(winner) = winner {

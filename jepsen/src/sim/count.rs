@@ -49,24 +49,48 @@ pub(super) const KINDS: &[&str] = &[
     "index files lost",
 ];
 
+/// The kinds that histories with disk damage must have seen as well.
+pub(super) const DAMAGE_KINDS: &[&str] = &[
+    "history with disk damage",
+    "bit flipped",
+    "sector zeroed",
+    "file shortened",
+    "file lost",
+    "segment damaged",
+    "index damaged",
+    "checkpoint damaged",
+    "journal damaged",
+    "log directory removed",
+    "older data directory restored",
+    "damage under a running node",
+    "damage under a stopped node",
+    "damage on two nodes at once",
+    "damage found by a scrub",
+    "consumer read refused because of damage",
+    "replica reported as damaged",
+    "damaged leader replaced",
+    "range repaired from another replica",
+    "node whole again after damage",
+];
+
 /// Counts by kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counts {
-    kinds: &'static [&'static str],
+    kinds: Vec<&'static str>,
     counts: BTreeMap<&'static str, u64>,
 }
 
 impl Default for Counts {
     fn default() -> Self {
-        Self::of_kinds(KINDS)
+        Self::of_kinds(&[KINDS, DAMAGE_KINDS].concat())
     }
 }
 
 impl Counts {
     /// Nothing has happened yet.
-    pub(super) const fn of_kinds(kinds: &'static [&'static str]) -> Self {
+    pub(super) fn of_kinds(kinds: &[&'static str]) -> Self {
         Self {
-            kinds,
+            kinds: kinds.to_vec(),
             counts: BTreeMap::new(),
         }
     }
@@ -96,7 +120,7 @@ impl Counts {
 
 impl fmt::Display for Counts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for kind in self.kinds {
+        for kind in &self.kinds {
             writeln!(f, "  {:>12}  {kind}", self.of(kind))?;
         }
         Ok(())

@@ -126,6 +126,8 @@ impl World<'_> {
             }
             Body::Describe(keys) => self.describe_logs(message.to, message.from, &keys),
             Body::Described(reports) => self.hear_reports(message.to, &reports),
+            Body::Borrow(key, need) => self.lend(message.to, message.from, key, need),
+            Body::Lent(key, need, lent) => self.patch(message.to, key, need, lent),
             Body::Fetch { .. } => self.serve_fetch(message.to, message, true),
             Body::Fetched {
                 boot,

@@ -1,6 +1,7 @@
 //! The committed history of one partition, and who must have it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use ottla::replica::ReplicaKey;
 use ottla_storage::{LeaderEpoch, LogView};
@@ -27,6 +28,8 @@ pub(super) struct History {
     pub(super) unclean: BTreeSet<LeaderEpoch>,
     /// The last of them that a leader's log has been compared after.
     pub(super) settled: Option<LeaderEpoch>,
+    /// Offsets that were committed while their leader could not read them, so that their batches are not known.
+    pub(super) unread: Vec<Range<u64>>,
 }
 
 pub(super) fn refused_and_appended(at: (usize, ReplicaKey), batch: &Batch) -> Violation {
@@ -72,12 +75,12 @@ impl History {
         place.is_some_and(|(there, _)| there == batch)
     }
 
-    /// A leader begins: it has all that was committed, unless it was elected uncleanly.
+    /// A leader begins: it has all that was committed, unless it was elected uncleanly. Of a damaged one only the length is checked.
     pub(super) fn begin_epoch(
         &mut self,
         (node, key): (usize, ReplicaKey),
         mark: Mark,
-        log: &LogView,
+        (log, is_damaged): (&LogView, bool),
     ) -> Result<(), Violation> {
         let unclean = self.unclean.range(..=mark.epoch).next_back().copied();
         if unclean > self.settled {
@@ -112,6 +115,9 @@ impl History {
                 mark.epoch, mark.log_end, self.end
             );
             return Err(broken("loss", node, key, &text));
+        }
+        if is_damaged {
+            return Ok(());
         }
         self.check_prefix((node, key), "loss", log, self.end)?;
         self.check_acked((node, key), log)

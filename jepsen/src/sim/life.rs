@@ -42,6 +42,14 @@ impl World<'_> {
                 }
             }
         }
+        if self.plan.shape.has_damage {
+            self.count_patches();
+            self.borrow(node);
+            let is_injured = self.injured().any(|injured| injured == node);
+            if is_injured && self.rng.chance(if self.is_healed { 25 } else { 5 }) {
+                self.scrub(node);
+            }
+        }
         self.recover_partitions(node);
         self.tell_homes(node);
         self.lead_on(node);

@@ -1,6 +1,6 @@
 //! What a log holds, batch by batch.
 
-use ottla_storage::batch::BatchHeader;
+use ottla_storage::batch::{BatchHeader, BatchView};
 use ottla_storage::{LeaderEpoch, LogView, Offset, ReadLimits};
 
 /// One batch of a log. Two batches are the same if all of this is: the CRC covers the records, not the offsets.
@@ -73,6 +73,30 @@ fn read(
         take(bytes, read);
     }
     Ok(())
+}
+
+/// The batches that a consumer got when it read from `from`. They must be whole and intact, and leave out no offset.
+pub(super) fn parse_served(mut bytes: &[u8], mut from: u64) -> Result<Vec<Batch>, String> {
+    let found = parse(bytes)?;
+    for batch in &found {
+        let view = BatchView::parse(bytes).map_err(|error| error.to_string())?;
+        if !view.is_crc_valid() {
+            return Err(format!("a consumer got {batch:?}, whose CRC is wrong"));
+        }
+        if !(batch.base..=batch.last).contains(&from) {
+            return Err(format!("a consumer at offset {from} got {batch:?}"));
+        }
+        from = batch.last + 1;
+        bytes = bytes.get(view.header().size()..).unwrap_or_default();
+    }
+    if bytes.is_empty() {
+        Ok(found)
+    } else {
+        Err(format!(
+            "a consumer got {} bytes that are no batch",
+            bytes.len()
+        ))
+    }
 }
 
 /// The batches in these bytes; the last one may be cut off.

@@ -69,6 +69,10 @@ impl World<'_> {
         match ending {
             Ending::PowerCut => {
                 machine.disk.crash(seed);
+                // The recovery point may go back, and damage above it ends the log.
+                for injury in &mut machine.injuries {
+                    injury.confined_to = None;
+                }
                 self.oracle.lose_page_cache(node);
                 self.counts.add("lost page cache");
                 self.degraded.insert(node);
@@ -89,11 +93,15 @@ impl World<'_> {
 
     /// Whether one more node may lose what only its page cache has, without a record being lost.
     pub(super) fn may_degrade(&self, node: usize, is_disk_lost: bool) -> bool {
+        if self.injured().count() > 1 {
+            return false;
+        }
         if self.plan.shape.flush_on_ack && !is_disk_lost && self.wiped.is_empty() {
             return true;
         }
         let mut all = self.degraded.clone();
         all.extend(&self.armed);
+        all.extend(self.injured());
         all.insert(node);
         all.len() < usize::try_from(self.plan.shape.min_insync).unwrap_or(1)
     }

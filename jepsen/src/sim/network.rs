@@ -7,6 +7,7 @@ use ottla::broker::handler::fetch::Follower;
 use ottla::controller::PartitionKey;
 use ottla::controller::command::LogReport;
 use ottla::replica::ReplicaKey;
+use ottla::replica::repair::{Lent, Need};
 
 use super::call::{Asked, Outcome};
 use super::fetch::Fetched;
@@ -35,6 +36,9 @@ pub(super) enum Body {
     Describe(Vec<PartitionKey>),
     /// The broker describes those that are open.
     Described(Vec<(PartitionKey, LogReport)>),
+    /// A replica asks another one for a range that it has lost.
+    Borrow(ReplicaKey, Need),
+    Lent(ReplicaKey, Need, Lent),
     /// A follower fetches.
     Fetch {
         boot: u64,

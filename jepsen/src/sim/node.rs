@@ -29,6 +29,7 @@ use uuid::Uuid;
 
 use super::call::RegisterBroker;
 use super::controller::Controller;
+use super::damage::Injury;
 use super::fetch::Followed;
 use crate::disk::SimDisk;
 use crate::rng::Rng;
@@ -80,6 +81,10 @@ pub(super) struct Node {
     pub(super) log_index: usize,
     /// How much slower than others it follows the metadata, in milliseconds.
     pub(super) slowness: u64,
+    /// Damage to its files that it has not got over yet.
+    pub(super) injuries: Vec<Injury>,
+    /// A snapshot of its disk, and how far its copy of the quorum's log reached then.
+    pub(super) backup: Option<(SimDisk, usize)>,
 }
 
 /// A running process: the node's own parts, and the model's share of its glue.
@@ -129,12 +134,20 @@ impl Node {
             is_paused: false,
             log_index: 0,
             slowness: 0,
+            injuries: Vec::new(),
+            backup: None,
         }
+    }
+
+    pub(super) const fn is_injured(&self) -> bool {
+        !self.injuries.is_empty()
     }
 
     /// Another disk: empty, with another identity.
     pub(super) fn replace_disk(&mut self, rng: &mut Rng) {
         self.disk = SimDisk::new();
+        self.backup = None;
+        self.injuries.clear();
         self.directory = directory(rng);
         self.spare = self.spare.map(|_| directory(rng));
     }

@@ -40,6 +40,8 @@ pub(super) struct Shape {
     pub(super) has_table: bool,
     /// Bytes a second that a node fetches for replicas that are not in sync, until all is healed.
     pub(super) throttle: Option<u64>,
+    /// Files are damaged, and nodes scrub and repair their logs.
+    pub(super) has_damage: bool,
 }
 
 /// One thing that happens from outside.
@@ -99,6 +101,63 @@ pub(super) enum Act {
     InstallSnapshot(usize),
     PreferLeaders,
     ElectUncleanly,
+    Damage(usize, Damage),
+    Scrub(usize),
+    /// Takes a snapshot of a node's disk.
+    BackUp(usize),
+    /// Ends a node and gives it its snapshot back.
+    Restore(usize),
+}
+
+/// Damage to one file. The seed chooses the file and the place in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Damage {
+    pub(super) target: Target,
+    pub(super) harm: Harm,
+    pub(super) seed: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Target {
+    Segment,
+    Index,
+    /// One of the small files: checkpoints, producer snapshots, checksums, a log's topic id, the marker of a clean stop.
+    Checkpoint,
+    Journal,
+    LogDirectory,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Harm {
+    FlipBit,
+    ZeroSector,
+    Shorten,
+    Remove,
+}
+
+impl Target {
+    /// Its name in the counts.
+    pub(super) const fn kind(self) -> &'static str {
+        match self {
+            Self::Segment => "segment damaged",
+            Self::Index => "index damaged",
+            Self::Checkpoint => "checkpoint damaged",
+            Self::Journal => "journal damaged",
+            Self::LogDirectory => "log directory removed",
+        }
+    }
+}
+
+impl Harm {
+    /// Its name in the counts.
+    pub(super) const fn kind(self) -> &'static str {
+        match self {
+            Self::FlipBit => "bit flipped",
+            Self::ZeroSector => "sector zeroed",
+            Self::Shorten => "file shortened",
+            Self::Remove => "file lost",
+        }
+    }
 }
 
 impl Plan {
@@ -174,6 +233,7 @@ impl Shape {
             has_spare_directories: rng.chance(30),
             has_table: rng.chance(50),
             throttle: rng.chance(20).then(|| 100 + rng.below(4_000)),
+            has_damage: false,
         }
     }
 }

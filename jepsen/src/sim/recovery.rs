@@ -2,7 +2,6 @@
 
 use ottla::controller::command::LogReport;
 use ottla::controller::{Command, Inquiry, PartitionKey};
-use ottla::replica::view::View;
 
 use super::call::Asked;
 use super::network::{Body, Message};
@@ -62,16 +61,14 @@ impl World<'_> {
         let reports = keys.iter().filter_map(|key| {
             let replica = process.replicas.find(key.0, key.1)?;
             replica.ask_open();
-            let View::Followed(followed) = &**replica.view() else {
-                return None;
-            };
+            let log = replica.condition()?;
             let report = LogReport {
                 broker: process.registration.broker,
                 broker_epoch: process.epoch?,
-                leader_epoch: followed.leader_epoch,
-                last_epoch: followed.log.last_epoch(),
-                log_end: followed.log.log_end(),
-                is_intact: true,
+                leader_epoch: log.leader_epoch,
+                last_epoch: log.last_epoch,
+                log_end: log.log_end,
+                is_intact: log.holes.is_empty() && !log.is_suspect && !log.is_in_doubt,
             };
             Some((*key, report))
         });

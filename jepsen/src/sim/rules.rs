@@ -127,6 +127,12 @@ pub(super) fn count_move(old: &PartitionImage, new: &PartitionImage, counts: &mu
     counts.add(kind);
 }
 
+/// Whether one change may have let a replica into the ISR and elected it: at the end of a move, or in place of a damaged leader.
+pub(super) fn may_let_in_and_elect(old: &PartitionImage, new: &PartitionImage) -> bool {
+    (old.is_reassigning() && !new.is_reassigning())
+        || old.leader.is_some_and(|leader| new.is_damaged(leader))
+}
+
 /// Who may lead cleanly if it lives: whoever is in sync, and only where nobody is, the ELR.
 pub(super) fn eligible(partition: &PartitionImage) -> &[BrokerId] {
     if partition.isr.is_empty() {
@@ -232,6 +238,21 @@ pub(super) fn check_recovered(
         return Err(broken("S6", node, key, &text));
     }
     Ok(())
+}
+
+/// S6 for a node with damage that spared its segments. Its logs are not read, so that the node has to find the damage itself.
+pub(super) fn check_recovered_length(
+    left: &Left,
+    (mark, node, key): (Mark, usize, ReplicaKey),
+) -> Result<(), Violation> {
+    let is_safe = |batch: &&Batch| left.is_whole || batch.last < left.synced;
+    match left.batches.iter().take_while(is_safe).last() {
+        Some(batch) if batch.last >= mark.log_end => {
+            let text = format!("it had {batch:?}, and now ends at {}", mark.log_end);
+            Err(broken("S6", node, key, &text))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// M3: who is in sync is a replica and lives; who leads is in sync.

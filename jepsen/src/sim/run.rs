@@ -94,7 +94,7 @@ fn report<P: Simulated>(options: &Options, results: Vec<(u64, Outcome, bool)>) -
         seeds: options.seeds,
         acts: Vec::new(),
         steps: Vec::new(),
-        counts: Counts::of_kinds(P::KINDS),
+        counts: Counts::of_kinds(&P::kinds()),
         hash: 0,
         failures: Vec::new(),
         is_repeated: options.twice,

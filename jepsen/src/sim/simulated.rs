@@ -23,6 +23,11 @@ pub(super) trait Simulated: Clone {
     /// What has to have happened in enough histories.
     const KINDS: &'static [&'static str];
 
+    /// All kinds that a report lists, for a simulation that builds on another one.
+    fn kinds() -> Vec<&'static str> {
+        Self::KINDS.to_vec()
+    }
+
     fn draw(seed: u64, events: usize) -> Self;
 
     fn event_count(&self) -> usize;

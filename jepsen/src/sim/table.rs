@@ -130,7 +130,7 @@ impl World<'_> {
     }
 
     /// Whether a node leads a partition by the latest metadata, and knows it.
-    fn leads(&self, node: usize, key: ReplicaKey) -> bool {
+    pub(super) fn leads(&self, node: usize, key: ReplicaKey) -> bool {
         let image = self.quorum.image();
         let topic = image.topics().by_id(key.topic);
         let partition = topic.and_then(|topic| topic.partition(key.partition));

@@ -82,6 +82,10 @@ pub(super) struct Due {
     pub(super) event: Event,
 }
 
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each marks another stage of a history"
+)]
 pub(super) struct World<'p> {
     pub(super) plan: &'p Plan,
     pub(super) rng: Rng,
@@ -113,6 +117,9 @@ pub(super) struct World<'p> {
     is_operator_here: bool,
     /// Nothing is lost or delayed any more.
     pub(super) is_healed: bool,
+    pub(super) has_had_damage: bool,
+    /// Patches whose outcome is not known yet.
+    pub(super) patches: Vec<tokio::sync::oneshot::Receiver<bool>>,
     touched: BTreeSet<usize>,
     /// What happened, in words, if somebody wants to read it.
     story: Option<Vec<String>>,
@@ -161,6 +168,8 @@ impl<'p> World<'p> {
             is_topic_asked_for: false,
             is_operator_here: false,
             is_healed: false,
+            has_had_damage: false,
+            patches: Vec::new(),
             touched: BTreeSet::new(),
             story: None,
             standings: BTreeMap::new(),
@@ -195,6 +204,7 @@ impl<'p> World<'p> {
     }
 
     fn history(&mut self) -> Result<(), Violation> {
+        self.oracle.excuses_nothing = self.plan.shape.has_damage;
         for node in 0..self.nodes.len() {
             self.boot(node)?;
         }
@@ -209,6 +219,16 @@ impl<'p> World<'p> {
             self.step()?;
         }
         self.heal()?;
+        self.come_together()?;
+        if self.plan.shape.has_damage && !self.has_had_damage {
+            self.damage_at_rest();
+            self.come_together()?;
+        }
+        self.quorum.check_replays()
+    }
+
+    /// Waits until the healed cluster is whole, and checks that every replica has everything.
+    fn come_together(&mut self) -> Result<(), Violation> {
         let deadline = self.now + PATIENCE;
         let mut whole_since = None;
         let mut settled_at = self.quorum.image().version();
@@ -229,6 +249,7 @@ impl<'p> World<'p> {
                 self.is_operator_here = true;
                 self.check_operator_is_needed()?;
                 self.elect_uncleanly();
+                self.skip_lost_records();
             }
             // An election, of a preferred leader for example, takes a while to get around.
             let version = self.quorum.image().version();
@@ -249,7 +270,13 @@ impl<'p> World<'p> {
             min_insync: minimum(&self.plan.shape),
         };
         self.oracle.check_end(&scene)?;
-        self.quorum.check_replays()
+        match self.injured().next() {
+            None => Ok(()),
+            Some(node) => {
+                let text = format!("node {} is still damaged although all is healed", node + 1);
+                Err(Violation::new("liveness", text))
+            }
+        }
     }
 
     /// Nobody who is sure to have everything is there to lead.
@@ -264,10 +291,12 @@ impl<'p> World<'p> {
                         found.is_active() && has_home
                     })
                 };
-                if let Some(id) = super::rules::eligible(partition)
-                    .iter()
-                    .find(|id| lives(id))
-                {
+                // An unclean recovery must have succeeded, unless the only last member has lost its disk.
+                let is_disk_awaited =
+                    matches!(&partition.last_known_elr[..], [only] if !lives(only));
+                let others = partition.replicas.iter().filter(|_| !is_disk_awaited);
+                let mut candidates = super::rules::eligible(partition).iter().chain(others);
+                if let Some(id) = candidates.find(|id| lives(id)) {
                     let state = decisions::state(partition);
                     let text = format!(
                         "partition {} has no leader although {id} lives: {state}",
@@ -309,7 +338,7 @@ impl<'p> World<'p> {
                         && registered.is_active()
                 })
         };
-        if !self.nodes.iter().all(serves) {
+        if !self.nodes.iter().all(serves) || self.injured().next().is_some() {
             return false;
         }
         let mut partitions = image
@@ -678,6 +707,7 @@ impl<'p> World<'p> {
     fn heal(&mut self) -> Result<(), Violation> {
         self.is_healed = true;
         self.links.heal();
+        self.reveal_damage();
         for node in 0..self.nodes.len() {
             if let Some(machine) = self.nodes.get_mut(node) {
                 machine.slowness = 0;
