@@ -16,7 +16,8 @@ use crate::repair::{create, until_in_sync};
 fn until_listed(lab: &Lab, is_expected: impl Fn(&Value) -> bool) -> Value {
     let first = || {
         let listed = lab.try_run("partition elect --json", "").stdout();
-        serde_json::from_str::<Value>(&listed).unwrap_or_default()["partitions"][0].take()
+        let listed: Value = serde_json::from_str(&listed).unwrap_or_default();
+        listed["partitions"][0].clone()
     };
     until_answer(first, is_expected)
 }
@@ -25,7 +26,8 @@ fn until_listed(lab: &Lab, is_expected: impl Fn(&Value) -> bool) -> Value {
 #[test]
 fn an_operator_ends_the_wait_for_a_machine_that_is_gone() {
     let mut lab = Lab::start_three();
-    create(&lab, &[1, 2, 3], &[]);
+    // Broker 3 then stays eligible, whichever broker the controller fences first.
+    create(&lab, &[1, 2, 3], &[("min.insync.replicas", "3")]);
     lab.run("produce t", &numbers(0..50));
     // All stop before any is killed, as in a power failure.
     for id in IDS {
@@ -71,9 +73,10 @@ fn an_operator_ends_the_wait_for_a_machine_that_is_gone() {
         2
     );
     assert_eq!(until_in_sync(&lab, &[1, 2]), 2);
-    assert_eq!(
-        lab.run("consume t --from-beginning --exit", ""),
-        numbers(0..50)
+    lab.run("topic alter t --set min.insync.replicas=2", "");
+    until_answer(
+        || lab.run("consume t --from-beginning --exit", ""),
+        |text| *text == numbers(0..50),
     );
 }
 
@@ -88,6 +91,8 @@ fn a_conflict_lasts_until_an_operator_chooses_a_log() {
         .args([lab.data(1), lab.path("backup")])
         .status();
     assert!(copied.unwrap().success());
+    // The marker of the clean stop would show the controller that the copy is old. A snapshot of a running node has none.
+    std::fs::remove_file(lab.path("backup").join(".kafka_cleanshutdown")).unwrap();
     lab.start_all();
     until_in_sync(&lab, &[1, 2]);
     lab.run("produce t", &numbers(50..100));
