@@ -1,4 +1,6 @@
 //! A disk that returns something other than what was written: readers get the right batches or an error, and a repair restores all.
+//!
+//! These tests guard S9, S10 and S11.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -80,6 +80,7 @@ fn an_operator_ends_the_wait_for_a_machine_that_is_gone() {
     );
 }
 
+/// R9: the follower keeps its committed records although the leader lacks them.
 #[test]
 fn a_conflict_lasts_until_an_operator_chooses_a_log() {
     let mut lab = Lab::start_three();

@@ -1,4 +1,4 @@
-//! Compaction keeps a tombstone or a transaction marker until every replica has cleaned past it.
+//! R10: compaction keeps a tombstone or a transaction marker until every replica has cleaned past it.
 
 use std::io::Write as _;
 

@@ -1,4 +1,4 @@
-//! Replicas repair each other, and an operator skips the offsets that none of them has.
+//! R8: replicas repair each other, and an operator skips the offsets that none of them has.
 
 use std::fs;
 
