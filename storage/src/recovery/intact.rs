@@ -56,7 +56,8 @@ struct Run {
     offsets: Range<Offset>,
     epoch: Option<LeaderEpoch>,
     is_single: bool,
-
+    /// Whether zeros precede it, which may have reached into its base offset.
+    is_exposed: bool,
     /// Whether a neighbour, the index or an end of the segment confirms the offsets.
     is_confirmed: bool,
 }
@@ -110,13 +111,16 @@ fn read_runs(
         .is_some();
     let mut reader = BatchReader::new(file, size, CHUNK_BYTES);
     let mut runs: Vec<Run> = Vec::new();
+    let mut exposed = None;
     loop {
         let position = reader.position();
         let header = match reader.next() {
             Ok(Some(batch)) => *batch.header(),
             Ok(None) => return Ok(runs),
             Err(ScanError::Corrupt { .. }) => {
-                reader.seek(next_batch(file, position, size)?.unwrap_or(size));
+                let resumed = next_batch(file, position, size)?.unwrap_or(size);
+                exposed = follows_zeros(file, resumed)?.then_some(resumed);
+                reader.seek(resumed);
                 continue;
             }
             Err(error) => return Err(error),
@@ -145,10 +149,19 @@ fn read_runs(
                 offsets,
                 epoch,
                 is_single: true,
+                is_exposed: exposed == Some(position),
                 is_confirmed: is_as_indexed == Some(true),
             }),
         }
     }
+}
+
+/// Whether the bytes before `position` are all zero, as they are at the end of a zeroed sector.
+fn follows_zeros(file: &dyn File, position: u64) -> Result<bool, ScanError> {
+    let mut before = [1; 8];
+    file.read_at(&mut before, position.saturating_sub(8))
+        .map_err(|source| ScanError::Io { position, source })?;
+    Ok(before == [0; 8])
 }
 
 /// The position of the first intact batch after the damaged one at `damaged`.
@@ -220,7 +233,7 @@ fn confirm(runs: &mut [Run], outline: Outline<'_>) {
         let end_after = runs.get(at + 1).map_or(end, |after| after.offsets.start);
         runs[at].is_confirmed = run.is_confirmed
             || !run.is_single
-            || run.offsets.start == start_before
+            || (run.offsets.start == start_before && !run.is_exposed)
             || run.offsets.end == end_after;
     }
 }
@@ -247,7 +260,7 @@ impl Outline<'_> {
             && position == run.bytes.start
             && offset < self.recovery_point
             && self.recovery_point < run.offsets.end;
-        is_inside && (run.is_confirmed || !jumps)
+        is_inside && (run.is_confirmed || !(jumps || run.is_exposed))
     }
 }
 

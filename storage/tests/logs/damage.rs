@@ -349,6 +349,23 @@ fn s9_every_low_bit_of_every_base_offset_and_epoch_is_checked() {
     }
 }
 
+/// A zeroed sector ended inside the base offset of a batch, whose CRC stayed right. The batch then took the place of the first one.
+#[test]
+fn s9_zeros_that_reach_into_a_base_offset_do_not_move_the_batch() {
+    for is_compacted in [false, true] {
+        let original = Original::new(is_compacted);
+        let whole = original.disk.read(&file(FIRST)).unwrap();
+        let mut position = 0;
+        for batch in Batches::new(&whole) {
+            let mut bytes = whole.clone();
+            bytes[..position + 8].fill(0);
+            let what = format!("zeros up to the batch at {position}");
+            original.heal(&original.with(&file(FIRST), Some(bytes)), &what);
+            position += batch.unwrap().bytes().len();
+        }
+    }
+}
+
 #[test]
 fn s10_a_file_may_be_cut_zeroed_or_removed() {
     for is_compacted in [false, true] {
