@@ -84,11 +84,17 @@ pub(crate) struct Trouble {
     pub(crate) aligned: Option<LeaderEpoch>,
     /// Where the log ended before a hole at its end was cut off.
     pub(crate) former_end: Offset,
+    /// The leader epoch in which that hole was cut off, until the leader has answered a later fetch. Before that the leader may
+    /// still believe in the former end, and would add this replica to the ISR.
+    pub(crate) cut_in: Option<LeaderEpoch>,
 }
 
 impl Trouble {
     pub(crate) fn is_damage(&self) -> bool {
-        self.is_suspect || !self.holes.is_empty() || self.conflict.is_some()
+        self.is_suspect
+            || !self.holes.is_empty()
+            || self.conflict.is_some()
+            || self.cut_in.is_some()
     }
 }
 

@@ -44,6 +44,9 @@ impl Driver {
                     (trouble.aligned, trouble.conflict) = (Some(leader_epoch), None);
                     self.damage.is_stale = true;
                 }
+                if !has_hole_at_end && trouble.cut_in.take().is_some() {
+                    self.damage.is_stale = true;
+                }
                 let mut result = Ok(0);
                 // A hole at the end is about to be cut off, and replication then fills it.
                 if !records.is_empty() && !has_hole_at_end {

@@ -68,6 +68,7 @@ impl Driver {
                 .holes
                 .last()
                 .map_or(start, |hole| hole.end);
+            self.damage.trouble.cut_in = self.core.follower().map(|it| it.following().leader_epoch);
             self.truncate(now, start, Cut::Lost);
             self.look_at_log();
         }
@@ -101,7 +102,9 @@ impl Driver {
             Log::Doomed(_) | Log::Gone => *trouble = Trouble::default(),
             _ => {}
         }
-        if self.core.follower().is_none() {
+        let followed = self.core.follower().map(|it| it.following().leader_epoch);
+        trouble.cut_in = trouble.cut_in.filter(|epoch| Some(*epoch) == followed);
+        if followed.is_none() {
             trouble.conflict = None;
         }
     }
