@@ -10,6 +10,7 @@ use std::time::Duration;
 use ottla_controller::command::{ElectionError, LogReport, TopicElections};
 use ottla_controller::{Command, ControllerError, Inquiry, PartitionKey, Settings};
 use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionIndex, TopicId};
+use ottla_storage::epoch_cache::EpochEntry;
 use ottla_storage::{LeaderEpoch, Offset};
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
@@ -203,11 +204,18 @@ async fn ask(broker: &Broker, to: BrokerId, keys: &[PartitionKey]) -> Reports {
 
 fn reports(from: BrokerId, response: &DescribeLogsResponse<'_>) -> Reports {
     let report = |topic: TopicId, log: &DescribedLog| {
+        let epochs = log.epochs.iter().map(|entry| {
+            Some(EpochEntry {
+                epoch: LeaderEpoch::from_wire(entry.epoch)?,
+                start: Offset::from_wire(entry.start_offset)?,
+            })
+        });
         let report = LogReport {
             broker: from,
             broker_epoch: BrokerEpoch::from_wire(response.broker_epoch)?,
             leader_epoch: LeaderEpoch::from_wire(log.leader_epoch)?,
             last_epoch: LeaderEpoch::from_wire(log.last_epoch),
+            epochs: epochs.collect::<Option<_>>()?,
             log_end: Offset::from_wire(log.log_end_offset)?,
             is_intact: log.hole_count == 0 && !log.is_suspect && !log.is_in_doubt,
         };

@@ -143,7 +143,13 @@ impl Inquiry {
             return;
         };
         let is_current = |report: &LogReport| {
-            current(image, &one.partition, &[*report], report.broker).is_some()
+            current(
+                image,
+                &one.partition,
+                std::slice::from_ref(report),
+                report.broker,
+            )
+            .is_some()
         };
         if !is_current(&report) {
             return;

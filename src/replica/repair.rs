@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use ottla_storage::batch::{BatchView, Batches};
+use ottla_storage::epoch_cache::EpochEntry;
 use ottla_storage::{LeaderEpoch, LogView, Offset, ReadError, ReadLimits};
 use tokio::sync::{Notify, oneshot};
 
@@ -18,6 +19,9 @@ use super::driver::{Event, Order};
 use super::view::View;
 use super::{Replica, ReplicaKey, Replicas};
 
+/// A [`Condition`] lists at most this many leader epochs.
+const EPOCHS_MAX: usize = 16;
+
 /// The state of an open replica's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
@@ -25,6 +29,8 @@ pub struct Condition {
     pub leader_epoch: LeaderEpoch,
     /// The last epoch in its log.
     pub last_epoch: Option<LeaderEpoch>,
+    /// Where its latest epochs begin, in ascending order.
+    pub epochs: Vec<EpochEntry>,
     /// The first offset that may be read.
     pub log_start: Offset,
     /// How far it knows the partition to be committed.
@@ -135,9 +141,11 @@ impl Replica {
             View::Closed | View::Refused(_) => return None,
         };
         let trouble = self.trouble().clone();
+        let epochs = log.epoch_starts().rchunks(EPOCHS_MAX).next();
         Some(Condition {
             leader_epoch,
             last_epoch: log.last_epoch(),
+            epochs: epochs.unwrap_or_default().to_vec(),
             log_start: log.log_start(),
             high_watermark,
             log_end: log.log_end(),

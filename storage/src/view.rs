@@ -334,6 +334,11 @@ impl LogView {
         self.epochs.latest().map(|latest| latest.epoch)
     }
 
+    /// The leader epochs in the log and their first offsets, in ascending order.
+    pub fn epoch_starts(&self) -> &[EpochEntry] {
+        self.epochs.entries()
+    }
+
     /// Bytes of all segments.
     pub fn size_bytes(&self) -> u64 {
         (0..self.segments.len()).map(|at| self.size_of(at)).sum()

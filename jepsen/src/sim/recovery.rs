@@ -67,6 +67,7 @@ impl World<'_> {
                 broker_epoch: process.epoch?,
                 leader_epoch: log.leader_epoch,
                 last_epoch: log.last_epoch,
+                epochs: log.epochs,
                 log_end: log.log_end,
                 is_intact: log.holes.is_empty() && !log.is_suspect && !log.is_in_doubt,
             };
@@ -87,7 +88,7 @@ impl World<'_> {
         };
         for inquiry in &mut controller.inquiries {
             for (key, report) in reports {
-                inquiry.hear(now, *key, *report);
+                inquiry.hear(now, *key, report.clone());
             }
         }
         if !reports.is_empty() {

@@ -10,7 +10,8 @@ use ottla_storage::time::WallMillis;
 use ottla_storage::{LeaderEpoch, Offset};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_logs::{
-    DescribeLogsRequest, DescribeLogsResponse, DescribedLog, DescribedLogTopic, LogHole, ScrubPass,
+    DescribeLogsRequest, DescribeLogsResponse, DescribedLog, DescribedLogTopic, EpochStart,
+    LogHole, ScrubPass,
 };
 
 use super::named_logs::{PARTITIONS_MAX, by_topic, find_replica, topic_name, unavailable};
@@ -112,6 +113,10 @@ fn describe(
             end_offset: offsets.end.get(),
             is_lost: *is_lost,
         });
+    let epochs = condition.epochs.iter().map(|entry| EpochStart {
+        epoch: entry.epoch.get(),
+        start_offset: entry.start.get(),
+    });
     Ok(DescribedLog {
         leader_epoch: condition.leader_epoch.get(),
         last_epoch: LeaderEpoch::to_wire(condition.last_epoch),
@@ -124,6 +129,7 @@ fn describe(
         conflict_offset: Offset::to_wire(condition.conflict),
         hole_count: narrow(holes.len()),
         holes: listed.collect(),
+        epochs: epochs.collect(),
         ..DescribedLog::default()
     })
 }
@@ -143,6 +149,7 @@ fn closed(broker: &Broker, image: &MetadataImage, replica: &Replica) -> Option<C
     let unwritten = Condition {
         leader_epoch: partition.leader_epoch,
         last_epoch: None,
+        epochs: Vec::new(),
         log_start: Offset::ZERO,
         high_watermark: Offset::ZERO,
         log_end: Offset::ZERO,

@@ -5,10 +5,11 @@ use std::time::Duration;
 use ottla_metadata::record::REPAIR_SINCE;
 use ottla_metadata::{BrokerEpoch, BrokerId, PartitionIndex, TopicId};
 use ottla_storage::Offset;
+use ottla_storage::epoch_cache::EpochEntry;
 use ottla_storage::ids::LeaderEpoch;
 
 /// One replica's description of its log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogReport {
     /// The broker that answered.
     pub broker: BrokerId,
@@ -18,6 +19,8 @@ pub struct LogReport {
     pub leader_epoch: LeaderEpoch,
     /// The last leader epoch in the log.
     pub last_epoch: Option<LeaderEpoch>,
+    /// Where the latest epochs in the log begin.
+    pub epochs: Vec<EpochEntry>,
     /// The log end offset.
     pub log_end: Offset,
     /// Whether the log has no known or suspected damage, and its recovery left no doubt about its end.

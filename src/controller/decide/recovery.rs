@@ -1,6 +1,8 @@
 //! Unclean recovery (KIP-966): the controller elects the replica with the most complete log when no eligible replica can lead.
 //!
 //! - Logs are ranked by their last leader epoch, then by their end, and then intact ones come before damaged ones.
+//! - A later epoch does not count if it begins before the end of the best log among the last members. Its records were then never
+//!   committed, and a later leader may have committed the records that they replace without appending any of its own.
 //! - A report counts only while its broker's registration and the partition's leader epoch are those in which it was given.
 //! - The controller waits for every replica that was last known to hold all acknowledged records. It stops waiting if one of them
 //!   is intact and synced what it acknowledged, if the topic allows unclean elections, or if an operator asks.
@@ -106,11 +108,11 @@ pub(crate) fn winner(
     let all_active_answered = available(image, partition).all(has_answered);
     let is_patience_over = all_active_answered || waited >= PATIENCE;
     let is_grace_over = waited >= GRACE;
-    let mut members = partition.last_known_elr.iter().chain(&partition.elr);
+    let members = partition.last_known_elr.iter().chain(&partition.elr);
     let has_members = members.clone().next().is_some();
     let is_complete = reports.len() == partition.replicas.len()
         || (has_members
-            && members.all(|id| has_answered(*id))
+            && members.clone().all(|id| has_answered(*id))
             && all_active_answered
             && is_grace_over);
     let has_synced_member = policy.is_flushed
@@ -124,11 +126,24 @@ pub(crate) fn winner(
         return None;
     }
 
+    let extent = |report: &LogReport| (report.last_epoch, report.log_end);
+    let is_member = |report: &LogReport| members.clone().any(|id| *id == report.broker);
+    let of_members = reports
+        .iter()
+        .filter(|it| is_member(it) && is_plausible(it));
+    let best_member = of_members.max_by_key(|report| extent(report));
+    let has_abandoned_epoch = |report: &LogReport| {
+        best_member.is_some_and(|member| {
+            let mut epochs = report.epochs.iter();
+            !is_member(report)
+                && epochs.any(|it| Some(it.epoch) > member.last_epoch && it.start < member.log_end)
+        })
+    };
     // `max_by_key` returns the last of equal logs, which after `rev` is the first in the order of preference.
     let best = reports.iter().rev().max_by_key(|report| {
         let is_wanted = Candidates::new(image).is_wanted(report.broker);
-        let extent = (report.last_epoch, report.log_end);
-        (is_plausible(report), extent, is_intact(report), is_wanted)
+        let is_credible = (is_plausible(report), !has_abandoned_epoch(report));
+        (is_credible, extent(report), is_intact(report), is_wanted)
     });
     best.map(|report| report.broker)
 }

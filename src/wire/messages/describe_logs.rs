@@ -214,6 +214,7 @@ pub struct DescribedLog {
     pub conflict_offset: i64,
     pub hole_count: i32,
     pub holes: Vec<LogHole>,
+    pub epochs: Vec<EpochStart>,
 }
 
 impl Default for DescribedLog {
@@ -232,6 +233,7 @@ impl Default for DescribedLog {
             conflict_offset: -1,
             hole_count: 0,
             holes: Vec::new(),
+            epochs: Vec::new(),
         }
     }
 }
@@ -252,6 +254,7 @@ impl DescribedLog {
         m.conflict_offset = r.i64()?;
         m.hole_count = r.i32()?;
         m.holes = r.array(|r| LogHole::decode(r, v))?;
+        m.epochs = r.array(|r| EpochStart::decode(r, v))?;
         r.skip_tags()?;
         Ok(m)
     }
@@ -270,6 +273,7 @@ impl DescribedLog {
         w.i64(self.conflict_offset);
         w.i32(self.hole_count);
         w.array(&self.holes, |w, e| e.encode(w, v));
+        w.array(&self.epochs, |w, e| e.encode(w, v));
         w.no_tags();
     }
 }
@@ -295,6 +299,28 @@ impl LogHole {
         w.i64(self.start_offset);
         w.i64(self.end_offset);
         w.bool(self.is_lost);
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct EpochStart {
+    pub epoch: i32,
+    pub start_offset: i64,
+}
+
+impl EpochStart {
+    fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
+        let mut m = Self::default();
+        m.epoch = r.i32()?;
+        m.start_offset = r.i64()?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        w.i32(self.epoch);
+        w.i64(self.start_offset);
         w.no_tags();
     }
 }

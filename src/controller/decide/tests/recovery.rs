@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_storage::epoch_cache::EpochEntry;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::{LeaderEpoch, Offset};
 
@@ -46,6 +47,7 @@ impl World {
             broker_epoch: self.epoch(id),
             leader_epoch: self.partition("t", 0).leader_epoch,
             last_epoch: LeaderEpoch::from_wire(last_epoch),
+            epochs: Vec::new(),
             log_end: Offset::from_wire(end).unwrap(),
             is_intact,
         }
@@ -107,6 +109,28 @@ fn the_most_complete_log_leads_and_not_the_last_leader() {
         assert_eq!(world.recover(&logs, NOW), Some(leader), "{logs:?}");
         assert_eq!(world.partition("t", 0).isr, ids(&[leader]));
         assert!(!world.is_election_chosen());
+    }
+}
+
+/// Broker 1 once led and appended records that nobody copied. The next leader committed older records at the same offsets.
+#[test]
+fn a_later_epoch_counts_only_if_it_continues_the_log_of_the_last_members() {
+    for (start, leader) in [(71, 2), (74, 1)] {
+        let mut world = after_power_cut(&[]);
+        let mut inquiry = Inquiry::default();
+        world.asked(&mut inquiry);
+        let (epoch, start) = (LeaderEpoch::from(1), Offset::from_wire(start).unwrap());
+        let former_leader = LogReport {
+            epochs: vec![EpochEntry { epoch, start }],
+            ..world.report((1, 1, 80, true))
+        };
+        inquiry.hear(
+            MonoMillis::from_millis(1_000_000),
+            world.key(),
+            former_leader,
+        );
+        let members = [(2, 0, 74, true), (3, 0, 74, true)];
+        assert_eq!(world.inquire(inquiry, &members, NOW), Some(leader));
     }
 }
 
