@@ -409,7 +409,9 @@ impl World<'_> {
         };
         self.touch(node);
         let read = read_led(led, &ask, reader);
-        if matches!(read, Err(ErrorCode::KafkaStorageError)) && self.plan.shape.has_damage {
+        if matches!(read, Err(ErrorCode::KafkaStorageError))
+            && (self.plan.shape.has_damage || self.injured().next().is_some())
+        {
             self.counts.add("consumer read refused because of damage");
         }
         let Ok(read) = read else {

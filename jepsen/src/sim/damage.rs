@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use ottla::metadata::{MetadataImage, PartitionIndex};
-use ottla::replica::{ReplicaKey, Replicas};
+use ottla::replica::{Replica, ReplicaKey, Replicas};
 use ottla_storage::batch::{BatchHeader, HEADER_SIZE};
 use ottla_storage::log_dir::LogStatus;
 
@@ -88,6 +88,40 @@ impl World<'_> {
             "damage under a stopped node"
         });
         self.injure(node, injury, has_records);
+    }
+
+    /// A power cut can tear the journal and take a log's first segment as well. The node cannot tell that from damage, so it has a hole.
+    pub(super) fn note_torn_journal(&mut self, node: usize) {
+        let Some(machine) = self.nodes.get_mut(node).filter(|it| !it.is_injured()) else {
+            return;
+        };
+        let Some(process) = &machine.process else {
+            return;
+        };
+        let lacks_beginning = |replica: &Replica| {
+            let condition = replica.condition();
+            process
+                .directory
+                .is_in_doubt(Replicas::log_key(replica.key()))
+                && condition.is_some_and(|it| {
+                    it.holes
+                        .first()
+                        .is_some_and(|hole| hole.start == it.log_start)
+                })
+        };
+        if process
+            .replicas
+            .damaged()
+            .iter()
+            .any(|it| lacks_beginning(it))
+        {
+            machine.injuries.push(Injury {
+                log: None,
+                confined_to: None,
+                hidden_from: None,
+            });
+            self.oracle.forget_contents(node, true);
+        }
     }
 
     /// Takes a snapshot of a node's disk, whether or not the node runs.

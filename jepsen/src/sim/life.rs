@@ -42,10 +42,10 @@ impl World<'_> {
                 }
             }
         }
-        if self.plan.shape.has_damage {
+        let is_injured = self.injured().any(|injured| injured == node);
+        if self.plan.shape.has_damage || is_injured {
             self.count_patches();
             self.borrow(node);
-            let is_injured = self.injured().any(|injured| injured == node);
             if is_injured && self.rng.chance(if self.is_healed { 25 } else { 5 }) {
                 self.scrub(node);
             }

@@ -231,6 +231,7 @@ impl<'p> World<'p> {
     fn come_together(&mut self) -> Result<(), Violation> {
         let deadline = self.now + PATIENCE;
         let mut whole_since = None;
+        let mut next_skip = self.now;
         let mut settled_at = self.quorum.image().version();
         while self.now < deadline {
             self.step()?;
@@ -249,6 +250,10 @@ impl<'p> World<'p> {
                 self.is_operator_here = true;
                 self.check_operator_is_needed()?;
                 self.elect_uncleanly();
+            }
+            if self.is_operator_here && self.now >= next_skip {
+                // A follower that copies past one hole may make the leader find another.
+                next_skip = self.now + PATIENCE / 10;
                 self.skip_lost_records();
             }
             // An election, of a preferred leader for example, takes a while to get around.
@@ -452,6 +457,7 @@ impl<'p> World<'p> {
     fn after(&mut self, node: usize) -> Result<(), Violation> {
         self.tidy(node);
         self.tell_of_replicas(node);
+        self.note_torn_journal(node);
         {
             let truth = self.quorum.image();
             let scene = Scene {
