@@ -90,9 +90,18 @@ pub(crate) struct Trouble {
     pub(crate) aligned: Option<LeaderEpoch>,
     /// Where the log ended before a hole at its end was cut off.
     pub(crate) former_end: Offset,
-    /// The leader epoch in which that hole was cut off, until the leader has answered a later fetch. Before that the leader may
-    /// still believe in the former end, and would add this replica to the ISR.
-    pub(crate) cut_in: Option<LeaderEpoch>,
+    /// Set until the records of that hole are back.
+    pub(crate) refetch: Option<Refetch>,
+}
+
+/// A follower fetches records again that it has cut off. Until it has them, a delayed fetch from before the cut could make the
+/// leader add it to the ISR, so it still counts as damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Refetch {
+    /// The leader epoch of the cut. A leader refuses fetches from earlier epochs.
+    pub(crate) leader_epoch: LeaderEpoch,
+    /// Whether the leader is known to have all that was cut off. Otherwise its high watermark has to suffice.
+    pub(crate) was_aligned: bool,
 }
 
 impl Trouble {
@@ -100,7 +109,7 @@ impl Trouble {
         self.is_suspect
             || !self.holes.is_empty()
             || self.conflict.is_some()
-            || self.cut_in.is_some()
+            || self.refetch.is_some()
     }
 }
 

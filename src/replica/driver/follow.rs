@@ -14,6 +14,7 @@ use ottla_telemetry::counters::Counter;
 use super::super::core::effect::{self, Cut, Following};
 use super::super::core::follower::{Follower, Verdict};
 use super::super::following::{Answer, FromLeader};
+use super::super::repair::Refetch;
 use super::log::{Disposal, Log, bounds};
 use super::{Driver, LogBounds};
 
@@ -44,9 +45,7 @@ impl Driver {
                     (trouble.aligned, trouble.conflict) = (Some(leader_epoch), None);
                     self.damage.is_stale = true;
                 }
-                if !has_hole_at_end && trouble.cut_in.take().is_some() {
-                    self.damage.is_stale = true;
-                }
+
                 let mut result = Ok(0);
                 // A hole at the end is about to be cut off, and replication then fills it.
                 if !records.is_empty() && !has_hole_at_end {
@@ -54,6 +53,13 @@ impl Driver {
                     result = appended.map(|appended| appended.bytes);
                 }
                 let bounds = bounds(log);
+                let is_back = |refetch: &mut Refetch| {
+                    bounds.end >= trouble.former_end
+                        || (!refetch.was_aligned && bounds.end >= state.high_watermark)
+                };
+                if !has_hole_at_end && trouble.refetch.take_if(is_back).is_some() {
+                    self.damage.is_stale = true;
+                }
                 match result {
                     Ok(bytes) => self.traffic.add(|flows| &flows.replication_bytes_in, bytes),
                     Err(error) => self.say(&error),

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use super::super::core::effect::{Cut, Effect};
 use super::super::core::partition::Standing;
-use super::super::repair::{Lent, Need, Trouble, merged};
+use super::super::repair::{Lent, Need, Refetch, Trouble, merged};
 use super::{Driver, Log};
 
 /// How long a leader waits for the controller to replace it before it closes its log for a salvage.
@@ -56,19 +56,17 @@ impl Driver {
         if self.damage.trouble.is_suspect {
             self.salvage_if_due(now);
         } else if let Some(start) = self.hole_at_end()
-            && self
-                .core
-                .follower()
-                .is_some_and(|follower| follower.following().is_replaced)
+            && let Some(follower) = self.core.follower()
+            && follower.following().is_replaced
         {
             // Replication brings these records back, with its throttles and without rewriting any file.
-            self.damage.trouble.former_end = self
-                .damage
-                .trouble
-                .holes
-                .last()
-                .map_or(start, |hole| hole.end);
-            self.damage.trouble.cut_in = self.core.follower().map(|it| it.following().leader_epoch);
+            let (trouble, leader_epoch) =
+                (&mut self.damage.trouble, follower.following().leader_epoch);
+            trouble.former_end = trouble.holes.last().map_or(start, |hole| hole.end);
+            trouble.refetch = Some(Refetch {
+                leader_epoch,
+                was_aligned: trouble.aligned == Some(leader_epoch),
+            });
             self.truncate(now, start, Cut::Lost);
             self.look_at_log();
         }
@@ -103,7 +101,9 @@ impl Driver {
             _ => {}
         }
         let followed = self.core.follower().map(|it| it.following().leader_epoch);
-        trouble.cut_in = trouble.cut_in.filter(|epoch| Some(*epoch) == followed);
+        trouble.refetch = trouble
+            .refetch
+            .filter(|it| Some(it.leader_epoch) == followed);
         if followed.is_none() {
             trouble.conflict = None;
         }

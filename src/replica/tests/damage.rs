@@ -148,7 +148,7 @@ fn r8_a_follower_is_patched_only_once_its_leader_agrees_with_its_log() {
 #[test]
 fn a_hole_at_the_end_is_cut_off_only_once_the_replica_cannot_be_elected() {
     let world = World::with_three_records();
-    world.damage(2);
+    let records = world.damage(2);
     world.hear(nothing_new());
     assert_eq!(world.condition().log_end, 3.into());
     world.follow_other(2, |partition| partition.directories[0] = DIRECTORY_DAMAGED);
@@ -159,6 +159,15 @@ fn a_hole_at_the_end_is_cut_off_only_once_the_replica_cannot_be_elected() {
         ..
     } = world.condition();
     assert_eq!((log_end, holes.len(), is_in_doubt), (2.into(), 0, true));
+    assert_eq!(world.replicas.lies_in(key()), Some(DIRECTORY_DAMAGED));
+    // A delayed fetch from before the cut got the replica into the ISR while it still lacked the record.
+    world.hear(nothing_new());
+    assert_eq!(world.replicas.lies_in(key()), Some(DIRECTORY_DAMAGED));
+    let Answer::Records { state, .. } = nothing_new() else {
+        unreachable!()
+    };
+    world.hear(Answer::Records { records, state });
+    assert_eq!(world.replicas.lies_in(key()), Some(world.dir.id()));
 }
 
 #[test]
