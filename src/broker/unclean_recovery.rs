@@ -216,6 +216,7 @@ fn reports(from: BrokerId, response: &DescribeLogsResponse<'_>) -> Reports {
             leader_epoch: LeaderEpoch::from_wire(log.leader_epoch)?,
             last_epoch: LeaderEpoch::from_wire(log.last_epoch),
             epochs: epochs.collect::<Option<_>>()?,
+            high_watermark: Offset::from_wire(log.high_watermark)?,
             log_end: Offset::from_wire(log.log_end_offset)?,
             is_intact: log.hole_count == 0 && !log.is_suspect && !log.is_in_doubt,
         };

@@ -68,6 +68,7 @@ impl World<'_> {
                 leader_epoch: log.leader_epoch,
                 last_epoch: log.last_epoch,
                 epochs: log.epochs,
+                high_watermark: log.high_watermark,
                 log_end: log.log_end,
                 is_intact: log.holes.is_empty() && !log.is_suspect && !log.is_in_doubt,
             };

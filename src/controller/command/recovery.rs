@@ -21,6 +21,8 @@ pub struct LogReport {
     pub last_epoch: Option<LeaderEpoch>,
     /// Where the latest epochs in the log begin.
     pub epochs: Vec<EpochEntry>,
+    /// How far the replica knows its log to be committed.
+    pub high_watermark: Offset,
     /// The log end offset.
     pub log_end: Offset,
     /// Whether the log has no known or suspected damage, and its recovery left no doubt about its end.

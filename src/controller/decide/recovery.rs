@@ -2,7 +2,8 @@
 //!
 //! - Logs are ranked by their last leader epoch, then by their end, and then intact ones come before damaged ones.
 //! - A later epoch does not count if it begins before the end of the best log among the last members. Its records were then never
-//!   committed, and a later leader may have committed the records that they replace without appending any of its own.
+//!   committed, and a later leader may have committed the records that they replace without appending any of its own. A member's
+//!   later epoch, which a restored snapshot can bring back, does not count if it begins below another member's high watermark.
 //! - A report counts only while its broker's registration and the partition's leader epoch are those in which it was given.
 //! - The controller waits for every replica that was last known to hold all acknowledged records. It stops waiting if one of them
 //!   is intact and synced what it acknowledged, if the topic allows unclean elections, or if an operator asks.
@@ -131,13 +132,14 @@ pub(crate) fn winner(
     let of_members = reports
         .iter()
         .filter(|it| is_member(it) && is_plausible(it));
-    let best_member = of_members.max_by_key(|report| extent(report));
+    let best_member = of_members.clone().max_by_key(|report| extent(report));
     let has_abandoned_epoch = |report: &LogReport| {
-        best_member.is_some_and(|member| {
+        let replaces = |member: &LogReport, below| {
             let mut epochs = report.epochs.iter();
-            !is_member(report)
-                && epochs.any(|it| Some(it.epoch) > member.last_epoch && it.start < member.log_end)
-        })
+            epochs.any(|it| Some(it.epoch) > member.last_epoch && it.start < below)
+        };
+        of_members.clone().any(|it| replaces(it, it.high_watermark))
+            || (!is_member(report) && best_member.is_some_and(|it| replaces(it, it.log_end)))
     };
     // `max_by_key` returns the last of equal logs, which after `rev` is the first in the order of preference.
     let best = reports.iter().rev().max_by_key(|report| {

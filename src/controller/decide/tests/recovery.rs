@@ -48,6 +48,7 @@ impl World {
             leader_epoch: self.partition("t", 0).leader_epoch,
             last_epoch: LeaderEpoch::from_wire(last_epoch),
             epochs: Vec::new(),
+            high_watermark: Offset::ZERO,
             log_end: Offset::from_wire(end).unwrap(),
             is_intact,
         }
@@ -131,6 +132,34 @@ fn a_later_epoch_counts_only_if_it_continues_the_log_of_the_last_members() {
         );
         let members = [(2, 0, 74, true), (3, 0, 74, true)];
         assert_eq!(world.inquire(inquiry, &members, NOW), Some(leader));
+    }
+}
+
+/// Broker 3 returns from a snapshot that still has records which it later discarded.
+#[test]
+fn a_later_epoch_does_not_count_against_what_a_member_knows_to_be_committed() {
+    for (committed, leader) in [(76, 2), (65, 3)] {
+        let mut world = after_power_cut(&[]);
+        let mut inquiry = Inquiry::default();
+        world.asked(&mut inquiry);
+        let restored = LogReport {
+            epochs: vec![EpochEntry {
+                epoch: 1.into(),
+                start: 65.into(),
+            }],
+            ..world.report((3, 1, 67, true))
+        };
+        let whole = LogReport {
+            high_watermark: Offset::from_wire(committed).unwrap(),
+            ..world.report((2, 0, 76, true))
+        };
+        for report in [restored, whole] {
+            inquiry.hear(MonoMillis::from_millis(1_000_000), world.key(), report);
+        }
+        assert_eq!(
+            world.inquire(inquiry, &[(1, 0, 50, true)], NOW),
+            Some(leader)
+        );
     }
 }
 
