@@ -221,8 +221,8 @@ impl Journal {
         })
     }
 
-    /// Removes the bytes after the last intact record.
-    pub(crate) fn cut_torn_tail(&self) -> io::Result<()> {
+    /// Removes the bytes after the last intact record, and returns whether there were any.
+    pub(crate) fn cut_torn_tail(&self) -> io::Result<bool> {
         let inner = self.lock();
         let torn = inner.file.stat()?.len.saturating_sub(inner.len);
         if torn > 0 {
@@ -230,7 +230,7 @@ impl Journal {
             inner.file.set_len(inner.len)?;
             inner.file.sync()?;
         }
-        Ok(())
+        Ok(torn > 0)
     }
 
     /// If the file was damaged when it was opened, the logs whose last record may be lost. Logs may also be missing altogether.

@@ -38,12 +38,13 @@ pub(super) fn reconcile(
     } else {
         Checkpoints::default()
     };
-    if outdated.is_some() {
+    let is_torn = if outdated.is_some() {
         tracing::error!(path = %directory.path.join(FILE_NAME).display(), "the partition journal is damaged: it is rebuilt from the logs, which are scanned");
         // The damage stays in the file until the rewrite at the end, so that a crash before it leaves the same work.
+        false
     } else {
-        journal.cut_torn_tail()?;
-    }
+        journal.cut_torn_tail()?
+    };
     let mut known: BTreeMap<String, BTreeSet<LogKey>> = BTreeMap::new();
     for (key, state) in journal.logs() {
         known
@@ -53,8 +54,10 @@ pub(super) fn reconcile(
     }
     for entry in entries.iter().filter(|entry| entry.is_dir) {
         let keys = known.get(&entry.name);
-        let is_trusted =
-            |keys: &BTreeSet<LogKey>| outdated.is_none_or(|outdated| keys.is_disjoint(outdated));
+        let is_trusted = |keys: &BTreeSet<LogKey>| {
+            outdated.is_none_or(|outdated| keys.is_disjoint(outdated))
+                && !(is_torn && holds_another_log(directory, &entry.name, keys))
+        };
         if !keys.is_some_and(is_trusted) {
             take_up(directory, &entry.name, keys, (&checkpoints, was_clean))?;
         }
@@ -63,6 +66,16 @@ pub(super) fn reconcile(
         journal.compact().map_err(Fault::into_source)?;
     }
     journal.sync()
+}
+
+/// Whether the subdirectory belongs to none of `keys`. The journal has then lost the records of a topic that was created again.
+fn holds_another_log(directory: &Directory, name: &str, keys: &BTreeSet<LogKey>) -> bool {
+    let found = read_metadata(&*directory.fs, &directory.path.join(name));
+    let is_other = |log| {
+        keys.iter()
+            .all(|key| key.log != log && !is_garbled(log, key.log))
+    };
+    found.is_ok_and(|log| log.is_some_and(is_other))
 }
 
 /// Writes a record for the log in the subdirectory `name`. `keys` are the logs that the journal has under this name.

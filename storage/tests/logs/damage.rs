@@ -454,6 +454,27 @@ fn s11_a_damaged_journal_deletes_nothing_and_brings_no_deleted_record_back() {
     }
 }
 
+/// The journal still named the deleted topic for this directory, so the log of the new topic counted as never written.
+#[test]
+fn s11_a_journal_that_has_lost_a_recreated_topic_finds_its_log() {
+    let original = Original::new(false);
+    let path = Path::new(DATA).join("partition-journal");
+    let mut journal = original.disk.read(&path).unwrap();
+    journal.extend([1; 9]);
+    let disk = original.with(&path, Some(journal));
+    disk.lose(&Path::new(DATA).join(".kafka_cleanshutdown"));
+    let mut recreated = key(0);
+    recreated.log = ottla_storage::LogId::new(uuid::Uuid::from_bytes([0x77; 16]));
+    let metadata = ottla_storage::partition_metadata::encode(recreated.log);
+    disk.plant(&file("partition.metadata"), metadata.into_bytes());
+    let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+    bench.recover(&original.config);
+    assert_eq!(
+        bench.dir.log(recreated).unwrap().log_end,
+        original.answers.bounds.end
+    );
+}
+
 /// After a crash, a journal that has lost its end looks like one with a torn tail.
 #[test]
 fn s11_a_journal_that_has_lost_the_record_of_a_retention_deletes_nothing() {
