@@ -5,9 +5,11 @@
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use ottla::metadata::{MetadataImage, PartitionIndex};
-use ottla::replica::{Replica, ReplicaKey, Replicas};
+use ottla::replica::{ReplicaKey, Replicas};
+use ottla_storage::LogView;
 use ottla_storage::batch::{BatchHeader, HEADER_SIZE};
 use ottla_storage::log_dir::LogStatus;
 
@@ -98,23 +100,16 @@ impl World<'_> {
         let Some(process) = &machine.process else {
             return;
         };
-        let lacks_beginning = |replica: &Replica| {
-            let condition = replica.condition();
-            process
-                .directory
-                .is_in_doubt(Replicas::log_key(replica.key()))
-                && condition.is_some_and(|it| {
-                    it.holes
-                        .first()
-                        .is_some_and(|hole| hole.start == it.log_start)
-                })
+        let lacks_beginning = |log: Arc<LogView>| {
+            log.holes()
+                .next()
+                .is_some_and(|hole| hole.start <= log.log_start())
         };
-        if process
-            .replicas
-            .damaged()
-            .iter()
-            .any(|it| lacks_beginning(it))
-        {
+        let is_torn = process.all_replicas().into_iter().any(|(key, replica)| {
+            process.directory.is_in_doubt(Replicas::log_key(key))
+                && log_of(&replica.view()).is_some_and(lacks_beginning)
+        });
+        if is_torn {
             machine.injuries.push(Injury {
                 log: None,
                 confined_to: None,
