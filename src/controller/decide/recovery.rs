@@ -1,9 +1,9 @@
 //! Unclean recovery (KIP-966): the controller elects the replica with the most complete log when no eligible replica can lead.
 //!
 //! - Logs are ranked by their last leader epoch, then by their end, and then intact ones come before damaged ones.
-//! - A later epoch does not count if it begins before the end of the best log among the last members. Its records were then never
-//!   committed, and a later leader may have committed the records that they replace without appending any of its own. A member's
-//!   later epoch, which a restored snapshot can bring back, does not count if it begins below another member's high watermark.
+//! - A replica outside the last members comes last if its log diverges from the best of theirs. Its later epoch was then never
+//!   committed, and a leader after it may have committed other records at those offsets without appending any of its own.
+//! - A member, which a snapshot may have restored, comes last if its log diverges below another member's high watermark.
 //! - A report counts only while its broker's registration and the partition's leader epoch are those in which it was given.
 //! - The controller waits for every replica that was last known to hold all acknowledged records. It stops waiting if one of them
 //!   is intact and synced what it acknowledged, if the topic allows unclean elections, or if an operator asks.
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use ottla_metadata::record::{REPAIR_SINCE, Record};
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage};
-use ottla_storage::ids::LeaderEpoch;
+use ottla_storage::ids::{LeaderEpoch, Offset};
 
 use crate::command::{ElectReplica, ElectReplicaError, LogReport, RecoverPartitions};
 use crate::decide::partitions::{Candidates, PartitionUpdate};
@@ -134,12 +134,11 @@ pub(crate) fn winner(
         .filter(|it| is_member(it) && is_plausible(it));
     let best_member = of_members.clone().max_by_key(|report| extent(report));
     let has_abandoned_epoch = |report: &LogReport| {
-        let replaces = |member: &LogReport, below| {
-            let mut epochs = report.epochs.iter();
-            epochs.any(|it| Some(it.epoch) > member.last_epoch && it.start < below)
-        };
-        of_members.clone().any(|it| replaces(it, it.high_watermark))
-            || (!is_member(report) && best_member.is_some_and(|it| replaces(it, it.log_end)))
+        of_members
+            .clone()
+            .any(|it| diverges(report, it, it.high_watermark))
+            || (!is_member(report)
+                && best_member.is_some_and(|it| diverges(report, it, it.log_end)))
     };
     // `max_by_key` returns the last of equal logs, which after `rev` is the first in the order of preference.
     let best = reports.iter().rev().max_by_key(|report| {
@@ -148,6 +147,23 @@ pub(crate) fn winner(
         (is_credible, extent(report), is_intact(report), is_wanted)
     });
     best.map(|report| report.broker)
+}
+
+/// Whether `log` has other epochs than `member` has below the offset `end`.
+fn diverges(log: &LogReport, member: &LogReport, end: Offset) -> bool {
+    let shared_end = end.min(log.log_end);
+    let last_shared = |report: &LogReport| {
+        let entry = report.epochs.iter().rfind(|it| it.start < shared_end);
+        entry.map(|it| it.epoch)
+    };
+    let mut later = log
+        .epochs
+        .iter()
+        .filter(|it| Some(it.epoch) > member.last_epoch);
+    later.any(|it| it.start < end)
+        || last_shared(log)
+            .zip(last_shared(member))
+            .is_some_and(|(one, other)| one != other)
 }
 
 /// Elects a leader for each partition of the command that no longer has to wait.

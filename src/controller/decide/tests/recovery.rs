@@ -135,6 +135,29 @@ fn a_later_epoch_counts_only_if_it_continues_the_log_of_the_last_members() {
     }
 }
 
+/// Broker 1 has a later epoch and a longer log, but it never had the record of epoch 1 that the members have committed.
+#[test]
+fn a_later_epoch_does_not_count_if_the_log_lacks_an_epoch_of_the_last_members() {
+    let mut world = after_power_cut(&[]);
+    let mut inquiry = Inquiry::default();
+    world.asked(&mut inquiry);
+    for (log, (epoch, start)) in [
+        ((1, 2, 27, true), (2_u16, 25_u32)),
+        ((2, 1, 8, true), (1, 7)),
+    ] {
+        let epochs = [(0, 0), (epoch, start)].map(|(epoch, start)| EpochEntry {
+            epoch: epoch.into(),
+            start: start.into(),
+        });
+        let report = LogReport {
+            epochs: epochs.to_vec(),
+            ..world.report(log)
+        };
+        inquiry.hear(MonoMillis::from_millis(1_000_000), world.key(), report);
+    }
+    assert_eq!(world.inquire(inquiry, &[(3, 0, 7, true)], NOW), Some(2));
+}
+
 /// Broker 3 returns from a snapshot that still has records which it later discarded.
 #[test]
 fn a_later_epoch_does_not_count_against_what_a_member_knows_to_be_committed() {
