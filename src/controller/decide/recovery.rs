@@ -129,9 +129,10 @@ pub(crate) fn winner(
 
     let extent = |report: &LogReport| (report.last_epoch, report.log_end);
     let is_member = |report: &LogReport| members.clone().any(|id| *id == report.broker);
+    // A damaged or empty log may have forgotten its epochs, so it contradicts nothing.
     let of_members = reports
         .iter()
-        .filter(|it| is_member(it) && is_plausible(it));
+        .filter(|it| is_member(it) && is_intact(it) && it.last_epoch.is_some());
     let best_member = of_members.clone().max_by_key(|report| extent(report));
     let has_abandoned_epoch = |report: &LogReport| {
         of_members

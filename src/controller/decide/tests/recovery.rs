@@ -161,7 +161,7 @@ fn a_later_epoch_does_not_count_if_the_log_lacks_an_epoch_of_the_last_members() 
 /// Broker 3 returns from a snapshot that still has records which it later discarded.
 #[test]
 fn a_later_epoch_does_not_count_against_what_a_member_knows_to_be_committed() {
-    for (committed, leader) in [(76, 2), (65, 3)] {
+    for (committed, is_intact, leader) in [(76, true, 2), (65, true, 3), (76, false, 3)] {
         let mut world = after_power_cut(&[]);
         let mut inquiry = Inquiry::default();
         world.asked(&mut inquiry);
@@ -174,7 +174,7 @@ fn a_later_epoch_does_not_count_against_what_a_member_knows_to_be_committed() {
         };
         let whole = LogReport {
             high_watermark: Offset::from_wire(committed).unwrap(),
-            ..world.report((2, 0, 76, true))
+            ..world.report((2, 0, 76, is_intact))
         };
         for report in [restored, whole] {
             inquiry.hear(MonoMillis::from_millis(1_000_000), world.key(), report);
