@@ -9,9 +9,10 @@ use std::sync::Arc;
 
 use ottla::metadata::{MetadataImage, PartitionIndex};
 use ottla::replica::{ReplicaKey, Replicas};
-use ottla_storage::LogView;
 use ottla_storage::batch::{BatchHeader, HEADER_SIZE};
+use ottla_storage::journal::LogKey;
 use ottla_storage::log_dir::LogStatus;
+use ottla_storage::{LogId, LogView};
 
 use super::check::log_of;
 use super::log_content::raw;
@@ -105,11 +106,22 @@ impl World<'_> {
                 .next()
                 .is_some_and(|hole| hole.start <= log.log_start())
         };
-        let is_torn = process.all_replicas().into_iter().any(|(key, replica)| {
-            process.directory.is_in_doubt(Replicas::log_key(key))
-                && log_of(&replica.view()).is_some_and(lacks_beginning)
-        });
-        if is_torn {
+        // The log may stay closed until a later start, which finds the journal rewritten.
+        // Only a damaged journal casts doubt on a log that does not exist.
+        let nothing = LogKey {
+            log: LogId::new(ottla::wire::Uuid::nil()),
+            partition: 0,
+        };
+        if process.directory.is_in_doubt(nothing) {
+            self.torn.insert(node);
+        }
+        let has_hole = || {
+            process
+                .all_replicas()
+                .values()
+                .any(|replica| log_of(&replica.view()).is_some_and(lacks_beginning))
+        };
+        if self.torn.contains(&node) && has_hole() {
             machine.injuries.push(Injury {
                 log: None,
                 confined_to: None,

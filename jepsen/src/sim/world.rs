@@ -108,6 +108,8 @@ pub(super) struct World<'p> {
     pub(super) topic: Option<TopicId>,
     /// Nodes that lost what only their page cache had, and are not back in every in-sync set.
     pub(super) degraded: BTreeSet<usize>,
+    /// Nodes that have found their journal damaged at a start.
+    pub(super) torn: BTreeSet<usize>,
     /// Nodes whose power or disk is about to fail.
     pub(super) armed: BTreeSet<usize>,
     /// Nodes whose disk was replaced and that are not back.
@@ -163,6 +165,7 @@ impl<'p> World<'p> {
             steps: 0,
             topic: None,
             degraded: BTreeSet::new(),
+            torn: BTreeSet::new(),
             armed: BTreeSet::new(),
             wiped: BTreeSet::new(),
             is_topic_asked_for: false,
