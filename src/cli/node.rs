@@ -91,7 +91,7 @@ pub(super) fn run(command: Command, server: &Server<'_>) -> Result<()> {
     (server.run_node)(config)
 }
 
-/// Lets this process have as many descriptors as it may: each connection takes one, and each segment that is written or read.
+/// Lets this process have as many descriptors as it may: each connection takes one, and each segment in use.
 /// Shells and service managers start it with 1024, for the sake of programs that use `select`.
 fn raise_descriptor_limit() {
     let limit = getrlimit(Resource::Nofile);

@@ -19,11 +19,13 @@ use crate::fs::{Fs, OpenMode, write_all_at};
 use crate::ids::DirectoryId;
 use crate::journal::{Journal, LogKey};
 use crate::log::LogShared;
+use crate::segment::open_files::OpenFiles;
 use crate::time::MonoMillis;
 
 pub(crate) mod ballast;
 pub(crate) mod events;
 pub(crate) mod flush;
+pub(crate) mod group;
 pub(crate) mod health;
 pub(crate) mod queue;
 pub(crate) mod watch;
@@ -124,6 +126,8 @@ pub(crate) struct Directory {
     pub(crate) ballast_bytes: u64,
     pub(crate) cleaned: CleanedOffsets,
     pub(crate) checksums: Checksums,
+    pub(crate) open_files: Arc<OpenFiles>,
+    crowded_from: usize,
     /// The open logs that are compacted.
     compacted: Mutex<BTreeMap<LogKey, Weak<LogShared>>>,
     health: Arc<Health>,
@@ -144,6 +148,8 @@ pub(crate) struct Parts {
     pub(crate) watch: Arc<Watch>,
     pub(crate) health: Arc<Health>,
     pub(crate) queue_capacity: usize,
+    pub(crate) open_files: usize,
+    pub(crate) crowded_from: usize,
     pub(crate) ballast_bytes: u64,
 }
 
@@ -161,6 +167,8 @@ impl Directory {
             watch: parts.watch,
             ballast_bytes: parts.ballast_bytes,
             cleaned: CleanedOffsets::default(),
+            open_files: Arc::new(OpenFiles::new(parts.open_files)),
+            crowded_from: parts.crowded_from,
             compacted: Mutex::default(),
             health: parts.health,
             is_full: AtomicBool::new(false),
@@ -186,6 +194,11 @@ impl Directory {
     /// Why the directory is offline, if it is.
     pub(crate) fn failure(&self) -> Option<Arc<DirectoryFailure>> {
         self.health.failure().cloned()
+    }
+
+    /// Whether it has so many logs that small ones do without index and snapshot files.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.journal.len() >= self.crowded_from
     }
 
     pub(crate) fn is_offline(&self) -> bool {

@@ -77,6 +77,13 @@ pub trait File: Debug + Send + Sync {
     /// Brings data and length to stable storage (`fdatasync`). An error is final for the directory (S7).
     fn sync(&self) -> io::Result<()>;
 
+    /// Starts to write the data to the disk without waiting for it, so that the next [`File::sync`] takes less time.
+    ///
+    /// It makes nothing durable, and it may do nothing at all. An error is final for the directory (S7).
+    fn start_sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Cuts or extends (with zeros) to `len` bytes.
     fn set_len(&self, len: u64) -> io::Result<()>;
 

@@ -6,7 +6,8 @@
 //! - A log is marked dirty here before its first unsynced write, and clean only after a sync of all of it.
 //! - A record that does not check is a torn tail only if no intact record follows it. Otherwise the journal is damaged: the
 //!   reader skips the damage, and no log is trusted whose last record comes before it.
-//! - `put` may be called by any thread and never syncs; `sync` and `compact` belong to the I/O thread.
+//! - `put` may be called by any thread and never syncs; `compact` belongs to the I/O thread, and `sync` to it and the
+//!   threads of its group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -119,6 +120,8 @@ pub struct Journal {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     inner: Mutex<Inner>,
+    /// Whether a sync has failed. It is locked during a sync, because the kernel reports an error to only one of two callers.
+    has_sync_failed: Mutex<bool>,
     was_there: bool,
     /// If the file was damaged, the logs whose last record may be lost.
     outdated: Option<BTreeSet<LogKey>>,
@@ -133,6 +136,8 @@ struct Inner {
     /// Records put while the rewritten journal is being filled.
     tee: Option<Vec<u8>>,
     logs: BTreeMap<LogKey, LogState>,
+    /// The size of one record for each of `logs`.
+    live_bytes: u64,
     appended: u64,
     synced: u64,
     /// The number of the last record that forgot a log.
@@ -266,6 +271,7 @@ impl Journal {
             len,
             successor: None,
             tee: None,
+            live_bytes: logs.values().map(format::record_size).sum(),
             logs,
             appended: inherited,
             synced: 0,
@@ -275,6 +281,7 @@ impl Journal {
             fs: Arc::clone(fs),
             dir: dir.to_owned(),
             inner: Mutex::new(inner),
+            has_sync_failed: Mutex::new(false),
             was_there,
             outdated: None,
         }
@@ -344,13 +351,17 @@ impl Journal {
         }
         inner.len += record.len() as u64;
         inner.appended += 1;
-        match entry {
-            Entry::Put(key, state) => drop(inner.logs.insert(key, state)),
-            Entry::Removed(key) => {
-                inner.logs.remove(&key);
-                inner.last_removal = inner.appended;
+        let replaced = match entry {
+            Entry::Put(key, state) => {
+                inner.live_bytes += format::record_size(&state);
+                inner.logs.insert(key, state)
             }
-        }
+            Entry::Removed(key) => {
+                inner.last_removal = inner.appended;
+                inner.logs.remove(&key)
+            }
+        };
+        inner.live_bytes -= replaced.as_ref().map_or(0, format::record_size);
         Ok(inner.appended)
     }
 
@@ -366,6 +377,11 @@ impl Journal {
         self.sync()
     }
 
+    /// The number of the last record. It stays the same for as long as no log changes.
+    pub(crate) fn last_record(&self) -> u64 {
+        self.lock().appended
+    }
+
     /// Whether the record of this number is on stable storage.
     pub fn is_synced(&self, number: u64) -> bool {
         self.lock().synced >= number
@@ -376,6 +392,15 @@ impl Journal {
     /// # Errors
     /// The sync's, which is final for the directory (S7).
     pub fn sync(&self) -> io::Result<()> {
+        let has_failed = self.has_sync_failed.lock();
+        let mut has_failed = has_failed.unwrap_or_else(PoisonError::into_inner);
+        if *has_failed {
+            return Err(io::Error::other("an earlier sync of the journal failed"));
+        }
+        self.sync_files().inspect_err(|_| *has_failed = true)
+    }
+
+    fn sync_files(&self) -> io::Result<()> {
         let (file, successor, appended) = {
             let inner = self.lock();
             if inner.synced == inner.appended {
@@ -396,7 +421,7 @@ impl Journal {
     /// Whether old records outweigh the state so far that [`Journal::compact`] pays, or an earlier one is not done.
     pub fn is_compaction_due(&self) -> bool {
         let inner = self.lock();
-        let live = inner.logs.values().map(format::record_size).sum::<u64>();
+        let live = inner.live_bytes;
         inner.successor.is_some() || inner.len > COMPACT_ABOVE_BYTES.max(COMPACT_AT_RATIO * live)
     }
 

@@ -1,4 +1,4 @@
-//! One partition's log: a single writer, many readers that take no lock.
+//! One partition's log: a single writer, many readers that never wait for it.
 //!
 //! The writer is a plain value that its owner drives with `&mut self`. It starts no thread and waits for no disk but
 //! the page cache: whatever syncs, renames, removes or scans is posted to the directory's I/O thread, and
@@ -183,6 +183,7 @@ impl PartitionLog {
     pub(crate) fn new(shared: Arc<LogShared>, config: Arc<LogConfig>, found: Found) -> Self {
         let view = shared.view.load_full();
         shared.set_config(&config);
+        shared.home.log.get_or_init(|| Arc::downgrade(&shared));
         Self {
             shared,
             config,

@@ -15,11 +15,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use rustix::process::{Resource, getrlimit};
 use uuid::Uuid;
 
 use crate::compact::CompactedLog;
 use crate::directory::events::{Clock, LogEvents};
-use crate::directory::queue::{Job, QueueFull};
+use crate::directory::queue::{Posted, QueueFull};
 use crate::directory::{Directory, DirectoryFailure};
 use crate::fs::{File, Fs, OpenMode, Space};
 use crate::ids::{DirectoryId, Offset};
@@ -88,15 +89,25 @@ pub struct Tuning {
     pub queue_capacity: usize,
     /// How often Kafka's text checkpoints are written.
     pub checkpoint_every: Duration,
+    /// Segment files that may be open at once. Idle ones are closed from two thirds of this number on. The default is three
+    /// quarters of the process's descriptors, which several directories have to share.
+    pub open_files: usize,
+    /// From this number of logs on, closing or recovering a small log writes no index and no snapshot. Reading such a log again
+    /// takes less time than the syncs of those files.
+    pub crowded_from: usize,
 }
 
 impl Default for Tuning {
     fn default() -> Self {
+        let descriptors = getrlimit(Resource::Nofile).current;
+        let descriptors = descriptors.and_then(|limit| u32::try_from(limit).ok());
         Self {
             threads: 2,
             ballast_bytes: 64 << 20,
             queue_capacity: 65_536,
             checkpoint_every: Duration::from_mins(10),
+            open_files: descriptors.unwrap_or(u32::MAX) as usize / 4 * 3,
+            crowded_from: 1000,
         }
     }
 }
@@ -155,6 +166,8 @@ pub struct LogDir {
 struct Catalog {
     /// Those that are not simply closed.
     statuses: Mutex<BTreeMap<LogKey, LogStatus>>,
+    /// Those whose status is [`LogStatus::Unrecovered`], which every health probe asks for. It changes under the lock of `statuses`.
+    unrecovered: Mutex<BTreeSet<LogKey>>,
     /// Closed logs whose files are being scanned or removed: one job at a time has a [`Claim`] to them.
     claimed: Mutex<BTreeSet<LogKey>>,
     /// Those whose removal was begun and is not done.
@@ -191,10 +204,21 @@ impl Catalog {
     fn set(&self, key: LogKey, status: LogStatus) {
         self.lock_looked().remove(&key);
         let mut logs = self.lock();
+        if matches!(status, LogStatus::Unrecovered) {
+            self.unrecovered().insert(key);
+        } else {
+            self.unrecovered().remove(&key);
+        }
         match status {
             LogStatus::Closed => drop(logs.remove(&key)),
             status => drop(logs.insert(key, status)),
         }
+    }
+
+    fn unrecovered(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
+        self.unrecovered
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn claimed(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
@@ -325,8 +349,7 @@ impl LogDir {
 
     /// The logs that wait for their scan.
     pub fn unrecovered(&self) -> Vec<LogKey> {
-        self.catalog
-            .keys_where(|status| matches!(status, LogStatus::Unrecovered))
+        self.catalog.unrecovered().iter().copied().collect()
     }
 
     /// The age of the oldest file system call under way; zero if there is none.
@@ -378,7 +401,7 @@ impl LogDir {
         logs.into_iter().map(CompactedLog).collect()
     }
 
-    fn offer(&self, job: Job) -> Result<(), QueueFull> {
+    fn offer(&self, job: Posted) -> Result<(), QueueFull> {
         self.directory.queue.offer(job)
     }
 

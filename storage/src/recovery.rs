@@ -212,6 +212,8 @@ pub(crate) struct Site {
     pub(crate) home: Arc<Home>,
     pub(crate) config: Arc<LogConfig>,
     pub(crate) now: WallMillis,
+    /// Whether a small log does without index and snapshot files.
+    is_crowded: bool,
 }
 
 impl Site {
@@ -227,6 +229,7 @@ impl Site {
             home: Arc::new(home),
             config,
             now: directory.clock.wall(),
+            is_crowded: directory.is_crowded(),
         }
     }
 }

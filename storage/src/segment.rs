@@ -1,7 +1,7 @@
 //! One segment of a log: a file of batches from a base offset on, and its index.
 //!
 //! - The file is only ever appended to. What lies below a size that somebody was told never changes (S5), so readers
-//!   share the segment with the one writer and take no lock.
+//!   share the segment with the one writer and never wait for it.
 //! - The index is a cache (S8): a lookup may lead too early, never too late, and every lookup goes on in the log.
 //! - The last segment's size is the view's business; a sealed segment knows its own.
 
@@ -20,17 +20,22 @@ use crate::fs::{File, Fs, OpenMode};
 use crate::ids::Offset;
 use crate::index::{SegmentIndex, TimestampOffset};
 use crate::journal::LogKey;
+use crate::log::LogShared;
 use crate::time::{MonoMillis, WallMillis};
 
 pub(crate) mod checked;
+pub(crate) mod file;
 mod index_files;
+pub(crate) mod open_files;
 pub(crate) mod reader;
 pub(crate) mod scan;
 pub(crate) mod stored_index;
 pub(crate) mod trust;
 pub(crate) mod visible;
 
+use file::{Name, SegmentFile};
 use index_files::{Checked, IndexFiles};
+use open_files::OpenFiles;
 use stored_index::{Entries, StoredIndex};
 use trust::Trust;
 
@@ -94,6 +99,8 @@ pub(crate) struct Home {
     pub(crate) checksums: Checksums,
     /// `None` for files that are only copied or inspected.
     owner: Option<Owner>,
+    /// Set once the log is open, so that it can be flushed when its files are to be closed.
+    pub(crate) log: OnceLock<Weak<LogShared>>,
 }
 
 /// The running directory that a log belongs to.
@@ -101,6 +108,7 @@ pub(crate) struct Home {
 struct Owner {
     directory: Weak<Directory>,
     clock: Arc<dyn Clock>,
+    open_files: Arc<OpenFiles>,
     key: LogKey,
 }
 
@@ -112,6 +120,7 @@ impl Home {
             dir,
             jobs: AtomicUsize::new(0),
             owner: None,
+            log: OnceLock::new(),
         }
     }
 
@@ -120,6 +129,7 @@ impl Home {
         let owner = Owner {
             directory: Arc::downgrade(directory),
             clock: Arc::clone(&directory.clock),
+            open_files: Arc::clone(&directory.open_files),
             key,
         };
         Self {
@@ -130,6 +140,11 @@ impl Home {
 
     pub(crate) fn now(&self) -> Option<MonoMillis> {
         self.owner.as_ref().map(|owner| owner.clock.mono())
+    }
+
+    /// The limit on the directory's open files. Files that are only copied or inspected stay open until they are dropped.
+    pub(crate) fn open_files(&self) -> Option<&OpenFiles> {
+        self.owner.as_ref().map(|owner| &*owner.open_files)
     }
 
     /// Sends [`LogEvent::Damaged`] from the I/O thread, because the caller may be the log's writer.
@@ -155,9 +170,7 @@ pub(crate) struct Segment {
     base: Offset,
     home: Arc<Home>,
     /// Opened or created when first needed.
-    file: OnceLock<Arc<dyn File>>,
-    /// Whether there were writes that no sync has covered.
-    unsynced: AtomicBool,
+    file: Arc<SegmentFile>,
     /// Of a sealed segment, until its files are written.
     index: ArcSwapOption<StoredIndex>,
     checked: Checked,
@@ -176,11 +189,20 @@ pub(crate) struct Segment {
 impl Segment {
     /// A segment that will grow; `file` if it exists already.
     pub(crate) fn growing(base: Offset, home: Arc<Home>, file: Option<Arc<dyn File>>) -> Self {
+        let file = SegmentFile::new(base, Arc::clone(&home), file);
+        Self::in_file(base, home, file)
+    }
+
+    /// Another segment in the same file, for the part that a truncation leaves.
+    pub(crate) fn in_same_file(&self) -> Self {
+        Self::in_file(self.base, Arc::clone(&self.home), Arc::clone(&self.file))
+    }
+
+    fn in_file(base: Offset, home: Arc<Home>, file: Arc<SegmentFile>) -> Self {
         Self {
             base,
             home,
-            file: file.map_or_else(OnceLock::new, OnceLock::from),
-            unsynced: AtomicBool::new(false),
+            file,
             index: ArcSwapOption::empty(),
             checked: Checked::default(),
             is_disowned: AtomicBool::new(false),
@@ -288,54 +310,70 @@ impl Segment {
         self.size.get_or_init(|| size);
     }
 
-    /// The log file, opened if it is not.
-    pub(crate) fn file(&self) -> io::Result<&Arc<dyn File>> {
-        self.open_file(OpenMode::Existing)
+    /// The log file, opened if it is not. If it is closed between two calls, the second one opens it again.
+    pub(crate) fn file(&self) -> io::Result<&dyn File> {
+        self.file.hold()?;
+        Ok(&*self.file)
     }
 
-    /// The log file, created if there is none. Only the writer of a growing segment calls this.
-    pub(crate) fn file_or_create(&self) -> io::Result<&Arc<dyn File>> {
-        self.open_file(OpenMode::Create)
+    /// The descriptor of the log file, and whether the file may have been created just now. Only the writer of a growing segment
+    /// calls this, and it holds the descriptor until it has called [`Segment::mark_unsynced`].
+    pub(crate) fn file_or_create(&self) -> io::Result<(Arc<dyn File>, bool)> {
+        self.file.hold_for_write()
     }
 
-    fn open_file(&self, mode: OpenMode) -> io::Result<&Arc<dyn File>> {
-        if let Some(file) = self.file.get() {
-            return Ok(file);
+    /// The file for a range of `len` bytes. It reads the same bytes for as long as it lives (S5).
+    pub(crate) fn file_for_range(&self, len: u64) -> io::Result<Arc<dyn File>> {
+        self.file.for_range(len)
+    }
+
+    /// The log file for work that is done later. Like a small range, it keeps a descriptor only once the name is given up.
+    pub(crate) fn lasting_file(&self) -> Arc<dyn File> {
+        Arc::<SegmentFile>::clone(&self.file)
+    }
+
+    /// Whether the error means that the closed log file can never be opened again. If the log still needs the file, the segment
+    /// becomes suspect.
+    pub(crate) fn is_gone(&self, error: &io::Error) -> bool {
+        let is_missing = error.kind() == io::ErrorKind::NotFound;
+        if is_missing {
+            self.suspect(error);
         }
-        let file = self.home.fs.open(&self.path(FileKind::Log), mode)?;
-        // Two readers may open it at once: one of the two descriptors is dropped, nothing was written through it.
-        Ok(self.file.get_or_init(|| file))
+        is_missing || (error.kind() == io::ErrorKind::WouldBlock && self.opened_file().is_none())
     }
 
-    pub(crate) fn opened_file(&self) -> Option<&Arc<dyn File>> {
-        self.file.get()
+    /// The descriptor of the log file, if it is open. It always is while there are unsynced writes.
+    pub(crate) fn opened_file(&self) -> Option<Arc<dyn File>> {
+        self.file.if_open()
+    }
+
+    /// Prepares the ranges of this segment for the loss of the file's name, and returns the file for a later call of
+    /// [`SegmentFile::give_up_name`].
+    pub(crate) fn give_up_name(&self, name: Name) -> Weak<SegmentFile> {
+        // Without a descriptor, a range may later fail to read. It never reads another file.
+        let _ = Arc::clone(&self.file).give_up_name(name);
+        Arc::downgrade(&self.file)
     }
 
     /// Takes note of a change of the file. The writer calls this *after* its write: a sync that runs meanwhile clears the
     /// mark, and may not cover the write.
     pub(crate) fn mark_unsynced(&self) {
-        self.unsynced.store(true, Ordering::Release);
+        self.file.mark_unsynced();
+    }
+
+    /// Lets the file be closed without a sync, because nobody will rely on its bytes again.
+    pub(crate) fn forgo_sync(&self) {
+        self.file.forgo_sync();
     }
 
     /// Whether there were writes since the last sync.
     pub(crate) fn is_unsynced(&self) -> bool {
-        self.unsynced.load(Ordering::Acquire)
-    }
-
-    /// Takes over what another value for the same file knows of its sync.
-    pub(crate) fn inherit_unsynced(&self, other: &Self) {
-        self.unsynced.store(other.is_unsynced(), Ordering::Release);
+        self.file.is_unsynced()
     }
 
     /// Syncs the file if there were writes since the last sync. On the I/O thread only.
     pub(crate) fn sync(&self) -> io::Result<()> {
-        // Cleared first: a write during the sync sets it again.
-        if self.unsynced.swap(false, Ordering::AcqRel)
-            && let Some(file) = self.file.get()
-        {
-            file.sync()?;
-        }
-        Ok(())
+        self.file.sync()
     }
 
     /// Whether it is sealed, and index files of its name may still be older ones.

@@ -1,6 +1,6 @@
 //! What a reader sees of a log: one moment of it, whole.
 //!
-//! - Log start, log end, epochs and segments of a view belong together; a view never changes, and readers take no lock.
+//! - Log start, log end, epochs and segments of a view belong together; a view never changes, and readers never wait for the writer.
 //! - Reads are bounded by the view: `log_start <= offset <= log_end`, and by the upper bound the reader brings
 //!   (high watermark or last stable offset).
 //! - A file range holds whole batches only, of one segment, and its bytes are never rewritten.
@@ -22,6 +22,7 @@ use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use crate::index::{AbortedTransaction, IndexLimits, SegmentIndex};
 use crate::log::VisibleTransactions;
 use crate::segment::checked::{CheckedReader, Expected};
+use crate::segment::file::Name;
 use crate::segment::scan::{HeaderScan, ScanError};
 use crate::segment::stored_index::StoredIndex;
 use crate::segment::trust::Written;
@@ -135,6 +136,7 @@ impl ReadError {
 pub struct FileRange {
     /// Keeps the segment's bytes from being cut.
     segment: Option<Arc<Segment>>,
+    file: Option<Arc<dyn File>>,
     position: u64,
     len: u64,
     has_more: bool,
@@ -146,6 +148,7 @@ impl FileRange {
     fn empty() -> Self {
         Self {
             segment: None,
+            file: None,
             position: 0,
             len: 0,
             has_more: false,
@@ -171,10 +174,9 @@ impl FileRange {
         }
     }
 
-    /// The file; `None` if the range is empty.
+    /// The file; `None` if the range is empty. That of a small range may have no descriptor to lend.
     pub fn file(&self) -> Option<&dyn File> {
-        let file = self.segment.as_ref()?.opened_file()?;
-        Some(&**file)
+        self.file.as_deref()
     }
 
     /// Where in the file the range begins.
@@ -377,6 +379,7 @@ impl LogView {
         for segment in self.segments.iter() {
             // A reader who misses one is told to try again.
             let _ = segment.file();
+            segment.give_up_name(Name::Lost);
             segment.disown_index_files();
         }
     }
@@ -631,7 +634,7 @@ impl LogView {
         let file = segment.file().map_err(fault)?;
         let mut reader = CheckedReader::new(
             self.expected(at, segment),
-            &**file,
+            file,
             segment.anchor_before(timestamp),
             16 << 10,
         );
@@ -726,10 +729,14 @@ fn range_from(
     } else {
         whole_batches(visible, start, end, limits)?
     };
-    // Opens the file, so that the range can hand it out without failing.
-    visible.file()?;
+    let file = (len > 0).then(|| visible.segment.file_for_range(len));
+    let file = file.transpose().map_err(|source| ScanError::Io {
+        position: start,
+        source,
+    })?;
     Ok(FileRange {
         segment: (len > 0).then(|| Arc::clone(visible.segment)),
+        file,
         position: start,
         len,
         has_more: start + len < end,
@@ -750,7 +757,7 @@ fn whole_batches(
     let from = indexed
         .filter(|at| (start..end).contains(at))
         .unwrap_or(start);
-    let mut scan = HeaderScan::new(&**visible.file()?, from, end);
+    let mut scan = HeaderScan::new(visible.file()?, from, end);
     let mut cut = from;
     while let Some((position, header)) = scan.next()? {
         let next = position + header.size() as u64;

@@ -54,6 +54,7 @@ struct State {
 #[expect(clippy::struct_excessive_bools, reason = "each is a fault of its own")]
 struct Faults {
     failing_syncs: u64,
+    is_next_start_failing: bool,
     /// Bytes by which files may still grow.
     space_left: Option<u64>,
     /// Calls that may still open something.
@@ -84,6 +85,8 @@ pub struct DiskCounts {
     pub writes: u64,
     /// Syncs of files.
     pub file_syncs: u64,
+    /// Requests to start the write-back of a file.
+    pub started_syncs: u64,
     /// Syncs of directories.
     pub dir_syncs: u64,
     /// Power cuts.
@@ -137,6 +140,11 @@ impl SimDisk {
     /// The next `count` syncs, of files or directories, fail and make nothing durable.
     pub fn fail_next_syncs(&self, count: u64) {
         self.lock().faults.failing_syncs = count;
+    }
+
+    /// The next [`SimFile::start_sync`] fails. The sync after it does not report the error again.
+    pub fn fail_next_start_of_sync(&self) {
+        self.lock().faults.is_next_start_failing = true;
     }
 
     /// Files can grow by `bytes` in all before writes answer "no space left"; `None` lifts the limit.
@@ -540,6 +548,16 @@ impl SimFile {
         if let Some(Hook(hook)) = hook {
             hook();
         }
+        Ok(())
+    }
+
+    /// Starts the write-back, which makes nothing durable.
+    pub fn start_sync(&self) -> io::Result<()> {
+        let mut state = self.fs.state()?;
+        if std::mem::take(&mut state.faults.is_next_start_failing) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        state.counts.started_syncs += 1;
         Ok(())
     }
 

@@ -99,6 +99,10 @@ impl File for SimFile {
         self.sync()
     }
 
+    fn start_sync(&self) -> io::Result<()> {
+        self.start_sync()
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.set_size(len)
     }

@@ -10,7 +10,7 @@ use crate::value::{bytes, rfc3339};
 const SKEW_MS_MAX: i64 = 2000;
 /// A spinning disk takes about a tenth of this.
 const FSYNC_MS_MAX: u64 = 100;
-/// Each connection needs a descriptor, and so does each partition that is written to.
+/// Each connection needs a descriptor, and segment files may take up to three quarters of them.
 const OPEN_FILES_MIN: u64 = 4096;
 /// As in the alert `OttlaCertificateExpiring`.
 const RENEW_WITHIN_MS: i64 = 14 * 86_400_000;

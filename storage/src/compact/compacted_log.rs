@@ -181,5 +181,5 @@ fn first_timestamp_of(view: &LogView, at: usize) -> Result<Option<WallMillis>, R
     let base = visible.base();
     let fault = |source| ReadError::Segment { base, source };
     let file = visible.file().map_err(fault)?;
-    first_timestamp(&**file, visible.size).map_err(fault)
+    first_timestamp(file, visible.size).map_err(fault)
 }

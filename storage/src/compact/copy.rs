@@ -101,7 +101,7 @@ pub(super) fn copy(
             end: member.end,
             epochs: group.epochs,
         };
-        let mut reader = CheckedReader::new(expected, &**file, segment.start(), course.io_bytes);
+        let mut reader = CheckedReader::new(expected, file, segment.start(), course.io_bytes);
         while let Some(batch) = reader.next().map_err(fault)? {
             let header = *batch.header();
             let is_first_of_epoch = header.leader_epoch() != place.epoch;
@@ -114,7 +114,7 @@ pub(super) fn copy(
             place.records_dropped += judged.records_dropped;
             if copy.file.is_none() && !matches!(judged.kept, Kept::Whole) {
                 copy.create(log, group, course)?;
-                copy.catch_up(&**file, course)?;
+                copy.catch_up(file, course)?;
             }
             match judged.kept {
                 Kept::Whole => copy.add(batch.bytes(), &header)?,

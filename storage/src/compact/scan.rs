@@ -48,7 +48,7 @@ pub(super) fn survey(
         // A damaged header would make the round drop the wrong records before any later step could notice it.
         let mut reader = CheckedReader::new(
             view.expected(at, visible),
-            &**file,
+            file,
             visible.start(),
             course.io_bytes,
         );
@@ -123,7 +123,7 @@ pub(super) fn map_keys(
         let file = visible.file().map_err(fault)?;
         let mut reader = CheckedReader::new(
             view.expected(at, visible),
-            &**file,
+            file,
             visible.start(),
             course.io_bytes,
         );

@@ -9,8 +9,8 @@
 //! 4. The copy takes the name of the first original's log file; the directory is synced.
 //! 5. Its indexes are written. Without them they are made again (S8).
 //!
-//! Readers have seen the copy since before step 2. Whoever still holds a view with the originals reads their files, which
-//! were opened by the round, and does without their index files, which are no longer theirs.
+//! Readers have seen the copy since before step 2. Ranges of the originals keep their files open. Whoever still holds a view
+//! with the originals reads those files for as long as they are open, and does without their index files, which are no longer theirs.
 
 use std::sync::Arc;
 
@@ -73,6 +73,10 @@ pub(super) fn discard(log: &LogShared, base: Offset) {
 pub(crate) struct Swap {
     pub(crate) copy: Arc<Segment>,
     pub(crate) index: SegmentIndex,
+    /// Keeps the copy open, because it cannot be opened again before it has its name.
+    pub(crate) _descriptor: Arc<dyn File>,
+    /// The original whose name the copy takes.
+    pub(crate) first: Option<RemovedSegment>,
     /// The originals but for the first.
     pub(crate) others: Vec<RemovedSegment>,
     pub(crate) delete_after: std::time::Duration,
@@ -123,6 +127,7 @@ impl Swap {
             other.rename(home)?;
         }
         sync_names()?;
+        self.first.iter().try_for_each(RemovedSegment::lose_name)?;
         ignore_missing(home.fs.rename(&swap, &path)).map_err(Fault::of_call)?;
         sync_names()?;
         write_index_files(home, self.copy.base(), &self.index)?;

@@ -4,6 +4,7 @@
 //!   and a few jobs under way, so the queue is bounded by the number of logs that are open.
 //! - Flushes are taken together, so that one sync of the journal serves them all. They come first. After a flush, jobs and
 //!   due timers take turns for as long as it took, at least once: none of the three keeps another from the thread.
+//! - Jobs keep their order. Those that follow each other and concern the files of different logs are taken as one group.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -11,6 +12,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::Directory;
+use super::group::{Load, LogJob};
 use crate::log::LogShared;
 use crate::time::MonoMillis;
 
@@ -23,8 +25,18 @@ pub(crate) enum Work {
     Flush(Vec<Arc<LogShared>>),
     /// Run this.
     Job(Job),
+    /// Run these, which do not overlap.
+    Group(Vec<LogJob>),
     /// A timer went off: flush this log and mark it clean if it is quiet.
     Settle(Arc<LogShared>),
+}
+
+/// A job in the queue.
+pub(crate) enum Posted {
+    /// It runs while nothing else does.
+    Alone(Job),
+    /// It may run in a group with its neighbours in the queue.
+    OfLog(LogJob),
 }
 
 /// What a timer starts.
@@ -47,7 +59,7 @@ pub(crate) struct Queue {
 #[derive(Default)]
 struct State {
     flushes: Vec<Arc<LogShared>>,
-    jobs: VecDeque<Job>,
+    jobs: VecDeque<Posted>,
     timers: BTreeMap<(MonoMillis, u64), Later>,
     timers_set: u64,
     /// When the last work was taken, if it was a flush.
@@ -56,6 +68,8 @@ struct State {
     others_until: MonoMillis,
     /// Of jobs and timers, a timer is next.
     is_timers_turn: bool,
+    /// When the I/O thread wakes by itself, if it sleeps and nobody has woken it yet.
+    sleeps_until: Option<MonoMillis>,
     is_closed: bool,
 }
 
@@ -83,27 +97,43 @@ impl Queue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Wakes the I/O thread if it would sleep past `due`. A wake-up is a system call, even if nobody waits.
+    fn wake_by(&self, mut state: MutexGuard<'_, State>, due: MonoMillis) {
+        if state.sleeps_until.take_if(|until| due < *until).is_some() {
+            // The thread needs the lock as soon as it runs.
+            drop(state);
+            self.wake.notify_one();
+        }
+    }
+
     /// Posts a job from outside.
-    pub(crate) fn offer(&self, job: Job) -> Result<(), QueueFull> {
+    pub(crate) fn offer(&self, job: Posted) -> Result<(), QueueFull> {
         let mut state = self.lock();
         if state.jobs.len() >= self.capacity || state.is_closed {
             return Err(QueueFull);
         }
         state.jobs.push_back(job);
-        self.wake.notify_one();
+        self.wake_by(state, MonoMillis::ZERO);
         Ok(())
     }
 
     /// Posts a job of a log.
     pub(crate) fn post(&self, job: Job) {
-        self.lock().jobs.push_back(job);
-        self.wake.notify_one();
+        self.push(Posted::Alone(job));
+    }
+
+    /// Like [`Queue::post`], for either kind of job.
+    pub(crate) fn push(&self, job: Posted) {
+        let mut state = self.lock();
+        state.jobs.push_back(job);
+        self.wake_by(state, MonoMillis::ZERO);
     }
 
     /// Posts a flush; the caller makes sure that the log is queued once.
     pub(crate) fn flush(&self, log: Arc<LogShared>) {
-        self.lock().flushes.push(log);
-        self.wake.notify_one();
+        let mut state = self.lock();
+        state.flushes.push(log);
+        self.wake_by(state, MonoMillis::ZERO);
     }
 
     pub(crate) fn at(&self, due: MonoMillis, later: Later) {
@@ -111,7 +141,19 @@ impl Queue {
         state.timers_set += 1;
         let number = state.timers_set;
         state.timers.insert((due, number), later);
-        self.wake.notify_one();
+        self.wake_by(state, due);
+    }
+
+    /// Takes the next timer if it is due and settles a log.
+    pub(crate) fn take_settle(&self, now: MonoMillis) -> Option<Arc<LogShared>> {
+        let mut state = self.lock();
+        let timer = state.timers.first_entry()?;
+        let log = match timer.get() {
+            Later::Settle(log) if timer.key().0 <= now => Arc::clone(log),
+            _ => return None,
+        };
+        timer.remove();
+        Some(log)
     }
 
     /// What is to be done now, if anything.
@@ -137,10 +179,12 @@ impl Queue {
                 .map_or(Duration::from_hours(1), |(due, _)| due.since(time));
             // At least a millisecond: the clock has that resolution, and a zero wait would spin.
             let idle = idle.max(Duration::from_millis(1));
+            state.sleeps_until = Some(time.saturating_add(idle));
             state = match self.wake.wait_timeout(state, idle) {
                 Ok((state, _)) => state,
                 Err(poisoned) => poisoned.into_inner().0,
             };
+            state.sleeps_until = None;
         }
     }
 
@@ -186,8 +230,28 @@ impl State {
         };
         self.is_timers_turn = timer.is_none();
         timer
-            .or_else(|| self.jobs.pop_front().map(Work::Job))
+            .or_else(|| self.take_jobs())
             .or_else(|| self.take_timer(now))
+    }
+
+    fn take_jobs(&mut self) -> Option<Work> {
+        let (mut group, mut load) = (Vec::<LogJob>::new(), Load::default());
+        while let Some(posted) = self.jobs.pop_front() {
+            match posted {
+                Posted::Alone(job) if group.is_empty() => return Some(Work::Job(job)),
+                Posted::OfLog(job)
+                    if !group.iter().any(|other| other.overlaps(&job))
+                        && load.admit(job.unsynced_bytes) =>
+                {
+                    group.push(job);
+                }
+                later => {
+                    self.jobs.push_front(later);
+                    break;
+                }
+            }
+        }
+        (!group.is_empty()).then_some(Work::Group(group))
     }
 
     fn take_timer(&mut self, now: MonoMillis) -> Option<Work> {
@@ -202,7 +266,42 @@ impl State {
 
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
+    use crate::ids::LogId;
+    use crate::journal::LogKey;
+
+    #[test]
+    fn a_group_ends_before_a_job_that_must_wait_for_it() {
+        let queue = Queue::new(8);
+        let post = |id, topic: &str, partition, unsynced_bytes| {
+            let log = LogId::new(Uuid::from_u128(id));
+            queue.push(Posted::OfLog(LogJob {
+                key: LogKey { log, partition },
+                topic: Arc::from(topic),
+                unsynced_bytes,
+                work: Box::new(|_| Box::new(|_| ())),
+            }));
+        };
+        post(7, "a", 0, 0);
+        post(7, "a", 1, 0);
+        post(8, "b", 0, 0);
+        // Another log wants the same subdirectory.
+        post(9, "a", 0, 0);
+        // The same log wants another subdirectory.
+        post(9, "c", 0, 0);
+        post(9, "c", 1, 0);
+        queue.post(Box::new(|_| ()));
+        post(9, "c", 2, 0);
+        post(9, "c", 3, 1 << 30);
+        let work = std::iter::from_fn(|| queue.take(MonoMillis::ZERO));
+        let sizes = work.map(|work| match work {
+            Work::Group(jobs) => jobs.len(),
+            _ => 0,
+        });
+        assert_eq!(sizes.collect::<Vec<_>>(), [3, 1, 2, 0, 1, 1]);
+    }
 
     /// Retention looked at one closed log after the other, each time in a job that posted the next: with many of them no
     /// flush was done that waited for its time, and no full disk healed, for minutes.

@@ -100,6 +100,13 @@ impl File for WatchedFile {
         self.watcher.while_writing(bytes, || self.inner.sync())
     }
 
+    fn start_sync(&self) -> io::Result<()> {
+        // The call waits while the disk's queue is full.
+        let bytes = self.unsynced.load(Ordering::Relaxed);
+        self.watcher
+            .while_writing(bytes, || self.inner.start_sync())
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.watcher.during(|| self.inner.set_len(len))
     }

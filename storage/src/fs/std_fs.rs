@@ -52,6 +52,24 @@ impl File for StdFile {
         self.0.sync_data()
     }
 
+    #[cfg(target_os = "linux")]
+    #[expect(unsafe_code, reason = "rustix does not have sync_file_range")]
+    fn start_sync(&self) -> io::Result<()> {
+        use std::os::fd::AsRawFd;
+        // A flag that waits would consume a write-back error, which the next fdatasync has to report.
+        let flags = libc::SYNC_FILE_RANGE_WRITE;
+        // SAFETY: the file is borrowed, so its descriptor is open, and the call takes no pointer.
+        if unsafe { libc::sync_file_range(self.0.as_raw_fd(), 0, 0, flags) } == 0 {
+            return Ok(());
+        }
+        let error = io::Error::last_os_error();
+        match Errno::from_io_error(&error) {
+            // The kernel or a sandbox does not offer the call, so no write was tried.
+            Some(Errno::NOSYS | Errno::PERM | Errno::OPNOTSUPP) => Ok(()),
+            _ => Err(error),
+        }
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.0.set_len(len)
     }

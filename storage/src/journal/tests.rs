@@ -113,6 +113,25 @@ fn what_a_killed_process_wrote_is_synced_like_the_rest() {
 }
 
 #[test]
+fn the_size_of_the_state_follows_new_renamed_and_removed_logs() {
+    let dir = tempfile::tempdir().unwrap();
+    let journal = open(dir.path());
+    for partition in 0..3 {
+        journal.put(key(partition), state(1, false)).unwrap();
+    }
+    let renamed = LogState {
+        topic: Arc::from("a-longer-name"),
+        ..state(2, false)
+    };
+    journal.put(key(1), renamed).unwrap();
+    for partition in [2, 2, 9] {
+        journal.remove(key(partition)).unwrap();
+    }
+    let counted = journal.lock().live_bytes;
+    assert_eq!(counted, open(dir.path()).lock().live_bytes);
+}
+
+#[test]
 fn a_rewritten_journal_says_the_same_in_less_room_and_goes_on() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());

@@ -406,8 +406,7 @@ impl PartitionLog {
         segment: &Arc<crate::segment::Segment>,
     ) -> io::Result<Arc<dyn File>> {
         self.bounds.writes = self.shared.begin_write()?;
-        let is_new = segment.opened_file().is_none();
-        let file = Arc::clone(segment.file_or_create()?);
+        let (file, is_new) = segment.file_or_create()?;
         if is_new {
             self.shared.names_changed();
         }

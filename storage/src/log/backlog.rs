@@ -2,11 +2,14 @@
 //!
 //! The kernel lets a writer use all of a disk. Each sync of the I/O thread then takes a second, deletions fall behind, and the disk
 //! fills up whatever retention says. So writers are slowed down first, more with each job, and refused only if that does not help.
+//! The same holds for writers that need another descriptor while the directory's open files wait for their flush.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::PartitionLog;
+use crate::segment::Segment;
+use crate::segment::open_files::OpenFiles;
 use crate::view::LogView;
 
 /// A roll and a deletion may be under way at any time.
@@ -28,11 +31,22 @@ impl PartitionLog {
 impl LogView {
     /// How long a writer should wait before it appends so many bytes. It follows the jobs as they are now, not as of this view.
     pub fn write_pause(&self, bytes: usize) -> Duration {
-        let jobs = self
-            .active_segment()
-            .map_or(0, |segment| segment.home().jobs.load(Ordering::Relaxed));
+        let Some(segment) = self.active_segment() else {
+            return Duration::ZERO;
+        };
+        let jobs = segment.home().jobs.load(Ordering::Relaxed);
         let excess = jobs.min(JOBS_MAX).saturating_sub(JOBS_FREE) as u64;
         Duration::from_nanos((PAUSE_NANOS * excess * excess).saturating_mul(bytes as u64))
             .min(PAUSE_MAX)
+            .max(pause_before_opening(segment))
+    }
+}
+
+fn pause_before_opening(segment: &Segment) -> Duration {
+    match segment.home().open_files().map(OpenFiles::excess_percent) {
+        Some(percent @ 1..) if segment.opened_file().is_none() => {
+            PAUSE_MAX / 100 * u32::try_from(percent).unwrap_or(100)
+        }
+        _ => Duration::ZERO,
     }
 }

@@ -77,7 +77,8 @@ impl PartitionLog {
         for original in &originals {
             original.disown_index_files();
         }
-        let copy = Segment::growing(base, Arc::clone(&self.shared.home), Some(file));
+        let home = Arc::clone(&self.shared.home);
+        let copy = Segment::growing(base, home, Some(Arc::clone(&file)));
         copy.seal(size, &index);
         let copy = Arc::new(copy);
         let before = self.segments.iter().take(at);
@@ -85,11 +86,13 @@ impl PartitionLog {
         self.segments = before.chain([&copy]).chain(after).cloned().collect();
         self.transactions.forget_aborted(base, end);
         self.publish();
-        let others = originals.iter().skip(1);
+        let mut originals = originals.iter().map(|it| RemovedSegment::of(it));
         let swap = Swap {
             copy,
             index,
-            others: others.map(|other| RemovedSegment::of(other)).collect(),
+            _descriptor: file,
+            first: originals.next(),
+            others: originals.collect(),
             delete_after: self.config.retention.file_delete_delay,
         };
         self.shared
@@ -117,10 +120,17 @@ impl PartitionLog {
     /// Ends an active segment whose first record has waited for longer than `max.compaction.lag.ms`: the cleaner takes sealed
     /// segments only, and a log that nobody appends to would never have another.
     pub(super) fn roll_if_overdue(&mut self, now: WallMillis) {
+        if self.roll_due().is_some_and(|due| due < now) && !self.is_backlogged() {
+            self.roll(now);
+        }
+    }
+
+    /// The moment after which the active segment is overdue, if there is one.
+    pub(super) fn roll_due(&self) -> Option<WallMillis> {
         let compaction = &self.config.compaction;
-        let (true, Some(lag_max)) = (compaction.is_enabled, compaction.lag_max) else {
-            return;
-        };
+        let lag_max = compaction
+            .lag_max
+            .filter(|_| compaction.is_enabled && self.active.size > 0)?;
         let Growing {
             first_timestamp,
             created,
@@ -128,12 +138,7 @@ impl PartitionLog {
         } = self.active;
         // A record may claim to be older than it is. One that came just now has not waited for so long: without this, every
         // pass would find another, and end another segment.
-        let is_overdue = first_timestamp
-            .max(created)
-            .is_some_and(|since| since.saturating_add(lag_max) < now);
-        if self.active.size > 0 && is_overdue && !self.is_backlogged() {
-            self.roll(now);
-        }
+        Some(first_timestamp.max(created)?.saturating_add(lag_max))
     }
 
     /// The log now ends at `end`, or begins anew: what was cleaned above has to be cleaned again, and whatever kept the log

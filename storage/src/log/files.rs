@@ -4,7 +4,7 @@
 //! - A removed segment keeps its bytes under a `.deleted` name for a while, for people and for slow readers.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::{Doubt, PartitionLog, Transactions, aborted_files};
@@ -15,6 +15,7 @@ use crate::ids::Offset;
 use crate::index::AbortedIndex;
 use crate::producer_state::{ProducerStates, ReadSnapshotError};
 use crate::segment::checked::CheckedReader;
+use crate::segment::file::{Name, SegmentFile};
 use crate::segment::scan::ScanError;
 use crate::segment::{FileKind, Home, Segment, write_file, write_index_files};
 use crate::time::WallMillis;
@@ -23,25 +24,44 @@ use crate::view::{LogView, ReadError};
 /// The suffix of a file that is to be removed.
 pub(crate) const DELETED: &str = "deleted";
 
+/// The size of a log that is read whole in less time than one sync takes.
+const SMALL_BYTES_MAX: u64 = 64 << 10;
+
+/// Whether a log is cheap to open without an index and a snapshot. It must still have its first record, because only a snapshot
+/// remembers the producers of deleted records.
+pub(crate) fn is_small(log_start: Offset, segment_count: usize, active_size: u64) -> bool {
+    log_start == Offset::ZERO && segment_count == 1 && active_size <= SMALL_BYTES_MAX
+}
+
 /// A segment whose files are to go.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct RemovedSegment {
     base: Offset,
+    file: Weak<SegmentFile>,
 }
 
 impl RemovedSegment {
     pub(crate) fn of(segment: &Segment) -> Self {
         Self {
             base: segment.base(),
+            file: segment.give_up_name(Name::Unguarded),
         }
     }
 
-    pub(crate) fn base(self) -> Offset {
+    pub(crate) fn base(&self) -> Offset {
         self.base
     }
 
+    /// Must succeed before the log file is renamed or replaced, so that its ranges go on reading it (S5).
+    pub(crate) fn lose_name(&self) -> Result<(), Fault> {
+        let file = self.file.upgrade();
+        file.map_or(Ok(()), |file| file.give_up_name(Name::Lost))
+            .map_err(Fault::of_call)
+    }
+
     /// Gives the segment's files their last names.
-    pub(crate) fn rename(self, home: &Home) -> Result<(), Fault> {
+    pub(crate) fn rename(&self, home: &Home) -> Result<(), Fault> {
+        self.lose_name()?;
         for kind in FileKind::ALL {
             let path = home.path(self.base, kind);
             ignore_missing(home.fs.rename(&path, &path.with_added_extension(DELETED)))
@@ -53,7 +73,7 @@ impl RemovedSegment {
             .map_err(Fault::of_call)
     }
 
-    fn remove(self, home: &Home) -> io::Result<()> {
+    fn remove(&self, home: &Home) -> io::Result<()> {
         for kind in FileKind::ALL {
             let path = home.path(self.base, kind).with_added_extension(DELETED);
             ignore_missing(home.fs.remove(&path))?;
@@ -265,7 +285,7 @@ fn replay(
         let file = visible.file().map_err(fault)?;
         let mut reader = CheckedReader::new(
             view.expected(at, visible),
-            &**file,
+            file,
             visible.anchor(from),
             1 << 20,
         );
@@ -291,8 +311,24 @@ impl PartitionLog {
     pub(crate) fn close(mut self) -> Result<(), Fault> {
         let result = Arc::clone(&self.shared).in_directory(|| self.write_last_state());
         // Even after a failure, no job that is still posted may touch the files: the log may be opened again.
-        self.shared.close();
+        self.abandon();
         result
+    }
+
+    /// Gives up a log that is being removed. No flush will follow, so its files must not wait for one before they are closed.
+    pub(crate) fn discard(self) {
+        for segment in self.segments.iter() {
+            segment.forgo_sync();
+        }
+        self.abandon();
+    }
+
+    /// Ends all work on the log's files. Whoever has them next may rename or remove them.
+    fn abandon(self) {
+        self.shared.close();
+        for segment in self.segments.iter() {
+            segment.give_up_name(Name::Unguarded);
+        }
     }
 
     fn write_last_state(&mut self) -> Result<(), Fault> {
@@ -303,7 +339,15 @@ impl PartitionLog {
         let view = shared.view.load_full();
         let snapshot = shared.home.path(view.log_end, FileKind::ProducerSnapshot);
         let is_quick_to_open = || shared.home.fs.open(&snapshot, OpenMode::Read).is_ok();
-        if !is_ready || shared.has_changed(&view) || !is_quick_to_open() {
+        let directory = &shared.directory;
+        let is_small = is_small(view.log_start, view.segments.len(), view.active.size);
+        if is_small && is_ready && shared.jobs() == 0 && directory.is_crowded() {
+            // This leaves the files as the flush of a quiet log does.
+            let state = directory.journal.state(shared.key);
+            if state.is_none_or(|state| state.is_dirty) {
+                shared.sync(&view)?;
+            }
+        } else if !is_ready || shared.has_changed(&view) || !is_quick_to_open() {
             shared.sync(&view)?;
             // With file work left undone the files are not what the view shows, and a snapshot would vouch for them.
             if is_ready && !shared.has_retries() {

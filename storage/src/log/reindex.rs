@@ -55,7 +55,7 @@ fn rebuild(directory: &Arc<Directory>, log: &Arc<LogShared>) {
 fn scan(expected: Expected<'_>, mut index: SegmentIndex) -> Result<SegmentIndex, ScanError> {
     let mut reader = CheckedReader::new(
         expected,
-        &**expected.segment.file()?,
+        expected.segment.file()?,
         expected.segment.start(),
         1 << 20,
     );

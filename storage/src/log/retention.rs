@@ -13,6 +13,7 @@ use super::files::{self, RemovedSegment};
 use super::{LogShared, PartitionLog, RetentionConfig};
 use crate::directory::{Directory, Fault};
 use crate::ids::Offset;
+use crate::producer_state::ProducerEntry;
 use crate::segment::scan::ScanError;
 use crate::segment::{Home, Segment};
 use crate::time::WallMillis;
@@ -98,6 +99,29 @@ impl PartitionLog {
             segments: count,
             bytes: (0..count).map(|at| view.size_of(at)).sum(),
         }
+    }
+
+    /// When [`PartitionLog::apply_retention`] will next have something to do, unless the log or its settings change before.
+    /// `None` if something is left over now, for example above the high watermark, or if the moment cannot be told.
+    pub fn retention_due(&mut self, now: WallMillis) -> Option<WallMillis> {
+        if !self.is_ready() || self.is_swapping() {
+            return None;
+        }
+        let (limits, view) = (&self.config.retention, self.view());
+        let expiry = expires_at(limits, &view, 0).ok()?;
+        let first = expiry.into_iter().chain(self.roll_due()).min();
+        let is_done = removable(limits, &view, now, view.log_end).is_empty();
+        is_done.then(|| first.unwrap_or(WallMillis::MAX))
+    }
+
+    /// When [`PartitionLog::expire_producers`] will next forget a producer, unless the log or its settings change before.
+    pub fn producer_expiry_due(&self) -> WallMillis {
+        let entries = self.producers.iter().map(|(_, entry)| entry);
+        let idle = entries.filter(|entry| entry.txn_first_offset().is_none());
+        let oldest = idle.map(ProducerEntry::last_timestamp).min();
+        oldest.map_or(WallMillis::MAX, |at| {
+            at.saturating_add(self.config.producers.expiry)
+        })
     }
 
     fn post_removal(&self, removed: &[Arc<Segment>]) {

@@ -18,7 +18,7 @@ use crate::compact::desk::Desk;
 use crate::directory::queue::Later;
 use crate::directory::{Directory, Fault, RETRY_AFTER};
 use crate::epoch_cache::EpochCache;
-use crate::fs::OpenMode;
+use crate::fs::{File, OpenMode};
 use crate::ids::Offset;
 use crate::journal::{self, LogKey, LogState};
 use crate::segment::{Home, Segment};
@@ -36,6 +36,8 @@ pub(crate) struct LogShared {
     config: ArcSwap<LogConfig>,
     durable: Mutex<Durable>,
     is_flush_queued: AtomicBool,
+    /// Whether a timer will repeat a flush that met a shortage.
+    is_flush_postponed: AtomicBool,
     are_names_unsynced: AtomicBool,
     /// File jobs that met a shortage and wait for another try.
     retries: AtomicUsize,
@@ -50,15 +52,29 @@ pub(crate) struct LogShared {
 #[derive(Debug)]
 pub(crate) struct Tail {
     pub(crate) segment: Arc<Segment>,
+    /// The segment may leave the log, and its file may lose its name, before the tail is taken off.
+    pub(crate) file: Arc<dyn File>,
     pub(crate) size: u64,
     /// The segment as views before the cut know it: when it is gone, so are their ranges.
     pub(crate) before: Weak<Segment>,
+}
+
+impl Tail {
+    /// A file that somebody else has removed has no tail left, and must not hold up the log's flushes.
+    fn take_off(&self) -> Result<(), Fault> {
+        match self.file.set_len(self.size) {
+            Err(error) if self.segment.is_gone(&error) => Ok(()),
+            result => result.map_err(Fault::of_call),
+        }
+    }
 }
 
 /// What is on stable storage, and what the journal says of it.
 #[derive(Debug)]
 struct Durable {
     flushed: Offset,
+    /// The base offset and the size of the active segment at the last flush.
+    flushed_position: (Offset, u64),
     generation: u64,
     /// Writes begun since the log was opened.
     writes: u64,
@@ -87,6 +103,11 @@ pub(crate) struct Opened {
     pub(crate) config: Arc<LogConfig>,
 }
 
+/// The base offset and the size of the active segment.
+fn end_position(view: &LogView) -> (Offset, u64) {
+    (view.active_base(), view.active.size)
+}
+
 impl LogShared {
     pub(crate) fn new(
         key: LogKey,
@@ -97,6 +118,7 @@ impl LogShared {
     ) -> Self {
         let durable = Durable {
             flushed: opened.flushed,
+            flushed_position: end_position(&opened.view),
             generation: opened.view.generation,
             writes: opened.view.writes,
             is_dirty: opened.is_dirty,
@@ -119,6 +141,7 @@ impl LogShared {
             config: ArcSwap::new(opened.config),
             durable: Mutex::new(durable),
             is_flush_queued: AtomicBool::new(false),
+            is_flush_postponed: AtomicBool::new(false),
             are_names_unsynced: AtomicBool::new(false),
             retries: AtomicUsize::new(0),
             tails: Mutex::default(),
@@ -136,6 +159,9 @@ impl LogShared {
         self.is_closed.store(true, Ordering::Release);
         // Where no cleaner runs, nobody else would take it off the list.
         self.directory.remove_compacted(self.key);
+        // A timer may keep this value for another minute, and these would keep their descriptors.
+        self.tails().clear();
+        self.leaving().clear();
     }
 
     fn tails(&self) -> MutexGuard<'_, Vec<Tail>> {
@@ -165,9 +191,7 @@ impl LogShared {
         {
             // In order: a longer cut that comes after a shorter one would make the file longer again.
             if let Some(tail) = tails.get(at) {
-                tail.segment.mark_unsynced();
-                let result = tail.segment.file().and_then(|file| file.set_len(tail.size));
-                result.map_err(Fault::of_call)?;
+                tail.take_off()?;
             }
             // Only now: one that passes is done again.
             tails.remove(at);
@@ -271,6 +295,7 @@ impl LogShared {
             }
         }
         durable.stable_end = durable.stable_end.min(view.log_end);
+        durable.flushed_position = durable.flushed_position.min(end_position(view));
         durable.generation = view.generation;
         durable.journaled = durable.flushed;
         durable.is_dirty = true;
@@ -295,14 +320,45 @@ impl LogShared {
         }
     }
 
-    /// The view that a flush is about to sync. Requests that come later queue another flush.
+    /// Asks for a flush after a pause. One timer serves all flushes that fail until it goes off.
+    pub(crate) fn request_flush_later(self: Arc<Self>) {
+        if !self.is_flush_postponed.swap(true, Ordering::AcqRel) {
+            let log = Arc::clone(&self);
+            self.directory.after(RETRY_AFTER, move |_| {
+                log.is_flush_postponed.store(false, Ordering::Release);
+                log.request_flush();
+            });
+        }
+    }
+
+    /// The view that a flush is about to sync. Requests that come later queue another flush, so the log must have left the queue.
     pub(crate) fn take_for_flush(&self) -> Arc<LogView> {
         // A swap, so that the view of every request that found this flush queued is seen.
         self.is_flush_queued.swap(false, Ordering::AcqRel);
         self.view.load_full()
     }
 
-    /// Brings everything in `view` to stable storage: segments, names, epochs. On the I/O thread only.
+    /// About how many bytes a flush would have to write. After a roll, that includes all of every segment that is not synced.
+    pub(crate) fn unsynced_bytes(&self) -> u64 {
+        let (flushed_base, flushed_size) = self.lock().flushed_position;
+        let view = self.view.load();
+        if view.active_base() == flushed_base {
+            return view.active.size.saturating_sub(flushed_size);
+        }
+        let unsynced = view.segments.iter().filter(|segment| segment.is_unsynced());
+        let sealed: u64 = unsynced.filter_map(|segment| segment.sealed_size()).sum();
+        sealed.saturating_add(view.active.size)
+    }
+
+    /// Starts the write-back of the active segment. [`LogShared::sync`] must still follow.
+    pub(crate) fn start_sync(&self) -> io::Result<()> {
+        let view = self.view.load_full();
+        let unsynced = view.segments.last().filter(|segment| segment.is_unsynced());
+        let file = unsynced.and_then(|segment| segment.opened_file());
+        file.map_or(Ok(()), |file| file.start_sync())
+    }
+
+    /// Brings everything in `view` to stable storage: segments, names, epochs. On the I/O thread, or a thread of its group.
     pub(crate) fn sync(&self, view: &LogView) -> Result<(), Fault> {
         self.in_directory(|| self.sync_files(view))
     }
@@ -385,6 +441,7 @@ impl LogShared {
         let mut durable = self.lock();
         if durable.generation == view.generation {
             durable.flushed = durable.flushed.max(view.log_end);
+            durable.flushed_position = end_position(view);
         }
         let now = self.view.load();
         let is_quiet = durable.writes == view.writes && durable.generation == view.generation;

@@ -250,26 +250,21 @@ impl PartitionLog {
         let Some(visible) = view.visible(at) else {
             return Err(ScanError::Corrupt { position: size });
         };
-        let file = Arc::clone(visible.file()?);
+        let file = visible.file()?;
         let limits = index_limits(&self.config.segment);
         let kept = visible.index_below(end, limits);
         let mut index = kept.unwrap_or_else(|| SegmentIndex::new(visible.base(), limits));
         let indexed = index.offsets().last();
         let mut scan = HeaderScan::new(
-            &*file,
+            file,
             indexed.map_or(0, |entry| u64::from(entry.position)),
             size,
         );
         while let Some((position, header)) = scan.next()? {
             observe(&mut index, indexed, &header, position);
         }
-        let segment = Arc::new(Segment::growing(
-            visible.base(),
-            Arc::clone(&self.shared.home),
-            Some(file),
-        ));
+        let segment = Arc::new(visible.segment.in_same_file());
         let before = Arc::downgrade(visible.segment);
-        segment.inherit_unsynced(visible.segment);
         Ok(CutSegment {
             segment,
             index,
@@ -356,12 +351,8 @@ fn find_cut(expected: Expected<'_>, target: Offset) -> Result<(u64, Offset), Sca
         return Ok((0, segment.base()));
     }
     let before = Offset::from_wire(target.get() - 1).unwrap_or_default();
-    let mut reader = CheckedReader::new(
-        expected,
-        &**segment.file()?,
-        segment.anchor(before),
-        16 << 10,
-    );
+    let mut reader =
+        CheckedReader::new(expected, segment.file()?, segment.anchor(before), 16 << 10);
     loop {
         let place = reader.place();
         if reader
@@ -419,6 +410,7 @@ impl Truncation {
         );
         if let Some(cut) = cut {
             log.add_tail(Tail {
+                file: cut.segment.lasting_file(),
                 segment: cut.segment,
                 size: cut.size,
                 before: cut.before,
@@ -460,13 +452,19 @@ impl Truncation {
         home: &Arc<Home>,
         cut: Option<&CutSegment>,
     ) -> Result<(), Fault> {
-        let mut bases: Vec<_> = self.removed.iter().map(|segment| segment.base()).collect();
+        let mut bases: Vec<_> = self.removed.iter().map(RemovedSegment::base).collect();
         if let Some(cut) = cut.filter(|_| !bases.contains(&self.view.log_end)) {
-            let file = cut.segment.file().map_err(Fault::of_call)?;
-            aside::copy_tail(home, &**file, (cut.size, self.view.log_end), self.now)?;
-            bases.push(self.view.log_end);
+            match cut.segment.file() {
+                Err(error) if cut.segment.is_gone(&error) => {}
+                file => {
+                    let file = file.map_err(Fault::of_call)?;
+                    aside::copy_tail(home, file, (cut.size, self.view.log_end), self.now)?;
+                    bases.push(self.view.log_end);
+                }
+            }
         }
         for segment in &self.removed {
+            segment.lose_name()?;
             aside::rename(home, segment.base(), self.now)?;
         }
         aside::expire(

@@ -263,12 +263,14 @@ impl FutureLog {
         // A cleaned segment is read through the file that its writer has: the name may still be the originals'. Other files are
         // not kept open for this.
         let source = if let Some(file) = segment.opened_file() {
-            Arc::clone(file)
+            file
         } else {
             let path = segment.path(FileKind::Log);
             match segment.home().fs.open(&path, OpenMode::Read) {
                 // Retention took it after the view was made; the next one does not show it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+                // The same holds for the cleaner, whose copy may have the name by now.
+                Ok(_) if segment.is_disowned() => return Ok(()),
                 file => file.map_err(reading)?,
             }
         };

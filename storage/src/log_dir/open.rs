@@ -1,10 +1,13 @@
 //! Making and opening logs, on the I/O thread.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use super::recover::recover;
 use super::{Catalog, Config, LogDir, LogStatus, OpenDone, names, refuse, rename};
+use crate::directory::group::LogJob;
+use crate::directory::queue::{Job, Posted};
 use crate::directory::{Directory, Fault, replace_file};
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
@@ -16,9 +19,9 @@ impl LogDir {
     /// Opens a log; `done` is called on the I/O thread.
     pub fn open(&self, key: LogKey, config: Config, done: OpenDone) {
         let catalog = Arc::clone(&self.catalog);
-        self.submit(done, move |directory| {
-            open(directory, &catalog, key, &config)
-        });
+        let answer = Answer::new(done);
+        let job = answer.job(move |directory| open(directory, &catalog, key, &config));
+        self.submit(Posted::Alone(job), &answer);
     }
 
     /// Opens a log, making it first if there is none. The topic's id is on stable storage before this is done. The log's
@@ -26,39 +29,63 @@ impl LogDir {
     pub fn create(&self, key: LogKey, topic: &str, config: Config, done: OpenDone) {
         let catalog = Arc::clone(&self.catalog);
         let topic: Arc<str> = Arc::from(topic);
-        self.submit(done, move |directory| {
-            match directory.journal.state(key) {
-                None => {
-                    rename::free_name(directory, &catalog, key, &topic)?;
-                    make(directory, key, &topic)?;
-                }
-                Some(state) if state.topic != topic => {
-                    // A log cannot be renamed during its scan, and it would stay open under a name that another log may need.
-                    if matches!(catalog.status(key), LogStatus::Unrecovered) {
-                        return Err(OpenError::Unrecovered);
-                    }
-                    rename::take_name(directory, &catalog, key, &topic)?;
-                }
-                Some(_) => {}
-            }
-            open(directory, &catalog, key, &config)
-        });
+        let (answer, name) = (Answer::new(done), Arc::clone(&topic));
+        let rest = answer.job(move |directory| create(directory, &catalog, key, &name, &config));
+        if self.directory.journal.state(key).is_some() {
+            return self.submit(Posted::Alone(rest), &answer);
+        }
+        let (name, on_failure) = (Arc::clone(&topic), answer.clone());
+        let work = move |directory: &Arc<Directory>| -> Job {
+            let Err(error) = make_if_free(directory, key, &name) else {
+                return rest;
+            };
+            draw_consequence(directory, &error);
+            Box::new(move |_| on_failure.give(Err(error)))
+        };
+        let job = LogJob {
+            key,
+            topic,
+            unsynced_bytes: 0,
+            work: Box::new(work),
+        };
+        self.submit(Posted::OfLog(job), &answer);
     }
 
-    fn submit(
+    fn submit(&self, job: Posted, answer: &Answer) {
+        if let Err(full) = self.offer(job)
+            && let Some(done) = answer.take()
+        {
+            refuse(done, full);
+        }
+    }
+}
+
+/// The caller's callback. The caller gets its answer whether or not the queue takes the job.
+#[derive(Clone)]
+struct Answer(Arc<Mutex<Option<OpenDone>>>);
+
+impl Answer {
+    fn new(done: OpenDone) -> Self {
+        Self(Arc::new(Mutex::new(Some(done))))
+    }
+
+    fn take(&self) -> Option<OpenDone> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    fn give(&self, result: Result<PartitionLog, OpenError>) {
+        if let Some(done) = self.take() {
+            done(result);
+        }
+    }
+
+    /// A job that answers with the result of `work`.
+    fn job(
         &self,
-        done: OpenDone,
         work: impl FnOnce(&Arc<Directory>) -> Result<PartitionLog, OpenError> + Send + 'static,
-    ) {
-        // The caller gets its answer whether or not the queue takes the job.
-        let done = Arc::new(std::sync::Mutex::new(Some(done)));
-        let take = |done: &std::sync::Mutex<Option<OpenDone>>| {
-            done.lock()
-                .unwrap_or_else(std::sync::PoisonError::into_inner)
-                .take()
-        };
-        let on_thread = Arc::clone(&done);
-        let job = Box::new(move |directory: &Arc<Directory>| {
+    ) -> Job {
+        let answer = self.clone();
+        Box::new(move |directory| {
             let result = match directory.failure() {
                 Some(failure) => Err(OpenError::Offline(failure)),
                 None => work(directory),
@@ -66,15 +93,48 @@ impl LogDir {
             if let Err(error) = &result {
                 draw_consequence(directory, error);
             }
-            if let Some(done) = take(&on_thread) {
-                done(result);
-            }
-        });
-        if let Err(full) = self.offer(job)
-            && let Some(done) = take(&done)
-        {
-            refuse(done, full);
+            answer.give(result);
+        })
+    }
+}
+
+fn create(
+    directory: &Arc<Directory>,
+    catalog: &Catalog,
+    key: LogKey,
+    topic: &Arc<str>,
+    config: &Config,
+) -> Result<PartitionLog, OpenError> {
+    match directory.journal.state(key) {
+        None => {
+            rename::free_name(directory, catalog, key, topic)?;
+            make(directory, key, topic)?;
         }
+        Some(state) if state.topic != *topic => {
+            // A log cannot be renamed during its scan, and it would stay open under a name that another log may need.
+            if matches!(catalog.status(key), LogStatus::Unrecovered) {
+                return Err(OpenError::Unrecovered);
+            }
+            rename::take_name(directory, catalog, key, topic)?;
+        }
+        Some(_) => {}
+    }
+    open(directory, catalog, key, config)
+}
+
+/// Makes a new log if nothing has its name. That concerns no other log, so it may run in a group; [`create`] handles all other cases.
+fn make_if_free(
+    directory: &Arc<Directory>,
+    key: LogKey,
+    topic: &Arc<str>,
+) -> Result<(), OpenError> {
+    if directory.is_offline() || directory.journal.state(key).is_some() {
+        return Ok(());
+    }
+    let name = names::log_dir_name(topic, key.partition);
+    match directory.fs.list(&directory.path.join(name)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => make(directory, key, topic),
+        _ => Ok(()),
     }
 }
 
@@ -182,7 +242,7 @@ fn load(
         let error = match recovery::load(&site, &state) {
             Ok(Some(found)) => return Ok((site, state, found)),
             Ok(None) => OpenError::Io {
-                source: std::io::ErrorKind::InvalidData.into(),
+                source: io::ErrorKind::InvalidData.into(),
             },
             Err(error) if error.damaged_segment().is_some() => error,
             Err(error) => return Err(error),

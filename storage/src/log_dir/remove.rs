@@ -83,10 +83,9 @@ impl LogDir {
         };
         // Posted, not offered: the log was handed over, so there is no one left who could try again.
         self.directory.queue.post(Box::new(move |directory| {
-            if let Some(log) = &log {
-                log.shared().close();
+            if let Some(log) = log {
+                log.discard();
             }
-            drop(log);
             removal.begin(directory);
         }));
     }

@@ -14,6 +14,7 @@ use crate::ids::Offset;
 use crate::journal::LogKey;
 use crate::log::PartitionLog;
 use crate::recovery::{OpenError, Patch, Site};
+use crate::segment::file::Name;
 use crate::verify::stored_view;
 use crate::view::Scrubbed;
 
@@ -71,6 +72,7 @@ impl LogDir {
             for segment in view.segments.iter().filter(|segment| segment.is_suspect()) {
                 // Readers of earlier views must not open another file under this name.
                 let _ = segment.file();
+                segment.give_up_name(Name::Lost);
                 segment.disown_index_files();
                 suspects.push(segment.base());
             }

@@ -58,11 +58,8 @@ impl LogDir {
     /// Takes from a closed log what the settings no longer keep. Returns at once; a log that is open, or waits for its scan,
     /// is left alone.
     pub fn retain(&self, key: LogKey, config: Config, needs_leader: NeedsLeader) {
-        let now = self.directory.clock.wall();
-        let is_known = |looked: Looked| *looked.config == *config && now < looked.due;
         if !matches!(self.status(key), LogStatus::Closed)
-            || self.directory.journal.state(key).is_none()
-            || self.catalog.looked(key).is_some_and(is_known)
+            || self.retention_due(key, &config).is_some()
         {
             return;
         }
@@ -72,6 +69,19 @@ impl LogDir {
             drop(line);
             post(&self.directory, &self.catalog, &self.waiting);
         }
+    }
+
+    /// The future moment at which [`LogDir::retain`] will next take something from a closed log. `None` if the log is not closed,
+    /// or needs a look with these settings.
+    pub fn retention_due(&self, key: LogKey, config: &Config) -> Option<WallMillis> {
+        if !matches!(self.status(key), LogStatus::Closed) {
+            return None;
+        }
+        if self.directory.journal.state(key).is_none() {
+            return Some(WallMillis::MAX);
+        }
+        let Looked { config: used, due } = self.catalog.looked(key)?;
+        (used == *config && self.directory.clock.wall() < due).then_some(due)
     }
 }
 

@@ -126,6 +126,8 @@ impl LogDir {
             watch,
             health,
             queue_capacity: tuning.queue_capacity,
+            open_files: tuning.open_files,
+            crowded_from: tuning.crowded_from,
             ballast_bytes: tuning.ballast_bytes,
         }));
         let catalog = Arc::new(Catalog::default());

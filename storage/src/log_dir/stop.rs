@@ -12,6 +12,8 @@ use crate::checkpoint::{
     LOG_START_FILE, LogName, RECOVERY_POINT_FILE, REPLICATION_FILE, encode_offsets,
 };
 use crate::clean_shutdown;
+use crate::directory::group::LogJob;
+use crate::directory::queue::{Job, Posted};
 use crate::directory::{Directory, Fault, replace_file};
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
@@ -49,8 +51,9 @@ impl LogDir {
     /// Flushes a log, writes what makes its next opening quick, and marks it clean.
     pub fn close(&self, log: PartitionLog, done: Done<Result<(), CloseError>>) {
         let catalog = Arc::clone(&self.catalog);
-        self.directory.queue.post(Box::new(move |directory| {
-            let key = log.key();
+        let (key, topic) = (log.key(), Arc::clone(&log.shared().topic));
+        let unsynced_bytes = log.shared().unsynced_bytes();
+        let work = move |directory: &Arc<Directory>| -> Job {
             let result = match directory.failure() {
                 Some(_) => Err(CloseError::Offline),
                 None => log.close().map_err(|fault| {
@@ -68,8 +71,16 @@ impl LogDir {
             } else {
                 LogStatus::Unrecovered
             };
-            catalog.set(key, status);
-            done(result);
+            Box::new(move |_| {
+                catalog.set(key, status);
+                done(result);
+            })
+        };
+        self.directory.queue.push(Posted::OfLog(LogJob {
+            key,
+            topic,
+            unsynced_bytes,
+            work: Box::new(work),
         }));
     }
 
@@ -121,19 +132,26 @@ impl LogDir {
 
     pub(super) fn write_checkpoints_from_time_to_time(&self) {
         let every = self.tuning.checkpoint_every;
-        let write = move |directory: &Arc<Directory>| checkpoint(directory, every);
+        let write = move |directory: &Arc<Directory>| checkpoint(directory, every, None);
         self.directory.after(every, write);
     }
 }
 
-fn checkpoint(directory: &Arc<Directory>, every: Duration) {
+/// Writes the checkpoints, unless the journal still ends with the record `written`, which they were last made from.
+fn checkpoint(directory: &Arc<Directory>, every: Duration, mut written: Option<u64>) {
     if directory.is_offline() {
         return;
     }
-    if let Err(fault) = write_checkpoints(directory) {
-        directory.handle(fault);
+    let last = Some(directory.journal.last_record());
+    if written != last {
+        match write_checkpoints(directory) {
+            Ok(()) => written = last,
+            Err(fault) => directory.handle(fault),
+        }
     }
-    directory.after(every, move |directory| checkpoint(directory, every));
+    directory.after(every, move |directory| {
+        checkpoint(directory, every, written);
+    });
 }
 
 fn write_marker(directory: &Directory, broker_epoch: i64) -> Result<(), Fault> {

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
+use crate::directory::group::{self, Threads};
 use crate::directory::queue::Work;
 use crate::directory::{Directory, flush};
 
@@ -14,7 +15,7 @@ pub(super) fn spawn(directory: &Arc<Directory>) -> io::Result<JoinHandle<()>> {
         .name("log-dir-io".to_owned())
         .spawn(move || {
             while let Some(work) = directory.queue.wait(|| directory.now()) {
-                run(&directory, work);
+                run(&directory, work, Threads::OnDemand);
             }
         })
 }
@@ -22,14 +23,15 @@ pub(super) fn spawn(directory: &Arc<Directory>) -> io::Result<JoinHandle<()>> {
 /// Does what is due now, and what that makes due.
 pub(super) fn run_pending(directory: &Arc<Directory>) {
     while let Some(work) = directory.queue.take(directory.now()) {
-        run(directory, work);
+        run(directory, work, Threads::Caller);
     }
 }
 
-fn run(directory: &Arc<Directory>, work: Work) {
+fn run(directory: &Arc<Directory>, work: Work, threads: Threads) {
     match work {
-        Work::Flush(logs) => flush::flush(directory, logs),
-        Work::Settle(log) => flush::settle(directory, log),
+        Work::Flush(logs) => flush::flush(directory, logs, threads),
+        Work::Settle(log) => flush::settle(directory, log, threads),
+        Work::Group(jobs) => group::run(directory, jobs, threads),
         Work::Job(job) => job(directory),
     }
 }

@@ -87,6 +87,16 @@ pub(crate) fn note_start(home: &Home, start: Offset) -> Result<(), OpenError> {
     Ok(())
 }
 
+/// Makes the checkpoint hold `epochs`. A file that does so already was synced before it got its name. The caller syncs the directory.
+pub(super) fn write_if_changed(home: &Home, epochs: &EpochCache) -> Result<(), Fault> {
+    let text = encode_epochs(epochs);
+    let files = [(LEADER_EPOCH_FILE, text.as_bytes())];
+    match home.checksums.read(LEADER_EPOCH_FILE, FILE_BYTES_MAX) {
+        Ok(bytes) if bytes == text.as_bytes() => home.checksums.note(&files),
+        _ => home.checksums.write(&files),
+    }
+}
+
 /// Removes the checkpoint, so that the next opening reads the epochs from the batches.
 pub(super) fn discard(home: &Home) -> Result<(), Fault> {
     ignore_missing(home.fs.remove(&home.dir.join(LEADER_EPOCH_FILE))).map_err(Fault::of_call)

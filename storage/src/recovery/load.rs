@@ -123,7 +123,7 @@ fn check_ends(view: &LogView) -> Result<(), ReadError> {
             segment.file().and_then(|file| {
                 let mut reader = CheckedReader::new(
                     view.expected(at, segment),
-                    &**file,
+                    file,
                     segment.anchor(end),
                     16 << 10,
                 );

@@ -9,7 +9,6 @@ use super::{
     Site, epochs,
 };
 use crate::batch::{BatchHeader, CheckError, LogOrder};
-use crate::checkpoint::{LEADER_EPOCH_FILE, encode_epochs};
 use crate::epoch_cache::EpochCache;
 use crate::fs::{File, OpenMode};
 use crate::log::{Found, Growing, Transactions, aside, files, observe};
@@ -68,7 +67,7 @@ pub(super) fn recover(site: &Site, state: &LogState) -> Result<Recovered, OpenEr
         outcome.log_end = state.log_start;
     }
     Ok(Recovered {
-        state: apply(site, state, outcome)?,
+        state: apply(site, state, outcome, &listing)?,
         is_in_doubt,
         was_salvaged: false,
     })
@@ -259,6 +258,17 @@ impl Scanned {
 }
 
 impl Outcome {
+    /// Whether the log is small and has no index files, which could describe bytes that are now cut off.
+    fn is_small_and_bare(&self, state: &LogState, listing: &Listing) -> bool {
+        let has_index = |base| {
+            listing.has(base, FileKind::OffsetIndex) || listing.has(base, FileKind::TimeIndex)
+        };
+        self.scanned.last().is_some_and(|last| {
+            files::is_small(state.log_start, listing.bases.len(), last.size)
+                && !has_index(last.base)
+        })
+    }
+
     fn drop_everything(&mut self, listing: &Listing) {
         self.trusted.clear();
         self.scanned.clear();
@@ -267,8 +277,14 @@ impl Outcome {
 }
 
 /// Makes the files what the scan says, durably.
-fn apply(site: &Site, state: &LogState, outcome: Outcome) -> Result<LogState, OpenError> {
+fn apply(
+    site: &Site,
+    state: &LogState,
+    outcome: Outcome,
+    listing: &Listing,
+) -> Result<LogState, OpenError> {
     let home = &site.home;
+    let stays_bare = site.is_crowded && outcome.is_small_and_bare(state, listing);
     // From the last to the first, so that what another crash leaves is still a prefix.
     for base in outcome.surplus.iter().rev() {
         tracing::warn!(dir = %home.dir.display(), %base, "setting aside a segment that lies behind the end of the log");
@@ -280,9 +296,7 @@ fn apply(site: &Site, state: &LogState, outcome: Outcome) -> Result<LogState, Op
         cut(&*file, *size, file.stat().map_err(Fault::of_call)?.len)?;
     }
     let epochs = epochs_of(site, state, &outcome)?;
-    let text = encode_epochs(&epochs);
-    home.checksums
-        .write(&[(LEADER_EPOCH_FILE, text.as_bytes())])?;
+    epochs::write_if_changed(home, &epochs)?;
     let log_end = outcome.log_end;
     let mut found = Found {
         log_start: state.log_start.min(log_end),
@@ -311,9 +325,11 @@ fn apply(site: &Site, state: &LogState, outcome: Outcome) -> Result<LogState, Op
             aside::copy_tail(home, &*scanned.file, (scanned.size, from), site.now)?;
         }
         cut(&*scanned.file, scanned.size, scanned.file_size)?;
-        // Entries of one scan rise, so closing the index can not fail.
-        let _ = scanned.growing.index.close();
-        write_index_files(home, scanned.base, &scanned.growing.index)?;
+        if !stays_bare {
+            // Entries of one scan rise, so closing the index can not fail.
+            let _ = scanned.growing.index.close();
+            write_index_files(home, scanned.base, &scanned.growing.index)?;
+        }
         if at + 1 == count {
             found.segments.push(Arc::new(Segment::growing(
                 scanned.base,
@@ -333,7 +349,7 @@ fn apply(site: &Site, state: &LogState, outcome: Outcome) -> Result<LogState, Op
     }
     let first = found.segments.first().map_or(log_end, |first| first.base());
     found.log_start = found.log_start.max(first).min(log_end);
-    finish(site, state, &found)
+    finish(site, state, &found, stays_bare)
 }
 
 fn cut(file: &dyn File, size: u64, file_size: u64) -> Result<(), OpenError> {
@@ -360,15 +376,22 @@ fn epochs_of(site: &Site, state: &LogState, outcome: &Outcome) -> Result<EpochCa
     Ok(epochs)
 }
 
-/// Writes the producer snapshot, syncs the names, and says what the journal is to say.
-fn finish(site: &Site, state: &LogState, found: &Found) -> Result<LogState, OpenError> {
+/// Writes the producer snapshot unless the log `stays_bare`, syncs the names, and says what the journal is to say.
+fn finish(
+    site: &Site,
+    state: &LogState,
+    found: &Found,
+    stays_bare: bool,
+) -> Result<LogState, OpenError> {
     let (home, log_end) = (&site.home, found.log_end);
     let mut view = found.view();
     files::remove_snapshots_above(home, log_end)?;
-    let expiry = site.config.producers.expiry;
-    let (producers, transactions) = files::rebuild_producers(&view, home, site.now, expiry)?;
-    view.transactions = transactions.visible();
-    files::write_snapshot(home, &view, &producers.encode())?;
+    if !stays_bare {
+        let expiry = site.config.producers.expiry;
+        let (producers, transactions) = files::rebuild_producers(&view, home, site.now, expiry)?;
+        view.transactions = transactions.visible();
+        files::write_snapshot(home, &view, &producers.encode())?;
+    }
     home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)?;
     Ok(LogState {
         topic: Arc::clone(&state.topic),

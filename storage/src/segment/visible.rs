@@ -59,7 +59,7 @@ impl<'a> VisibleSegment<'a> {
         self.segment.base()
     }
 
-    pub(crate) fn file(&self) -> Result<&Arc<dyn File>, ScanError> {
+    pub(crate) fn file(&self) -> Result<&'a dyn File, ScanError> {
         self.segment.file().map_err(|source| ScanError::Io {
             position: 0,
             source,
@@ -80,7 +80,7 @@ impl<'a> VisibleSegment<'a> {
 
     /// The headers from `position` on.
     pub(crate) fn headers(&self, position: u64) -> Result<HeaderScan<'_>, ScanError> {
-        Ok(HeaderScan::new(&**self.file()?, position, self.size))
+        Ok(HeaderScan::new(self.file()?, position, self.size))
     }
 
     /// The start of the last indexed batch that begins at or below `position`.
@@ -114,7 +114,7 @@ impl<'a> VisibleSegment<'a> {
             .and_then(|before| self.indexed_boundary(before));
         let end_from = |from| {
             let mut end = self.base();
-            let mut scan = HeaderScan::new(&**self.file()?, from, position);
+            let mut scan = HeaderScan::new(self.file()?, from, position);
             while let Some((_, header)) = scan.next()? {
                 end = header.next_offset();
             }

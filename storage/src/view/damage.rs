@@ -9,6 +9,7 @@ use crate::checksums::is_damage;
 use crate::fs::{OpenMode, bypass_cache};
 use crate::ids::Offset;
 use crate::index::INDEX_BYTES_MAX;
+use crate::log::files::is_small;
 use crate::segment::checked::{Anchor, CheckedReader, Expected};
 use crate::segment::scan::ScanError;
 use crate::segment::{FileKind, Segment};
@@ -81,6 +82,7 @@ impl LogView {
             scrubbed.is_damaged = is_first_step
                 && segment.index.is_none()
                 && was_settled
+                && !self.was_closed_without_index(segment.segment)
                 && !check_indexes(segment.segment);
             let anchor = if is_first_step {
                 segment.start()
@@ -105,6 +107,16 @@ impl LogView {
         }
         scrubbed.next = scrubbed.next.filter(|next| *next < self.log_end);
         scrubbed
+    }
+
+    /// Whether this is the view of a small closed log that has never had an index. Such a view ends with an empty segment.
+    fn was_closed_without_index(&self, segment: &Segment) -> bool {
+        let count = self.segments.len().saturating_sub(1);
+        let name = FileKind::OffsetIndex.name(segment.base());
+        let home = segment.home();
+        home.log.get().is_none()
+            && is_small(self.log_start, count, self.size_bytes())
+            && matches!(home.checksums.of(&name), Ok(None))
     }
 }
 

@@ -73,7 +73,7 @@ fn verify(
     let file = expected.segment.file()?;
     let wanted = end.saturating_sub(from.position()) + crate::batch::HEADER_SIZE as u64;
     let capacity = usize::try_from(wanted.min(CHUNK_BYTES)).unwrap_or_default();
-    let mut reader = CheckedReader::new(expected, &**file, from, capacity);
+    let mut reader = CheckedReader::new(expected, file, from, capacity);
     let mut has_met_start = false;
     while reader.place().position() < end {
         has_met_start |= reader.place().position() == start;

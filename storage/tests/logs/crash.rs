@@ -9,6 +9,7 @@ use ottla_sim_disk::SimDisk;
 use ottla_sim_disk::rng::Rng;
 use ottla_storage::Offset;
 use ottla_storage::log::{FlushConfig, LogConfig, PartitionLog, RetentionConfig, SegmentConfig};
+use ottla_storage::log_dir::LogDirOptions;
 
 use crate::support::*;
 
@@ -168,7 +169,14 @@ fn truncate(log: &mut PartitionLog, model: &mut Model, rng: &mut Rng, bench: &Be
 
 /// One life of the process: opens, does things, and ends without notice.
 fn live(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, leader: u16) {
-    let bench = start(Arc::new(disk.mount()), Path::new("/data")).unwrap();
+    // Every other history closes idle files, and leaves small logs without an index and a snapshot.
+    let is_frugal = seed % 2 == 1;
+    let tune = |options: &mut LogDirOptions| {
+        if is_frugal {
+            (options.tuning.open_files, options.tuning.crowded_from) = (6, 0);
+        }
+    };
+    let bench = start_with(Arc::new(disk.mount()), Path::new("/data"), tune).unwrap();
     let config = config(rng);
     bench.recover(&config);
     let mut log = bench
@@ -180,7 +188,11 @@ fn live(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, leader: u16
     if rng.chance(50) {
         log.assign_epoch(epoch(leader));
     }
-    for _ in 0..rng.below(60) {
+    for step in 0..rng.below(60) {
+        if is_frugal && step % 5 == 4 {
+            // Without flushes, the unsynced segments would use up the limit.
+            bench.dir.run_pending();
+        }
         match rng.below(12) {
             0..6 => append_some(&mut log, model, leader, rng),
             6 => {

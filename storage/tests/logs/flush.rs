@@ -1,10 +1,14 @@
-//! Flushes that run beside writes, and flushes that take long.
+//! Flushes that run beside writes, flushes that take long, and work on many logs in groups.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_sim_disk::SimDisk;
+use ottla_storage::LogEvent;
+use ottla_storage::fs::Fs;
+use ottla_storage::journal::Journal;
 use ottla_storage::log::{LogConfig, PartitionLog};
 
 use crate::support::*;
@@ -50,7 +54,7 @@ fn a_sync_ages_only_after_the_time_that_its_bytes_take() {
     for (bytes, age_ms) in [(640_000, 30), (1, 50)] {
         append_values(&mut log, epoch(1), &[&"x".repeat(bytes)]);
         log.request_flush();
-        let (watchman, (tell, age)) = (Arc::clone(&bench), std::sync::mpsc::sync_channel(1));
+        let (watchman, (tell, age)) = (Arc::clone(&bench), sync_channel(1));
         disk.during_next_sync(move || {
             watchman.clock.advance(Duration::from_millis(50));
             tell.send(watchman.dir.oldest_call_age()).unwrap();
@@ -101,4 +105,225 @@ fn a_flush_that_overtakes_a_truncation_keeps_epochs_and_records_together() {
             assert_eq!(log.view().epoch_at(base), Some(epoch), "seed {seed}");
         }
     }
+}
+
+/// A directory with `count` logs. Each has one record that is flushed and one of `bytes` that is not.
+fn many_logs(disk: &SimDisk, count: u32, bytes: usize) -> (Arc<Bench>, Vec<PartitionLog>) {
+    let bench = start(Arc::new(disk.mount()), Path::new("/data")).unwrap();
+    let make = |partition| {
+        let mut log = bench.create(key(partition), &Arc::default()).unwrap();
+        append_values(&mut log, epoch(1), &["flushed"]);
+        log.request_flush();
+        bench.dir.run_pending();
+        append_values(&mut log, epoch(1), &[&"x".repeat(bytes)]);
+        log
+    };
+    let logs = (0..count).map(make).collect();
+    bench.events.partition.lock().unwrap().clear();
+    (Arc::new(bench), logs)
+}
+
+/// The end of each of the first `count` logs after a power cut.
+fn ends_after_power_cut(disk: &SimDisk, count: u32, seed: u64) -> Vec<i64> {
+    disk.crash(seed);
+    let (bench, config) = (
+        start(Arc::new(disk.mount()), Path::new("/data")).unwrap(),
+        Arc::default(),
+    );
+    bench.recover(&config);
+    let end = |partition| {
+        bench
+            .create(key(partition), &config)
+            .unwrap()
+            .log_end()
+            .get()
+    };
+    (0..count).map(end).collect()
+}
+
+/// How many write-backs have started when `work` makes its first sync.
+fn started_before_first_sync(disk: &SimDisk, work: impl FnOnce()) -> u64 {
+    let (same_disk, (tell, counts)) = (disk.clone(), sync_channel(1));
+    let before = disk.counts().started_syncs;
+    disk.during_next_sync(move || tell.send(same_disk.counts()).unwrap());
+    work();
+    counts.try_recv().unwrap().started_syncs - before
+}
+
+#[test]
+fn a_group_starts_all_writes_first_and_still_syncs_every_log() {
+    let disk = SimDisk::new();
+    let (bench, mut logs) = many_logs(&disk, 10, 1);
+    logs.iter_mut().for_each(PartitionLog::request_flush);
+    let before = disk.counts().file_syncs;
+    let started = started_before_first_sync(&disk, || bench.dir.run_pending());
+    assert_eq!((started, disk.counts().file_syncs - before), (10, 10));
+    assert_eq!(ends_after_power_cut(&disk, 10, 1), [2; 10]);
+}
+
+/// The first sync may have to wait for all the writes that were started. Too many of them would look like a disk that hangs.
+#[test]
+fn logs_that_are_due_settle_in_groups_of_limited_size() {
+    for (count, bytes, in_first_group) in [(70, 1, 64), (20, 1_000_000, 16)] {
+        let disk = SimDisk::new();
+        let (bench, _logs) = many_logs(&disk, count, bytes);
+        let started = started_before_first_sync(&disk, || bench.settle());
+        assert_eq!(started, in_first_group);
+        assert!(bench.dir.logs().iter().all(|(_, state)| !state.is_dirty));
+    }
+}
+
+/// Two threads would otherwise sync the same log at once, and write the same temporary files.
+#[test]
+fn a_log_that_settles_while_it_waits_for_a_flush_is_queued_once() {
+    let disk = SimDisk::new();
+    let (bench, mut logs) = many_logs(&disk, 1, 1);
+    logs[0].request_flush();
+    bench.clock.advance(Duration::from_secs(61));
+    let logs = Arc::new(Mutex::new(logs));
+    let write = move || {
+        let log = &mut logs.lock().unwrap()[0];
+        append_values(log, epoch(1), &["more"]);
+        log.request_flush();
+    };
+    // The first sync is that of the flush, and the second that of the timer.
+    let same_disk = disk.clone();
+    disk.during_next_sync(move || {
+        write();
+        same_disk.during_next_sync(write);
+    });
+    bench.dir.run_pending();
+    let flushed = [2, 3, 4].map(|end| LogEvent::Flushed { up_to: offset(end) });
+    assert_eq!(bench.events.of(key(0)), flushed);
+}
+
+#[test]
+fn flushes_that_meet_a_shortage_share_one_retry() {
+    let disk = SimDisk::new();
+    let (bench, mut log) = open(&disk, &small_config());
+    append_many(&mut log, 1);
+    disk.spend_descriptors(true);
+    for _ in 0..10 {
+        log.request_flush();
+        bench.dir.run_pending();
+        bench.clock.advance(Duration::from_millis(300));
+    }
+    disk.spend_descriptors(false);
+    for _ in 0..10 {
+        bench.dir.run_pending();
+        bench.clock.advance(Duration::from_millis(300));
+    }
+    let flushed = LogEvent::Flushed { up_to: offset(1) };
+    assert_eq!(bench.events.of(key(0)), [flushed]);
+}
+
+#[test]
+fn a_log_that_meets_a_shortage_when_it_settles_is_marked_clean_later() {
+    let disk = SimDisk::new();
+    let (bench, mut log) = open(&disk, &small_config());
+    append_many(&mut log, 1);
+    for is_short in [true, false] {
+        disk.spend_descriptors(is_short);
+        bench.settle();
+        assert_eq!(bench.dir.log(key(0)).unwrap().is_dirty, is_short);
+    }
+}
+
+/// S7, whichever call reports the error, and even if it is one that would pass after a write.
+#[test]
+fn one_failure_in_a_group_fails_all_of_its_flushes() {
+    let faults: [fn(&SimDisk); 2] = [SimDisk::fail_next_start_of_sync, |disk| {
+        disk.fail_next_syncs(1);
+    }];
+    for fault in faults {
+        let disk = SimDisk::new();
+        let (bench, mut logs) = many_logs(&disk, 3, 1);
+        logs.iter_mut().for_each(PartitionLog::request_flush);
+        fault(&disk);
+        let before = disk.counts().file_syncs;
+        bench.settle();
+        assert!(bench.dir.failure().is_some());
+        assert_eq!(disk.counts().file_syncs, before);
+        for log in &logs {
+            assert_eq!(log.flushed_end(), offset(1));
+            assert_eq!(bench.events.of(log.key())[0], LogEvent::FlushFailed);
+        }
+    }
+}
+
+/// S7: two threads of a group may both need the journal, and the kernel reports a failure only to the first.
+#[test]
+fn a_journal_whose_sync_failed_never_reports_success() {
+    let disk = SimDisk::new();
+    let fs: Arc<dyn Fs> = Arc::new(disk.mount());
+    fs.create_dir(Path::new("/data")).unwrap();
+    let journal = Journal::open(&fs, Path::new("/data")).unwrap();
+    let number = journal.remove(key(0)).unwrap();
+    disk.fail_next_syncs(1);
+    assert!(journal.sync().is_err() && journal.sync().is_err());
+    assert!(!journal.is_synced(number));
+}
+
+/// S6, with the real threads. Syncs are held while the requests are posted, so that they form groups.
+#[test]
+fn logs_that_are_made_flushed_and_closed_in_groups_survive_a_power_cut() {
+    const LOGS: u32 = 100;
+    let disk = SimDisk::new();
+    let bench = start_with(Arc::new(disk.mount()), Path::new("/data"), |options| {
+        options.tuning.threads = 1;
+    })
+    .unwrap();
+    let (tell, made) = sync_channel(LOGS as usize);
+    disk.hold_syncs();
+    for partition in 0..LOGS {
+        let tell = tell.clone();
+        let done = Box::new(move |log| tell.send(log).unwrap());
+        bench
+            .dir
+            .create(key(partition), TOPIC, Arc::default(), done);
+    }
+    drop(tell);
+    disk.release_syncs();
+    let mut logs: Vec<PartitionLog> = made.iter().map(Result::unwrap).collect();
+    assert!(logs.iter().map(PartitionLog::key).eq((0..LOGS).map(key)));
+
+    disk.hold_syncs();
+    for log in &mut logs {
+        append_values(log, epoch(1), &["flushed"]);
+        log.request_flush();
+    }
+    disk.release_syncs();
+    while logs.iter().any(|log| log.flushed_end() < offset(1)) {
+        assert!(bench.dir.failure().is_none());
+        std::thread::yield_now();
+    }
+    let ends = ends_after_power_cut(&disk.fork(), LOGS, 1);
+    assert_eq!(ends, [1; LOGS as usize]);
+
+    disk.hold_syncs();
+    for mut log in logs {
+        append_values(&mut log, epoch(1), &["closed"]);
+        bench.dir.close(log, Box::new(|result| result.unwrap()));
+    }
+    disk.release_syncs();
+    bench.dir.stop(1).unwrap();
+    assert_eq!(ends_after_power_cut(&disk, LOGS, 2), [2; LOGS as usize]);
+}
+
+#[test]
+fn checkpoints_are_written_again_only_after_a_change() {
+    let disk = SimDisk::new();
+    let (bench, mut logs) = many_logs(&disk, 1, 1);
+    bench.settle();
+    let ten_minutes_later = || {
+        bench.clock.advance(Duration::from_mins(10));
+        bench.dir.run_pending();
+        disk.read(Path::new("/data/recovery-point-offset-checkpoint"))
+    };
+    assert_eq!(ten_minutes_later().unwrap(), b"0\n1\norders 0 2\n");
+    let before = disk.counts();
+    ten_minutes_later();
+    assert_eq!(disk.counts(), before);
+    append_values(&mut logs[0], epoch(1), &["more"]);
+    assert_eq!(ten_minutes_later().unwrap(), b"0\n1\norders 0 3\n");
 }

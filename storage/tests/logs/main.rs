@@ -20,6 +20,7 @@ mod faults;
 mod flush;
 mod future;
 mod model;
+mod open_files;
 mod recovery;
 mod rename;
 mod retention;

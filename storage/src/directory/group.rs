@@ -1,0 +1,158 @@
+//! Work on many logs at once, so that their waits for the disk overlap (decision 0034).
+//!
+//! - The I/O thread takes part in a group and waits for its end. No other work of the directory runs meanwhile, so the order of
+//!   the queue keeps its meaning.
+//! - One thread does all the work on one log, in the same order as if the log were alone.
+//! - A sync may have to wait for the writes of its whole group. A group is small enough that this does not look like a disk that
+//!   hangs.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+
+use super::Directory;
+use super::queue::Job;
+use crate::journal::LogKey;
+
+/// The most logs in a group. A rotating disk needs about half a second to write to that many files.
+const LOGS_MAX: usize = 64;
+/// The most unsynced bytes in a group of several logs. A disk of 32 MB/s needs about half a second to write them.
+const BYTES_MAX: u64 = 16 << 20;
+/// The most threads that work on a group, including the I/O thread.
+const THREADS_MAX: usize = 8;
+/// A [`LogJob`] makes at least three syncs, so two of them are worth the start of a thread.
+const JOBS_PER_THREAD: usize = 2;
+
+/// What a group asks of the disk.
+#[derive(Debug, Default)]
+pub(crate) struct Load {
+    logs: usize,
+    bytes: u64,
+}
+
+impl Load {
+    /// Adds a log with so many unsynced bytes, and returns false if it does not fit. The first log always fits.
+    pub(crate) fn admit(&mut self, unsynced_bytes: u64) -> bool {
+        let bytes = self.bytes.saturating_add(unsynced_bytes);
+        let fits = self.logs == 0 || (self.logs < LOGS_MAX && bytes <= BYTES_MAX);
+        if fits {
+            self.logs += 1;
+            self.bytes = bytes;
+        }
+        fits
+    }
+}
+
+/// Which threads work on a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Threads {
+    /// Only the caller, which takes the logs in order. Simulations rely on that order.
+    Caller,
+    /// The caller, and threads that start for the group and end with it.
+    OnDemand,
+}
+
+impl Threads {
+    /// Calls `work` for every item, with one thread for every `per_thread` items. The results have the order of the items.
+    pub(crate) fn map<T: Send, R: Send>(
+        self,
+        items: Vec<T>,
+        per_thread: usize,
+        work: impl Fn(T) -> R + Sync,
+    ) -> Vec<R> {
+        let count = match self {
+            Self::Caller => 1,
+            Self::OnDemand => (items.len() / per_thread).min(THREADS_MAX),
+        };
+        let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
+        let waiting = Mutex::new(items.into_iter().zip(&mut results));
+        let next = || {
+            waiting
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .next()
+        };
+        on_threads(count, &|| {
+            while let Some((item, result)) = next() {
+                *result = Some(work(item));
+            }
+        });
+        drop(waiting);
+        results.into_iter().flatten().collect()
+    }
+}
+
+/// Runs `work` on the calling thread, and on others until there are `count`.
+fn on_threads(count: usize, work: &(dyn Fn() + Sync)) {
+    if count <= 1 {
+        return work();
+    }
+    thread::scope(|scope| {
+        for _ in 1..count {
+            let thread = thread::Builder::new().name("log-dir-sync".to_owned());
+            // If the process may start no more threads, those that it has do all the work.
+            if thread.spawn_scoped(scope, work).is_err() {
+                break;
+            }
+        }
+        work();
+    });
+}
+
+/// Work on the files of one log. It returns the rest of the job, which the I/O thread runs in the order of the queue.
+pub(crate) type FileWork = Box<dyn FnOnce(&Arc<Directory>) -> Job + Send>;
+
+/// A job that may run at the same time as those of other logs.
+pub(crate) struct LogJob {
+    pub(crate) key: LogKey,
+    /// With the partition number, it names the only subdirectory that `work` may change.
+    pub(crate) topic: Arc<str>,
+    pub(crate) unsynced_bytes: u64,
+    pub(crate) work: FileWork,
+}
+
+impl LogJob {
+    /// Whether both concern the same log or the same subdirectory, so that one must wait for the other.
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+        self.key.partition == other.key.partition
+            && (self.key.log == other.key.log || self.topic == other.topic)
+    }
+}
+
+/// Runs jobs that do not overlap.
+pub(crate) fn run(directory: &Arc<Directory>, jobs: Vec<LogJob>, threads: Threads) {
+    for rest in threads.map(jobs, JOBS_PER_THREAD, |job| (job.work)(directory)) {
+        rest(directory);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+    use std::sync::Barrier;
+
+    use super::*;
+
+    #[test]
+    fn a_large_group_runs_on_all_threads_at_once_and_keeps_its_order() {
+        let all_threads = Barrier::new(THREADS_MAX);
+        let items: Vec<usize> = (0..3 * THREADS_MAX).collect();
+        let results = Threads::OnDemand.map(items.clone(), 1, |item| {
+            all_threads.wait();
+            (item, thread::current().id())
+        });
+        let (order, threads): (Vec<_>, HashSet<_>) = results.into_iter().unzip();
+        assert_eq!((order, threads.len()), (items, THREADS_MAX));
+    }
+
+    #[test]
+    fn a_group_is_limited_in_logs_and_in_bytes() {
+        let admitted = |sizes: &[u64]| {
+            let mut load = Load::default();
+            sizes.iter().take_while(|size| load.admit(**size)).count()
+        };
+        assert_eq!(admitted(&[1; 1000]), LOGS_MAX);
+        assert_eq!(admitted(&[BYTES_MAX / 2; 3]), 2);
+        assert_eq!(admitted(&[u64::MAX, 1]), 1);
+        assert_eq!(admitted(&[1, u64::MAX]), 1);
+    }
+}

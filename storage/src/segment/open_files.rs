@@ -1,0 +1,96 @@
+//! Limits the number of segment files that a directory's logs keep open.
+//!
+//! - Up to two thirds of the limit nothing is closed. Above that, whoever opens a file first looks at a few others in turn, and
+//!   closes those that nobody has used since the previous look. Using a file that is open never involves this table.
+//! - An idle file with unsynced writes is flushed, and closed at a later look. The last third of the limit gives the disk time
+//!   for that. At the limit, writers that need another descriptor are refused until a flush has ended.
+//! - Readers are never refused. They exceed the limit by a few percent at most, plus the large ranges that are being sent.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use super::file::SegmentFile;
+
+/// How many files are looked at, at most, before one is opened. A written file is closed at its third look, so the number of open
+/// files passes the target by 3 / `LOOKS_MAX` even if the disk keeps up.
+const LOOKS_MAX: usize = 64;
+
+#[derive(Debug)]
+pub(crate) struct OpenFiles {
+    limit: usize,
+    count: AtomicUsize,
+    /// The open files in the order in which they are looked at, and some that have been dropped since.
+    turns: Mutex<VecDeque<Weak<SegmentFile>>>,
+}
+
+impl OpenFiles {
+    pub(crate) fn new(limit: usize) -> Self {
+        Self {
+            limit: limit.max(1),
+            count: AtomicUsize::new(0),
+            turns: Mutex::default(),
+        }
+    }
+
+    fn turns(&self) -> MutexGuard<'_, VecDeque<Weak<SegmentFile>>> {
+        self.turns.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn count(&self) -> usize {
+        self.count.load(Ordering::Relaxed)
+    }
+
+    /// The number of open files from which on idle ones are closed.
+    fn target(&self) -> usize {
+        self.limit - self.limit / 3
+    }
+
+    /// Whether so few files are open that every range may keep its descriptor.
+    pub(super) fn has_plenty(&self) -> bool {
+        self.count() < self.limit / 3
+    }
+
+    /// How far flushes are behind: 0 up to halfway between the target and the limit, and 100 at the limit.
+    pub(crate) fn excess_percent(&self) -> usize {
+        let span = (self.limit / 6).max(1);
+        let left = self.limit.saturating_sub(self.count());
+        span.saturating_sub(left) * 100 / span
+    }
+
+    pub(super) fn add(&self, file: Weak<SegmentFile>) {
+        let count = self.count.fetch_add(1, Ordering::Relaxed);
+        let mut turns = self.turns();
+        if turns.len() > 2 * count + LOOKS_MAX {
+            turns.retain(|file| file.strong_count() > 0);
+        }
+        turns.push_back(file);
+    }
+
+    pub(super) fn note_closed(&self) {
+        self.count.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// Takes the file whose turn it is.
+    fn next(&self) -> Option<Arc<SegmentFile>> {
+        let mut turns = self.turns();
+        std::iter::from_fn(|| turns.pop_front()).find_map(|file| file.upgrade())
+    }
+
+    /// Closes idle files if too many are open. Returns whether another one fits below the limit.
+    pub(super) fn make_room(&self) -> bool {
+        for _ in 0..LOOKS_MAX.min(self.count()) {
+            if self.count() < self.target() {
+                break;
+            }
+            let Some(file) = self.next() else { break };
+            let turn = Arc::downgrade(&file);
+            if file.close_if_idle(self.count() < self.limit) {
+                self.note_closed();
+            } else {
+                self.turns().push_back(turn);
+            }
+        }
+        self.count() < self.limit
+    }
+}

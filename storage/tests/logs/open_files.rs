@@ -1,0 +1,402 @@
+//! A directory with more logs than descriptors: which files are closed, and what their readers and writers notice.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_sim_disk::SimDisk;
+use ottla_storage::FileRange;
+use ottla_storage::batch::BatchBuilder;
+use ottla_storage::fs::{Fs, StdFs};
+use ottla_storage::log::{FollowerAppendError, LogConfig, PartitionLog, SegmentConfig, WriteError};
+
+use crate::compaction::support::{clean_with, config, keyed, settle, tools};
+use crate::support::*;
+
+const LIMIT: usize = 6;
+
+/// A directory that may have [`LIMIT`] files open, and twice as many logs with one flushed record each.
+struct Crowd {
+    bench: Bench,
+    others: Vec<PartitionLog>,
+}
+
+impl Crowd {
+    fn new(fs: Arc<dyn Fs>, path: &Path) -> Self {
+        let bench = start_with(fs, path, |options| options.tuning.open_files = LIMIT).unwrap();
+        let create = |partition| {
+            let mut log = bench.create(key(partition), &small_config()).unwrap();
+            append_many(&mut log, 1);
+            log.request_flush();
+            bench.dir.run_pending();
+            log
+        };
+        let others = (1..).take(2 * LIMIT).map(create).collect();
+        Self { bench, others }
+    }
+
+    fn simulated(disk: &SimDisk) -> Self {
+        Self::new(Arc::new(disk.mount()), Path::new("/data"))
+    }
+
+    /// Reads the other logs until every file that can be closed has been closed.
+    fn push_out(&self) {
+        for log in self.others.iter().chain(&self.others) {
+            assert_eq!(contents(log).len(), 1);
+        }
+    }
+}
+
+/// How many descriptors of this process refer to segments below `dir`.
+fn descriptors(dir: &Path) -> usize {
+    let dir = dir.canonicalize().unwrap();
+    let all = std::fs::read_dir("/proc/self/fd").unwrap();
+    all.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok())
+        .filter(|path| path.starts_with(&dir) && path.to_string_lossy().contains(".log"))
+        .count()
+}
+
+/// The first batch of each offset, with the bytes that it has now.
+fn hold_all(log: &PartitionLog) -> Vec<(FileRange, Vec<u8>)> {
+    let view = log.view();
+    let hold = |at| {
+        let range = view.read(offset(at), limits(1)).unwrap();
+        let bytes = range.read_to_vec().unwrap();
+        (range, bytes)
+    };
+    let end = u32::try_from(log.log_end().get()).unwrap();
+    (0..end).map(hold).collect()
+}
+
+#[test]
+fn more_logs_than_descriptors_are_written_and_read_at_once() {
+    let root = tempfile::tempdir().unwrap();
+    let mut crowd = Crowd::new(Arc::new(StdFs), root.path());
+    for log in &mut crowd.others {
+        append_values(log, epoch(1), &["again"]);
+        assert!(descriptors(root.path()) <= LIMIT);
+        crowd.bench.dir.run_pending();
+    }
+    let held: Vec<_> = crowd.others.iter().flat_map(hold_all).collect();
+    for (range, bytes) in &held {
+        assert_eq!(&range.read_to_vec().unwrap(), bytes);
+        assert!((1..=LIMIT).contains(&descriptors(root.path())));
+    }
+    for log in &crowd.others {
+        let wanted = [(0, "value 0".to_owned()), (1, "again".to_owned())];
+        assert_eq!(contents(log), wanted);
+    }
+}
+
+#[test]
+fn a_range_for_sendfile_keeps_its_descriptor() {
+    let root = tempfile::tempdir().unwrap();
+    let crowd = Crowd::new(Arc::new(StdFs), root.path());
+    let mut log = crowd.bench.create(key(0), &Arc::default()).unwrap();
+    append_values(&mut log, epoch(1), &[&"x".repeat(64 << 10)]);
+    crowd.bench.settle();
+    let range = log.view().read(offset(0), limits(1)).unwrap();
+    crowd.push_out();
+    assert!(range.file().unwrap().fd().is_some());
+}
+
+/// S7: the descriptor that was written through is the one that is synced.
+#[test]
+fn an_unsynced_file_stays_open_until_its_flush_has_reported() {
+    let disk = SimDisk::new();
+    let crowd = Crowd::simulated(&disk);
+    let mut log = crowd.bench.create(key(0), &small_config()).unwrap();
+    let written = append_many(&mut log, 1);
+    crowd.push_out();
+    disk.spend_descriptors(true);
+    assert_eq!(contents(&log), written);
+    disk.spend_descriptors(false);
+    // Nobody but the search for idle files has asked for this flush.
+    disk.fail_next_syncs(1);
+    crowd.bench.dir.run_pending();
+    assert!(crowd.bench.dir.failure().is_some());
+    assert_eq!(log.flushed_end(), offset(0));
+}
+
+#[test]
+fn at_the_limit_writers_are_slowed_and_refused_until_a_flush_has_ended() {
+    let disk = SimDisk::new();
+    let mut crowd = Crowd::simulated(&disk);
+    let (busy, waiting) = crowd.others.split_at_mut(LIMIT);
+    for log in busy.iter_mut() {
+        append_many(log, 1);
+    }
+    let records = placed_batch(offset(1), epoch(1), &["late"]);
+    let late = &mut waiting[0];
+    assert!(late.view().write_pause(1) > Duration::ZERO);
+    assert!(matches!(
+        late.append_as_follower(&records, arrival().now),
+        Err(FollowerAppendError::Write(WriteError::OutOfResources))
+    ));
+    // Open files are written as before, and readers are not refused.
+    assert_eq!(busy[0].view().write_pause(1), Duration::ZERO);
+    append_many(&mut busy[0], 1);
+    assert_eq!(contents(&waiting[1]).len(), 1);
+    crowd.bench.dir.run_pending();
+    let late = &mut waiting[0];
+    late.append_as_follower(&records, arrival().now).unwrap();
+    assert_eq!(contents(late).len(), 2);
+    assert!(crowd.bench.dir.failure().is_none());
+}
+
+#[test]
+fn writers_are_not_slowed_while_the_disk_keeps_up() {
+    let fs = Arc::new(SimDisk::new().mount());
+    let bench = start_with(fs, Path::new("/data"), |it| it.tuning.open_files = 60).unwrap();
+    let mut logs = Vec::new();
+    for partition in 0..100 {
+        let mut log = bench.create(key(partition), &small_config()).unwrap();
+        assert_eq!(log.view().write_pause(1), Duration::ZERO, "{partition}");
+        append_many(&mut log, 1);
+        logs.push(log);
+    }
+}
+
+#[test]
+fn a_closed_file_that_finds_no_descriptor_is_not_taken_for_damaged() {
+    let disk = SimDisk::new();
+    let crowd = Crowd::simulated(&disk);
+    let first = &crowd.others[0];
+    disk.spend_descriptors(true);
+    first.view().read(offset(0), limits(1)).unwrap_err();
+    disk.spend_descriptors(false);
+    assert!(!first.view().is_suspect());
+    assert_eq!(contents(first).len(), 1);
+}
+
+#[test]
+fn another_file_under_the_name_of_a_closed_one_is_damage() {
+    let root = tempfile::tempdir().unwrap();
+    let crowd = Crowd::new(Arc::new(StdFs), root.path());
+    let path = root.path().join(format!("{TOPIC}-1/{:020}.log", 0));
+    let copy = path.with_extension("copy");
+    std::fs::copy(&path, &copy).unwrap();
+    std::fs::rename(&copy, &path).unwrap();
+    let view = crowd.others[0].view();
+    view.read(offset(0), limits(1)).unwrap_err();
+    assert!(view.is_suspect());
+}
+
+/// S5, for ranges whose files were closed when their names went.
+#[test]
+fn ranges_keep_their_bytes_whatever_becomes_of_a_closed_file() {
+    type Change = fn(PartitionLog, &Bench) -> Option<PartitionLog>;
+    fn write_anew(log: &mut PartitionLog, bench: &Bench) {
+        for _ in 0..20 {
+            bench.dir.run_pending();
+            append_values(log, epoch(2), &["another history"]);
+        }
+    }
+    let changes: [(&str, Change); 6] = [
+        ("retention", |mut log, _| {
+            let later = arrival().now.saturating_add(Duration::from_hours(24 * 8));
+            assert!(log.apply_retention(later, log.log_end()).segments > 1);
+            Some(log)
+        }),
+        ("truncation", |mut log, bench| {
+            log.truncate_to(offset(0), arrival().now).unwrap();
+            write_anew(&mut log, bench);
+            Some(log)
+        }),
+        ("setting aside", |mut log, bench| {
+            log.truncate_and_set_aside(offset(2), arrival().now)
+                .unwrap();
+            write_anew(&mut log, bench);
+            Some(log)
+        }),
+        ("compaction", |mut log, bench| {
+            let report = clean_with(&mut log, bench, &tools(), |_, _, _| {}).unwrap();
+            assert!(report.records_dropped > 0);
+            Some(log)
+        }),
+        ("deletion", |log, bench| {
+            let done = Box::new(Result::unwrap);
+            bench.dir.delete(key(0), Some(log), Duration::ZERO, done);
+            None
+        }),
+        ("deletion after closing", |log, bench| {
+            bench.close(log);
+            bench.dir.purge(key(0));
+            None
+        }),
+    ];
+    let config = Arc::new(LogConfig {
+        segment: SegmentConfig {
+            bytes: 400,
+            ..config().segment.clone()
+        },
+        ..LogConfig::clone(&config())
+    });
+    for (name, change) in changes {
+        let crowd = Crowd::simulated(&SimDisk::new());
+        let mut log = crowd.bench.create(key(0), &config).unwrap();
+        for round in 0..12 {
+            let value = format!("value {round}");
+            let batch = keyed(BatchBuilder::new(), &[("a", Some(&value))], 1_000_000);
+            append(&mut log, epoch(1), batch).unwrap();
+            crowd.bench.dir.run_pending();
+        }
+        settle(&mut log, &crowd.bench);
+        let held = hold_all(&log);
+        crowd.push_out();
+        let log = change(log, &crowd.bench);
+        crowd.bench.settle();
+        crowd.push_out();
+        for (range, bytes) in &held {
+            assert_eq!(range.read_to_vec().ok().as_ref(), Some(bytes), "{name}");
+        }
+        assert!(log.is_none_or(|log| !log.view().is_suspect()), "{name}");
+        assert!(crowd.bench.dir.failure().is_none(), "{name}");
+    }
+}
+
+const FIRST_SEGMENT: &str = "/data/orders-0/00000000000000000000.log";
+
+/// A log that was cut after its first batch, and a range of that batch, which keeps the tail in the file.
+fn with_tail(crowd: &Crowd) -> (PartitionLog, FileRange) {
+    let mut log = crowd.bench.create(key(0), &small_config()).unwrap();
+    append_many(&mut log, 3);
+    let range = log.view().read(offset(0), limits(1)).unwrap();
+    log.truncate_to(offset(1), arrival().now).unwrap();
+    crowd.bench.dir.run_pending();
+    (log, range)
+}
+
+fn assert_flushes(log: &mut PartitionLog, bench: &Bench) {
+    append_values(log, epoch(2), &["later"]);
+    log.request_flush();
+    bench.dir.run_pending();
+    assert!(bench.dir.failure().is_none());
+    assert_eq!(log.flushed_end(), log.log_end());
+}
+
+#[test]
+fn a_tail_is_taken_off_after_its_segment_has_left_the_log() {
+    let disk = SimDisk::new();
+    let crowd = Crowd::simulated(&disk);
+    let (mut log, range) = with_tail(&crowd);
+    let kept = range.read_to_vec().unwrap();
+    log.truncate_to(offset(0), arrival().now).unwrap();
+    crowd.bench.dir.run_pending();
+    drop(range);
+    crowd.push_out();
+    assert_flushes(&mut log, &crowd.bench);
+    let deleted = Path::new(FIRST_SEGMENT).with_added_extension("deleted");
+    assert_eq!(disk.read(&deleted), Some(kept));
+}
+
+#[test]
+fn a_tail_whose_closed_file_was_removed_does_not_hold_up_flushes() {
+    for leaves_the_log in [false, true] {
+        let disk = SimDisk::new();
+        let crowd = Crowd::simulated(&disk);
+        let (mut log, range) = with_tail(&crowd);
+        drop(range);
+        crowd.push_out();
+        disk.lose(Path::new(FIRST_SEGMENT));
+        if leaves_the_log {
+            log.restart_at(offset(9), arrival().now).unwrap();
+            crowd.bench.dir.run_pending();
+        }
+        assert_flushes(&mut log, &crowd.bench);
+        assert_eq!(log.view().is_suspect(), !leaves_the_log);
+    }
+}
+
+#[test]
+fn a_closed_file_that_was_removed_before_its_tail_is_set_aside_is_only_damage() {
+    let disk = SimDisk::new();
+    let crowd = Crowd::simulated(&disk);
+    let mut log = crowd.bench.create(key(0), &small_config()).unwrap();
+    append_many(&mut log, 3);
+    crowd.bench.settle();
+    log.truncate_and_set_aside(offset(1), arrival().now)
+        .unwrap();
+    crowd.push_out();
+    disk.lose(Path::new(FIRST_SEGMENT));
+    crowd.bench.dir.run_pending();
+    assert!(crowd.bench.dir.failure().is_none());
+    assert!(log.view().is_suspect());
+}
+
+/// A log that waits for its truncation must not keep a descriptor, or many of them would leave none for the truncations.
+#[test]
+fn more_logs_than_descriptors_are_truncated_at_once() {
+    let root = tempfile::tempdir().unwrap();
+    let mut crowd = Crowd::new(Arc::new(StdFs), root.path());
+    for log in &mut crowd.others {
+        append_many(log, 1);
+        log.request_flush();
+        crowd.bench.dir.run_pending();
+    }
+    for log in &mut crowd.others {
+        log.truncate_to(offset(1), arrival().now).unwrap();
+        assert!(descriptors(root.path()) <= LIMIT);
+    }
+    crowd.bench.dir.run_pending();
+    crowd.push_out();
+}
+
+#[test]
+fn deleted_logs_with_unsynced_writes_make_room_for_other_writers() {
+    let Crowd { bench, others } = Crowd::simulated(&SimDisk::new());
+    for mut log in others {
+        let records = placed_batch(offset(1), epoch(1), &["unsynced"]);
+        log.append_as_follower(&records, arrival().now).unwrap();
+        let done = Box::new(Result::unwrap);
+        bench.dir.delete(log.key(), Some(log), Duration::ZERO, done);
+        bench.dir.run_pending();
+    }
+}
+
+#[test]
+fn a_small_log_among_many_is_closed_and_recovered_without_more_files() {
+    let disk = SimDisk::new();
+    let config = small_config();
+    let start = || {
+        let fs = Arc::new(disk.mount());
+        let bench = start_with(fs, Path::new("/data"), |it| it.tuning.crowded_from = 1).unwrap();
+        bench.recover(&config);
+        bench
+    };
+    let send = |log: &mut PartitionLog, sequence| {
+        append(
+            log,
+            epoch(1),
+            producer_batch(7, sequence, &["a"], 1_000_000),
+        )
+        .unwrap();
+    };
+    let bench = start();
+    let mut log = bench.create(key(0), &config).unwrap();
+    send(&mut log, 0);
+    bench.settle();
+    let (files, before) = (bench.files(), disk.counts());
+    bench.close(log);
+    let after = disk.counts();
+    assert_eq!(
+        (after.file_syncs, after.dir_syncs),
+        (before.file_syncs, before.dir_syncs)
+    );
+    assert!(bench.dir.scrub(key(0), offset(0), 1 << 20).is_some());
+    let mut log = bench.create(key(0), &config).unwrap();
+    send(&mut log, 1);
+    drop((log, bench));
+    disk.kill();
+
+    let bench = start();
+    assert_eq!(bench.files(), files);
+    let mut log = bench.create(key(0), &config).unwrap();
+    // The producer is known from the records, so its repeated batch is not stored again.
+    send(&mut log, 1);
+    assert_eq!(log.log_end(), offset(2));
+    // Only a snapshot remembers the producers of deleted records.
+    log.advance_log_start(offset(2));
+    bench.close(log);
+    assert!(bench.files().iter().any(|name| name.ends_with(".snapshot")));
+}
