@@ -15,12 +15,12 @@ pub struct RaftConfig {
     pub directory: DirectoryId,
     /// How fast a lost leader is noticed.
     pub timing: Timing,
-    /// The size of the files of the log, written in advance. At least four times `command_size_max`
-    /// is sensible; at least `command_size_max` plus 64 KiB is required.
+    /// The size of the files of the log, written in advance. It must be more than 64 KiB. A command that does not fit gets a larger
+    /// file, which is written before the command is taken.
     pub segment_size: u32,
     /// The largest command that [`Raft::propose`](crate::Raft::propose) takes.
     pub command_size_max: u32,
-    /// A snapshot is taken after this many entries.
+    /// A snapshot is taken after this many entries, or after commands that would fill 16 segments.
     pub snapshot_every: u64,
     /// Entries that stay in the log although a snapshot covers them, for followers a little behind.
     pub entries_kept: u64,
@@ -39,7 +39,7 @@ impl RaftConfig {
             directory,
             timing: Timing::default(),
             segment_size: 4 << 20,
-            command_size_max: (1 << 20) + (64 << 10),
+            command_size_max: 32 << 20,
             snapshot_every: 10_000,
             entries_kept: 1_000,
             io: IoMode::Thread,

@@ -6,6 +6,7 @@ use std::cell::Cell;
 use std::error::Error;
 use std::fmt;
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::{AnyError, AsyncRuntime, OptionalSend, StorageIOError, TokioRuntime};
 
+use crate::ticks;
 use crate::types::{Member, NodeId};
 
 openraft::declare_raft_types!(
@@ -113,7 +115,7 @@ pub(crate) fn random_share() -> f64 {
 /// For any one call between two nodes. Each call has a limit of its own besides, in `network`.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// tokio, with [`Jitter`] for randomness, and without openraft's limits for calls.
+/// tokio, with [`Jitter`] for randomness, with [`ticks`] for a clock, and without openraft's limits for calls.
 ///
 /// openraft drops an append or a barrier after one heartbeat interval and a vote after an election timeout, both fixed at
 /// its start: nodes farther apart than that had no leader, ever.
@@ -160,7 +162,7 @@ type Tokio = TokioRuntime;
 impl AsyncRuntime for Runtime {
     type JoinError = <Tokio as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <Tokio as AsyncRuntime>::JoinHandle<T>;
-    type Sleep = <Tokio as AsyncRuntime>::Sleep;
+    type Sleep = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
     type Instant = <Tokio as AsyncRuntime>::Instant;
     type TimeoutError = <Tokio as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <Tokio as AsyncRuntime>::Timeout<R, T>;
@@ -174,15 +176,15 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        Tokio::spawn(future)
+        Tokio::spawn(ticks::inherit(future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
-        Tokio::sleep(duration)
+        Box::pin(Tokio::sleep(duration))
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        Tokio::sleep_until(deadline)
+        Box::pin(ticks::sleep_until(deadline))
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(

@@ -36,6 +36,7 @@ mod progress;
 mod repair;
 mod rpc;
 mod snapshot;
+mod ticks;
 mod types;
 
 #[cfg(test)]

@@ -1,14 +1,17 @@
 //! The user's state machine as openraft sees it: fed in order, restored from the newest snapshot.
 //!
 //! The state itself is never written except as a snapshot; a start replays the log behind it.
+//!
+//! Snapshots and large commands are worked on in another thread, so that the quorum's heartbeats go on meanwhile.
 
 use std::io::{self, Cursor};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot};
 use tokio::sync::watch;
 
+use crate::config::{IoMode, RaftConfig};
 use crate::engine::{
     self, Entry, LogId, Response, SnapshotMeta, StorageError, StoredMembership, Types,
 };
@@ -17,9 +20,19 @@ use crate::ports::StateMachine;
 use crate::snapshot::Snapshots;
 use crate::types::LogIndex;
 
+/// Commands of more bytes than this are applied in another thread.
+const INLINE_SIZE_MAX: usize = 64 << 10;
+/// A snapshot is due after commands that would fill so many segments.
+const SEGMENTS_PER_SNAPSHOT: usize = 16;
+
 pub(crate) struct Machine {
     /// Locked by one task only: the lock is for types that are `Send` and not `Sync`.
-    user: Mutex<Box<dyn StateMachine>>,
+    user: Arc<Mutex<Box<dyn StateMachine>>>,
+    io: IoMode,
+    /// Bytes of the commands that were applied after the last snapshot.
+    uncovered: usize,
+    uncovered_max: usize,
+    snapshot_due: watch::Sender<()>,
     last_applied: Option<LogId>,
     membership: StoredMembership,
     snapshots: Snapshots,
@@ -31,6 +44,7 @@ impl Machine {
     pub(crate) fn open(
         mut user: Box<dyn StateMachine>,
         snapshots: Snapshots,
+        config: &RaftConfig,
     ) -> Result<Self, StartError> {
         let mut last_applied = None;
         let mut membership = StoredMembership::default();
@@ -45,9 +59,13 @@ impl Machine {
             })?;
         }
         let applied = watch::Sender::new(last_applied.map(|id| LogIndex(id.index)));
-        let user = Mutex::new(user);
+        let segment_size = usize::try_from(config.segment_size).unwrap_or(usize::MAX);
         Ok(Self {
-            user,
+            user: Arc::new(Mutex::new(user)),
+            io: config.io,
+            uncovered: 0,
+            uncovered_max: segment_size.saturating_mul(SEGMENTS_PER_SNAPSHOT),
+            snapshot_due: watch::Sender::new(()),
             last_applied,
             membership,
             snapshots,
@@ -64,8 +82,28 @@ impl Machine {
         self.last_applied
     }
 
-    fn with_user<R>(&self, f: impl FnOnce(&mut dyn StateMachine) -> R) -> R {
-        f(&mut **self.user.lock().unwrap_or_else(PoisonError::into_inner))
+    /// Changes when so many bytes were applied that a snapshot should replace them.
+    pub(crate) fn snapshot_due(&self) -> watch::Receiver<()> {
+        self.snapshot_due.subscribe()
+    }
+
+    async fn with_user<R: Send + 'static>(
+        &self,
+        is_long: bool,
+        work: impl FnOnce(&mut dyn StateMachine) -> R + Send + 'static,
+    ) -> R {
+        let user = Arc::clone(&self.user);
+        let work = move || work(&mut **user.lock().unwrap_or_else(PoisonError::into_inner));
+        if !is_long || self.io != IoMode::Thread {
+            return work();
+        }
+        let done = tokio::task::spawn_blocking(work).await;
+        match done.map_err(tokio::task::JoinError::try_into_panic) {
+            Ok(result) => result,
+            Err(Ok(panic)) => std::panic::resume_unwind(panic),
+            // The runtime is shutting down, and drops this task too.
+            Err(Err(_)) => std::future::pending().await,
+        }
     }
 }
 
@@ -82,13 +120,17 @@ impl RaftStateMachine<Types> for Machine {
         I::IntoIter: OptionalSend,
     {
         let mut responses = Vec::new();
+        let mut size = 0_usize;
         for entry in entries {
             let mut response = Response::default();
             match entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(command) => {
                     let index = LogIndex(entry.log_id.index);
-                    response.0 = self.with_user(|user| user.apply(index, &command.bytes));
+                    size = size.saturating_add(command.bytes.len());
+                    let apply =
+                        move |user: &mut dyn StateMachine| user.apply(index, &command.bytes);
+                    response.0 = self.with_user(size > INLINE_SIZE_MAX, apply).await;
                 }
                 EntryPayload::Membership(membership) => {
                     self.membership = StoredMembership::new(Some(entry.log_id), membership);
@@ -99,6 +141,11 @@ impl RaftStateMachine<Types> for Machine {
         }
         self.applied
             .send_replace(self.last_applied.map(|id| LogIndex(id.index)));
+        self.uncovered = self.uncovered.saturating_add(size);
+        if self.uncovered > self.uncovered_max {
+            self.uncovered = 0;
+            self.snapshot_due.send_replace(());
+        }
         Ok(responses)
     }
 
@@ -111,7 +158,8 @@ impl RaftStateMachine<Types> for Machine {
             // Equal on every node for an equal state, so that a transfer can go on from another.
             snapshot_id: format!("{term}-{index}"),
         };
-        let state = self.with_user(|user| user.snapshot());
+        let state = self.with_user(true, |user| user.snapshot()).await;
+        self.uncovered = 0;
         Builder {
             meta,
             state,
@@ -133,8 +181,11 @@ impl RaftStateMachine<Types> for Machine {
         // Durable first: openraft purges the log up to it once this returns.
         let saved = self.snapshots.save(meta.clone(), state.clone()).await;
         saved.map_err(|error| engine::snapshot_error(&error))?;
-        let restored = self.with_user(|user| user.restore(index, &state));
+        let restored = self
+            .with_user(true, move |user| user.restore(index, &state))
+            .await;
         restored.map_err(|error| engine::snapshot_error(&io::Error::other(error)))?;
+        self.uncovered = 0;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.applied

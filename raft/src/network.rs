@@ -50,6 +50,8 @@ const PROBE_PAUSE: Duration = Duration::from_millis(1);
 const HEARTBEATS_MAX: usize = 8;
 /// How long heartbeats go on while the leader's disk syncs: a slow sync should not cost an election, a disk that hangs should.
 const SYNC_MAX: Duration = Duration::from_secs(1);
+/// How much longer they go on for each KiB that is being written: the disk may be as slow as 4 MiB a second.
+const KIB_SYNC_MAX: Duration = Duration::from_micros(250);
 
 type CallError<E> = RPCError<NodeId, Member, RaftError<NodeId, E>>;
 
@@ -183,7 +185,7 @@ pub(crate) struct Connection {
     between_calls: Option<Heartbeats>,
 }
 
-/// Heartbeats that end when this is dropped, or after [`SYNC_MAX`].
+/// Heartbeats that end when this is dropped, or when a sync has taken too long.
 struct Heartbeats(AbortHandle);
 
 impl Drop for Heartbeats {
@@ -197,9 +199,18 @@ impl Connection {
         let line = Arc::clone(&self.line);
         let task = tokio::spawn(async move {
             // The engine's own is due first.
-            sleep(line.heartbeat).await;
-            let heartbeats = line.send_heartbeats(CallClass::Snapshot, &vote);
-            let Err(_) = timeout(SYNC_MAX, heartbeats).await;
+            let first = 2 * line.heartbeat;
+            let heartbeats = line.send_heartbeats(CallClass::Snapshot, &vote, first);
+            let patience = async {
+                sleep(line.heartbeat + SYNC_MAX).await;
+                let kib = u32::try_from(line.log.claimed() >> 10).unwrap_or(u32::MAX);
+                sleep(KIB_SYNC_MAX * kib).await;
+            };
+            tokio::select! {
+                biased;
+                never = heartbeats => match never {},
+                () = patience => {}
+            }
         });
         self.between_calls = Some(Heartbeats(task.abort_handle()));
     }
@@ -274,19 +285,21 @@ impl Line {
         tokio::select! {
             biased;
             answer = self.call(class, call) => answer,
-            never = self.send_heartbeats(beside, vote) => match never {},
+            never = self.send_heartbeats(beside, vote, self.heartbeat) => match never {},
         }
     }
 
-    /// One per interval, until it is dropped. None waits for the answers to the others.
+    /// One after `first` and then one per interval, until it is dropped. None waits for the answers to the others.
     async fn send_heartbeats(
         self: &Arc<Self>,
         class: CallClass,
         vote: &Vote,
+        first: Duration,
     ) -> std::convert::Infallible {
         let mut heartbeats = JoinSet::new();
+        let mut pause = first;
         loop {
-            sleep(self.heartbeat).await;
+            sleep(std::mem::replace(&mut pause, self.heartbeat)).await;
             while heartbeats.try_join_next().is_some() {}
             if heartbeats.len() < HEARTBEATS_MAX && !self.is_aside.load(Ordering::Relaxed) {
                 let heartbeat = Call::Append {
@@ -449,3 +462,6 @@ impl RaftNetwork<Types> for Connection {
         Backoff::new(std::iter::repeat(UNREACHABLE_BACKOFF))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -126,8 +126,8 @@ impl Raft {
         transport: Arc<dyn Transport>,
         machine: Box<dyn StateMachine>,
     ) -> Result<Self, StartError> {
-        if u64::from(config.command_size_max) + (64 << 10) > u64::from(config.segment_size) {
-            return Err(StartError::Config("a command must fit into a segment"));
+        if config.segment_size <= 64 << 10 {
+            return Err(StartError::Config("a segment must be larger than 64 KiB"));
         }
         engine::seed_this_thread(config.seed);
         fs.create_dir(&dir).map_err(|source| StartError::Io {
@@ -137,8 +137,8 @@ impl Raft {
         })?;
         let snapshots = Snapshots::open(Arc::clone(&fs), dir.join(SNAPSHOTS), config.io)?;
         let coverage = snapshots.coverage();
-        let machine = Machine::open(machine, snapshots.clone())?;
-        let applied = machine.applied();
+        let machine = Machine::open(machine, snapshots.clone(), &config)?;
+        let (applied, snapshot_due) = (machine.applied(), machine.snapshot_due());
         let log = LogStore::open(&fs, dir.join(LOG), &config, Some(coverage))?;
         let covered = machine.last_applied().map(|id| id.index);
         repair::check_coverage(&dir, log.purged(), covered)?;
@@ -170,7 +170,8 @@ impl Raft {
             snapshots: snapshots.clone(),
         };
         let engine_config = Arc::new(engine_config(&config)?);
-        let engine = Engine::new(config.node, engine_config, network, log.clone(), machine)
+        let engine = Engine::new(config.node, engine_config, network, log.clone(), machine);
+        let engine = crate::ticks::only_as_leader(engine)
             .await
             .map_err(|error| StartError::Engine(fatal(error)))?;
         core.set(Some(engine.clone()));
@@ -187,6 +188,7 @@ impl Raft {
         stood.map_err(|error| StartError::Engine(fatal(error)))?;
         tokio::spawn(elections.clone().run(engine.clone()));
         tokio::spawn(stand_still_while_blocked(engine.clone(), log.blocked()));
+        tokio::spawn(snapshot_when_due(engine.clone(), snapshot_due));
         let (leadership, fatal) = watch_engine(&engine, &log);
         let progress = Progress::start(&engine);
         let inner = Inner {
@@ -626,6 +628,19 @@ fn engine_config(config: &RaftConfig) -> Result<Config, StartError> {
     engine_config
         .validate()
         .map_err(|_| StartError::Config("a lease must be longer than a heartbeat"))
+}
+
+/// Bounds the bytes of the log, since the engine only counts entries. The entries after the previous snapshot stay, for followers
+/// that are a little behind.
+async fn snapshot_when_due(engine: Engine, mut due: watch::Receiver<()>) {
+    while due.changed().await.is_ok() {
+        let previous = engine.metrics().borrow().snapshot;
+        // These fail only if the engine has stopped.
+        if let Some(previous) = previous {
+            drop(engine.trigger().purge_log(previous.index).await);
+        }
+        drop(engine.trigger().snapshot().await);
+    }
 }
 
 /// Stops the engine's clock while a write waits for space: its ticks would pile up in the engine's queue.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::types::{LogIndex, Peer};
 
-/// What the committed commands do. All calls come from one task, one at a time, in log order (Q1).
+/// What the committed commands do. The calls come one at a time, in log order (Q1), but not always on one thread.
 pub trait StateMachine: Send + 'static {
     /// Applies the command at `index` and returns its answer for the proposer. It is total: a
     /// command that makes no sense is an answer too, the same one on every node.

@@ -13,6 +13,7 @@ use std::cell::OnceCell;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::{Buf, BytesMut};
@@ -76,6 +77,8 @@ struct Inner {
     /// The `--peers` of this node.
     peers: Vec<Peer>,
     raft: OnceLock<Raft>,
+    /// Set once `raft` has said that it is initialized.
+    has_quorum: AtomicBool,
     brokers: OnceLock<Arc<dyn ServeBrokers>>,
 }
 
@@ -86,6 +89,7 @@ impl Doors {
             hello: Mutex::new(hello),
             peers,
             raft: OnceLock::new(),
+            has_quorum: AtomicBool::new(false),
             brokers: OnceLock::new(),
         }))
     }
@@ -125,12 +129,21 @@ impl Doors {
 }
 
 impl Doors {
+    /// Whether the log has a quorum. That never ends, so the leader's regular questions need not wake the quorum's thread.
+    async fn has_quorum(&self, raft: &Raft) -> bool {
+        let known = &self.0.has_quorum;
+        if !known.load(Ordering::Relaxed) && raft.is_initialized().await.unwrap_or(true) {
+            known.store(true, Ordering::Relaxed);
+        }
+        known.load(Ordering::Relaxed)
+    }
+
     /// What this node says of itself now; nothing if it can't know.
     async fn introduce(&self) -> Option<Hello> {
         let hello = self.hello();
         let is_initialized = match self.0.raft.get() {
             _ if hello.is_initialized => true,
-            Some(raft) => raft.is_initialized().await.unwrap_or(true),
+            Some(raft) => self.has_quorum(raft).await,
             None if hello.cluster.is_some() => return None,
             None => false,
         };

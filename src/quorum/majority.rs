@@ -11,7 +11,14 @@ const LOOK_COUNT_SAID: u32 = 20;
 /// Runs for as long as the node does.
 pub(super) async fn watch(raft: Raft) {
     let mut looks = 0_u32;
+    let mut leadership = raft.leadership();
     loop {
+        leadership.mark_unchanged();
+        let before = raft.metrics();
+        // Only a leader has a majority to lose, so the other nodes need not wake.
+        if looks == 0 && before.leader != Some(before.node) && leadership.changed().await.is_err() {
+            return;
+        }
         tokio::time::sleep(LOOK_EVERY).await;
         let metrics = raft.metrics();
         let Some(silent) = metrics.lost_majority() else {

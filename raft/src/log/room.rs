@@ -69,13 +69,19 @@ impl Room {
         *self.next.borrow() == Next::Full || *self.is_blocked.borrow()
     }
 
-    /// Whether `size` more bytes fit.
-    pub(super) fn has(&self, size: usize) -> bool {
+    pub(super) fn claimed(&self) -> usize {
+        self.claimed.load(Ordering::Relaxed)
+    }
+
+    /// Whether `size` more bytes fit into the active segment.
+    pub(super) fn has_in_active(&self, size: usize) -> bool {
         let left = usize::try_from(self.left.load(Ordering::Relaxed)).unwrap_or(0);
-        let needed = size
-            .saturating_add(self.claimed.load(Ordering::Relaxed))
-            .saturating_add(RESERVE);
-        let is_there = needed <= left || *self.next.borrow() == Next::Ready;
+        size.saturating_add(self.claimed()).saturating_add(RESERVE) <= left
+    }
+
+    /// Whether `size` more bytes fit, provided that the next segment is large enough for them.
+    pub(super) fn has(&self, size: usize) -> bool {
+        let is_there = self.has_in_active(size) || *self.next.borrow() == Next::Ready;
         is_there && !*self.is_blocked.borrow()
     }
 

@@ -4,10 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::EntryPayload;
+use openraft::storage::RaftLogStorageExt as _;
 use tokio::time::timeout;
 
 use super::LogStore;
+use crate::archive::LogIdRecord;
 use crate::config::{IoMode, RaftConfig};
+use crate::engine::{Command, Entry};
 use crate::fs::Fs;
 use crate::fs::memory::Memory;
 use crate::types::{ClusterId, DirectoryId, NodeId};
@@ -52,4 +56,22 @@ async fn commands_beyond_the_active_segment_wait_for_the_next() {
     drop(creating);
     assert!(waiting.await.is_some());
     assert_eq!(at_once(5 << 10).await, Ok(true));
+}
+
+/// A follower asks for room in this way.
+#[tokio::test]
+async fn a_large_entry_is_written_into_a_file_that_was_made_before_it_was_taken() {
+    let memory = Memory::default();
+    let mut log = open(&memory);
+    assert!(log.has_room(400 << 10).await);
+    let spare = memory.open(Path::new("/log/spare.log")).unwrap();
+    let command = Command::from_log(vec![7; 400 << 10].into());
+    let entry = Entry {
+        log_id: LogIdRecord { term: 1, index: 0 }.into(),
+        payload: EntryPayload::Normal(command),
+    };
+    log.blocking_append([entry]).await.unwrap();
+    let mut byte = [0];
+    spare.read_at(400 << 10, &mut byte).unwrap();
+    assert_eq!(byte, [7]);
 }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use openraft::storage::RaftLogStorage;
 use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 
 use super::entries::{Entries, Gap, Slot, Standing};
 use super::recovery;
@@ -33,6 +34,8 @@ const READ_SIZE_MAX: usize = 1 << 20;
 const COMMITTED_DELAY: Duration = Duration::from_millis(50);
 /// openraft waits for each append and vote; only notices and truncations queue behind them.
 const QUEUE_MAX: usize = 256;
+/// How long a large entry is refused without another attempt. A leader repeats its call at once, and each attempt fills the disk.
+const REFUSAL_STANDS: Duration = Duration::from_secs(1);
 
 /// Handle to the log. Clones are the same log.
 #[derive(Clone)]
@@ -44,6 +47,10 @@ pub(crate) struct LogStore {
     coverage: Option<watch::Receiver<Coverage>>,
     /// Held by the command that looks for room.
     turn: Arc<tokio::sync::Mutex<()>>,
+    /// Entries of more bytes than this need a larger spare. The rest of a segment is for votes and elections.
+    ordinary_size_max: usize,
+    /// When the disk last had no space for a larger spare, and for how many bytes of entries.
+    refused: Arc<tokio::sync::Mutex<Option<(Instant, usize)>>>,
 }
 
 pub(super) struct Shared {
@@ -215,6 +222,8 @@ impl LogStore {
             is_flush_due: Arc::default(),
             coverage,
             turn: Arc::default(),
+            ordinary_size_max: usize::try_from(size / 4 * 3).unwrap_or(usize::MAX),
+            refused: Arc::default(),
         })
     }
 
@@ -236,6 +245,11 @@ impl LogStore {
     /// Whether entries of `size` bytes can be taken without asking the disk for space. Waits for the
     /// disk if it is about to say; looks for space again if it has none.
     pub(crate) async fn has_room(&self, size: usize) -> bool {
+        self.has_ordinary_room(size).await
+            && (size <= self.ordinary_size_max || self.make_room(size).await)
+    }
+
+    async fn has_ordinary_room(&self, size: usize) -> bool {
         let room = &self.shared.room;
         if !room.has(size) {
             let mut failure = self.failure();
@@ -252,6 +266,38 @@ impl LogStore {
         has_room
     }
 
+    /// Has the writer make a spare that takes `size` bytes beside those that are claimed, and says whether there was space for it.
+    async fn make_room(&self, size: usize) -> bool {
+        if self.shared.room.has_in_active(size) {
+            return true;
+        }
+        let size = size.saturating_add(self.claimed());
+        let mut refused = self.refused.lock().await;
+        if refused.is_some_and(|(at, least)| size >= least && at.elapsed() < REFUSAL_STANDS) {
+            return false;
+        }
+        let (reply, answer) = oneshot::channel();
+        // If the writer is gone, what is handed in next will say so.
+        drop(self.submit(Vec::new(), Done::Room(size, reply)).await);
+        let mut blocked = self.blocked();
+        let is_made = tokio::select! {
+            answer = answer => answer.unwrap_or(true),
+            _ = blocked.wait_for(|is_blocked| *is_blocked) => false,
+        };
+        if !is_made && refused.is_none() {
+            tracing::warn!(
+                "the quorum log refused {size} bytes of entries because its disk has no space for them: free some space"
+            );
+        }
+        *refused = (!is_made).then(|| (Instant::now(), size));
+        is_made
+    }
+
+    /// Bytes of the commands that this node has proposed and not yet applied.
+    pub(crate) fn claimed(&self) -> usize {
+        self.shared.room.claimed()
+    }
+
     /// Claims room for a command, for as long as it is under way. `None` if the disk is full.
     pub(crate) async fn claim(&self, size: usize) -> Option<Claim> {
         // In order: a small command must not overtake a large one that waits for the disk.
@@ -260,8 +306,11 @@ impl LogStore {
             self.nudge();
             return None;
         }
+        if size > self.ordinary_size_max && !self.make_room(size).await {
+            return None;
+        }
         let claim = Claim::new(Arc::clone(&self.shared), size);
-        self.has_room(0).await.then_some(claim)
+        self.has_ordinary_room(0).await.then_some(claim)
     }
 
     /// Has the writer look for space again.

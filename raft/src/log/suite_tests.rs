@@ -48,7 +48,7 @@ impl StoreBuilder<Types, LogStore, Machine> for InMemory {
         let log = LogStore::open(&fs, PathBuf::from("/log"), &config, None).unwrap();
         let path = PathBuf::from("/snapshots");
         let snapshots = Snapshots::open(fs, path, IoMode::Thread).unwrap();
-        let machine = Machine::open(Box::new(Nothing), snapshots).unwrap();
+        let machine = Machine::open(Box::new(Nothing), snapshots, &config).unwrap();
         Ok(((), log, machine))
     }
 }

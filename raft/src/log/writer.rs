@@ -51,6 +51,8 @@ pub(super) enum Done {
     Nobody,
     Append(LogFlushed),
     Reply(oneshot::Sender<io::Result<()>>),
+    /// Asks for a spare that takes so many bytes of entries, and is told whether the disk had space for it.
+    Room(usize, oneshot::Sender<bool>),
 }
 
 /// A segment that will not change any more.
@@ -224,8 +226,7 @@ impl Writer {
     /// Writes the group and tells who waits; `false` if it has to be run again because the disk is full.
     fn run_group(&mut self, group: &mut Group) -> bool {
         let result = self.write(&mut group.ops);
-        let is_full = result.as_ref().is_err_and(is_full);
-        if is_full && self.shared.waits_for_space() {
+        if result.as_ref().is_err_and(is_full) && self.shared.waits_for_space() {
             return false;
         }
         self.shared.room.set_blocked(false);
@@ -239,6 +240,14 @@ impl Writer {
                 Done::Append(callback) => callback.log_io_completed(result),
                 // Fails if the caller no longer waits.
                 Done::Reply(sender) => drop(sender.send(result)),
+                Done::Room(size, sender) => {
+                    let made = result.and_then(|()| self.enlarge_spare(size));
+                    let is_refused = made.as_ref().is_err_and(is_full);
+                    if !is_refused {
+                        self.shared.note_next(&made);
+                    }
+                    let _ = sender.send(!is_refused);
+                }
             }
         }
         true
@@ -343,6 +352,7 @@ impl Writer {
         self.active.file.sync()?;
         self.active.position = u32::try_from(self.end()).map_err(|_| too_large())?;
         self.buffer.clear();
+        self.buffer.shrink_to(usize32(self.segment_size));
         self.durable
             .write(Durable::new(self.link.sequence, self.state.last));
         let left = self.active.size.saturating_sub(self.active.position);
@@ -356,9 +366,7 @@ impl Writer {
         let name = segment::name(number);
         // Beside the frame there is the header's; 4 KiB hold it many times over.
         let needed = u32::try_from(needed.saturating_add(4096)).map_err(|_| too_large())?;
-        let fits = needed <= self.segment_size;
-        self.settle_spare()?;
-        let file = if matches!(self.spare, Spare::Ready) && fits {
+        let file = if self.has_spare_of(needed)? {
             let path = self.dir.join(&name);
             self.fs.rename(&self.dir.join(segment::SPARE), &path)?;
             self.spare = Spare::Missing;
@@ -371,6 +379,25 @@ impl Writer {
         let size = u32::try_from(file.size()?).map_err(|_| too_large())?;
         self.seal()?;
         self.active = Active::blank(number, file, size);
+        Ok(())
+    }
+
+    /// Whether there is a spare of at least `size` bytes. Waits for one that is on its way.
+    fn has_spare_of(&mut self, size: u32) -> io::Result<bool> {
+        self.settle_spare()?;
+        let path = self.dir.join(segment::SPARE);
+        Ok(matches!(self.spare, Spare::Ready)
+            && (size <= self.segment_size || u64::from(size) <= self.fs.open(&path)?.size()?))
+    }
+
+    /// Makes the spare `extra` bytes larger than a segment. If there is no space for that, the old spare stays.
+    fn enlarge_spare(&mut self, extra: usize) -> io::Result<()> {
+        let size = extra.saturating_add(usize32(self.segment_size));
+        let size = u32::try_from(size).map_err(|_| too_large())?;
+        if !self.has_spare_of(size)? {
+            segment::create_blank(&*self.fs, &self.dir, segment::SPARE, size)?;
+            self.spare = Spare::Ready;
+        }
         Ok(())
     }
 

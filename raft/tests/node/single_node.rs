@@ -1,14 +1,17 @@
 //! A quorum of one: it elects itself at once, keeps what it acknowledged, and says what went wrong.
 
+use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::{
-    CLUSTER, DIRECTORY, NODE, begin, config, lead, members, open, runtime, try_start,
+    CLUSTER, DIRECTORY, NODE, Nobody, begin, config, lead, members, open, runtime, try_start,
 };
 use ottla_raft::fs::StdFs;
-use ottla_raft::{InitializeError, IoMode, ProposeError, RaftConfig, StartError};
+use ottla_raft::{
+    InitializeError, IoMode, LogIndex, ProposeError, Raft, RaftConfig, StartError, StateMachine,
+};
 use ottla_sim_disk::SimDisk;
 use tokio::time::Instant;
 
@@ -245,9 +248,8 @@ fn a_state_machine_that_refuses_its_snapshot_stops_the_start() {
         raft.shutdown().await;
         let fs = Arc::new(disk.mount());
         let dir = PathBuf::from("/q");
-        let transport = Arc::new(crate::common::Nobody);
-        let started =
-            ottla_raft::Raft::start(config(), fs, dir, transport, crate::common::Picky).await;
+        let transport = Arc::new(Nobody);
+        let started = Raft::start(config(), fs, dir, transport, crate::common::Picky).await;
         assert!(matches!(started, Err(StartError::Restore { .. })));
     });
 }
@@ -265,4 +267,91 @@ fn settings_that_contradict_each_other_are_refused() {
             assert!(matches!(started, Err(StartError::Config(_))));
         }
     });
+}
+
+#[test]
+fn commands_larger_than_a_segment_are_kept_and_lead_to_snapshots() {
+    runtime().block_on(async {
+        let disk = SimDisk::new();
+        let mut config = config();
+        config.command_size_max = 1 << 20;
+        let (raft, _) = begin(&disk, config).await;
+        let commands: Vec<_> = (0..7).map(|number| vec![number; 400 << 10]).collect();
+        for command in &commands {
+            raft.propose(command.clone()).await.unwrap();
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        // Every third command makes a snapshot due, and the second snapshot purges what the first covers.
+        let metrics = raft.metrics();
+        assert!(metrics.purged.is_some() && metrics.purged < metrics.snapshot);
+        assert!(metrics.snapshot < metrics.applied);
+        raft.shutdown().await;
+        disk.kill();
+        let (raft, journal) = open(&disk).await.unwrap();
+        lead(&raft).await;
+        assert!(journal.commands() == commands);
+    });
+}
+
+#[test]
+fn a_large_command_without_space_is_refused_and_small_ones_go_on() {
+    runtime().block_on(async {
+        let disk = SimDisk::new();
+        let mut config = config();
+        config.command_size_max = 1 << 20;
+        let (raft, journal) = begin(&disk, config).await;
+        let propose = async |size| {
+            let proposed = raft.propose(vec![1; size]);
+            let answer = tokio::time::timeout(Duration::from_mins(1), proposed).await;
+            answer.expect("the log is blocked")
+        };
+        disk.limit_space(Some(0));
+        // The second would fit into the spare, but leave no room for an election.
+        for size in [400 << 10, 61 << 10] {
+            assert!(matches!(propose(size).await, Err(ProposeError::DiskFull)));
+            assert!(!raft.metrics().is_disk_full);
+            propose(10).await.unwrap();
+        }
+        disk.limit_space(None);
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        propose(400 << 10).await.unwrap();
+        assert_eq!(journal.commands().len(), 3);
+    });
+}
+
+/// A state machine that says on which thread it applies.
+struct Threads;
+
+impl StateMachine for Threads {
+    fn apply(&mut self, _: LogIndex, _: &[u8]) -> Vec<u8> {
+        this_thread()
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn restore(&mut self, _: LogIndex, _: &[u8]) -> Result<(), Box<dyn Error + Send + Sync>> {
+        Ok(())
+    }
+}
+
+fn this_thread() -> Vec<u8> {
+    format!("{:?}", std::thread::current().id()).into_bytes()
+}
+
+#[tokio::test]
+async fn a_large_command_is_not_applied_on_the_thread_that_sends_heartbeats() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = RaftConfig::new(CLUSTER, NODE, DIRECTORY);
+    let (fs, dir, transport) = (Arc::new(StdFs), dir.path().to_owned(), Arc::new(Nobody));
+    let raft = Raft::start(config, fs, dir, transport, Threads)
+        .await
+        .unwrap();
+    raft.initialize(members()).await.unwrap();
+    lead(&raft).await;
+    let applied_on = async |size| raft.propose(vec![0; size]).await.unwrap().response;
+    assert_eq!(applied_on(100).await, this_thread());
+    assert_ne!(applied_on(100 << 10).await, this_thread());
+    raft.shutdown().await;
 }
