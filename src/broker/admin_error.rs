@@ -54,7 +54,7 @@ impl ToErrorCode for CreatePartitionsError {
             Self::Unchanged { .. } | Self::Fewer { .. } => ErrorCode::InvalidPartitions,
             Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
             Self::Placement(_) => ErrorCode::InvalidReplicationFactor,
-            Self::TooLarge(_) => ErrorCode::PolicyViolation,
+            Self::TooLarge(_) | Self::TooMany { .. } => ErrorCode::PolicyViolation,
         }
     }
 }

@@ -505,6 +505,12 @@ pub enum CreatePartitionsError {
     /// More facts than one operation may make.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
+    /// The topic would have more partitions than one operation can restore.
+    #[error("A topic can have at most {max} partitions. Ask for fewer, or use several topics.")]
+    TooMany {
+        /// The limit.
+        max: usize,
+    },
 }
 
 /// Dynamic configs to change.

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use ottla_config::group::ConsumerGroupConfig;
 use ottla_config::layers::MIN_INSYNC_REPLICAS;
-use ottla_config::{Layers, NodeConfig, StaticConfig, TopicConfig};
+use ottla_config::{Layers, MinInsyncReplicas, NodeConfig, StaticConfig, topic_keys};
 use ottla_metadata::image::CLUSTER_ID;
 use ottla_metadata::record::{Record, Resource};
 use ottla_metadata::{ImageVersion, MetadataImage, TopicImage};
@@ -41,8 +41,8 @@ pub use kept::expired as expired_deletions;
 pub use spread::{check_leaving, spreads_replicas};
 pub use topics::check_name;
 
-/// What one user operation may make at most.
-pub const OPERATION_RECORDS_MAX: usize = 100_000;
+/// What one user operation may make at most. It bounds the memory that a request can claim, and admits a topic of 100 000 partitions.
+pub const OPERATION_RECORDS_MAX: usize = 1 << 17;
 /// What one step of an unlimited operation makes at most.
 pub(crate) const STEP_RECORDS_MAX: usize = 4_096;
 
@@ -92,15 +92,28 @@ impl Settings {
         }
     }
 
-    /// A topic's configuration as the controller sees it: dynamic values of single brokers aside.
-    fn topic_config(&self, image: &MetadataImage, topic: &TopicImage) -> TopicConfig {
-        let layers = Layers {
+    /// The layers of a topic's configuration as the controller sees them: dynamic values of single brokers aside. Decisions look up
+    /// single keys, because resolving all of them costs many times more than changing a partition.
+    fn layers<'a>(&'a self, image: &'a MetadataImage, topic: &TopicImage) -> Layers<'a> {
+        Layers {
             topic: image.topic_overrides(topic.id()),
             broker: None,
             cluster: image.cluster_overrides(),
             fixed: &self.fixed,
-        };
-        TopicConfig::resolve(&layers)
+        }
+    }
+
+    fn is_set(&self, image: &MetadataImage, topic: &TopicImage, key: &str) -> bool {
+        let value = |key| self.layers(image, topic).topic_value(key).0;
+        topic_keys::find(key).and_then(value).as_deref() == Some("true")
+    }
+
+    fn allows_unclean_election(&self, image: &MetadataImage, topic: &TopicImage) -> bool {
+        self.is_set(image, topic, "unclean.leader.election.enable")
+    }
+
+    fn min_insync_replicas(&self, image: &MetadataImage, topic: &TopicImage) -> MinInsyncReplicas {
+        ottla_config::min_insync_replicas(&self.layers(image, topic))
     }
 }
 

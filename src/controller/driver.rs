@@ -3,6 +3,7 @@
 //! - A group is decided over the applied image plus its own facts and proposed as one entry, at most
 //!   [`GROUP_SIZE_MAX`] of it; a single command that is larger takes several. The next group is drained when this
 //!   one was applied, was rejected, or the leadership ended: that wait is what fills the next group.
+//! - A change of the brokers that takes several groups is finished before any other command is decided.
 //! - It decides only after a barrier in its own term, so the applied image has every earlier commit.
 //! - Between groups it looks after the brokers' sessions: whoever was silent for too long is fenced, one at
 //!   a time, by a command in the same path as all others.
@@ -13,6 +14,7 @@ mod consequences;
 mod entries;
 mod events;
 pub mod group;
+mod large;
 mod quorum;
 mod watch;
 
@@ -20,27 +22,30 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_metadata::record::{Entry, Record};
+use ottla_metadata::record::{Entry, LARGE_ENTRIES_SINCE, Record};
 use ottla_metadata::{BrokerId, ImageVersion, MetadataImage, Publisher};
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use ottla_telemetry::counters::Counters;
 use tokio::sync::watch::Receiver;
 
-use crate::Command;
 use crate::command::LogSizes;
 use crate::decide::{Draw, Settings, first_records};
 use crate::handle::{ControllerError, Request, Requests};
 use crate::machine::Applied;
 use crate::probe::Prober;
+use crate::{Command, Sessions};
 
 pub use quorum::{Leader, Quorum, QuorumError, QuorumView, RaftQuorum, RaftView};
 
 use group::{DecidedGroup, Group};
+use large::{aside, is_large};
 use watch::Watch;
 
 /// Bytes of facts in one entry, as estimated before they are encoded.
 pub const GROUP_SIZE_MAX: usize = 1 << 20;
+/// Bytes of one entry below [`LARGE_ENTRIES_SINCE`]. A release of that level gives up on an append after one heartbeat interval.
+pub(crate) const EARLY_ENTRY_SIZE_MAX: usize = GROUP_SIZE_MAX + (64 << 10);
 /// How often a group is decided anew because the image moved on under it.
 const ATTEMPTS_MAX: usize = 3;
 const ACTIVATION_PAUSE: Duration = Duration::from_millis(10);
@@ -56,12 +61,17 @@ pub struct Driver<Q, P> {
     watch: Watch<P>,
     /// Taken from the queues and not in a group yet, in order.
     waiting: VecDeque<Request>,
+    /// An urgent command that has made some of its steps. Until the last step of a fence its broker can be elected, so two fences
+    /// that took turns could hand the same partitions back and forth for ever.
+    unfinished: Option<Request>,
     /// The term in which the barrier was passed, and no doubt has come since.
     active_term: Option<u64>,
     /// The term in which brokers were given their sessions.
     watched_term: Option<u64>,
     /// When leaderships are looked at next.
     balance_at: MonoMillis,
+    /// The image and the sizes over which a balance was last decided. Over the same ones, another would find nothing to do.
+    balanced: Option<(ImageVersion, Option<LogSizes>)>,
     /// Why replicas can't leave their brokers, as it was said last.
     obstacle: Option<String>,
     counters: Arc<Counters>,
@@ -87,9 +97,11 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             requests,
             watch,
             waiting: VecDeque::new(),
+            unfinished: None,
             active_term: None,
             watched_term: None,
             balance_at: MonoMillis::ZERO,
+            balanced: None,
             obstacle: None,
             counters: Arc::default(),
             sizes: tokio::sync::watch::channel(None).1,
@@ -113,6 +125,9 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     /// Works until every handle is gone or the quorum has stopped.
     pub async fn run(mut self) {
         while self.wait_for_work().await {
+            if let Some(request) = self.unfinished.take() {
+                self.waiting.push_front(request);
+            }
             if let Err(error) = self.activate().await {
                 self.refuse_all(error);
                 if error == ControllerError::Stopping {
@@ -171,24 +186,14 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     async fn work(&mut self) {
         for _ in 0..ATTEMPTS_MAX {
             let image = self.publisher.image();
-            let mut draw = Draw::new(rand::random());
-            let mut group = Group::new(&self.settings, &image, &mut draw, &self.watch.sessions);
-            let count = self
-                .waiting
-                .iter()
-                .take_while(|next| group.add(&next.command))
-                .count();
-            let mut group = group.decided();
+            let waiting = std::mem::take(&mut self.waiting);
+            let (mut group, waiting) = self.decide(&image, waiting).await;
+            self.waiting = waiting;
+            let count = group.decisions.len();
             let result = self.settle(&image, &mut group).await;
             let taken: Vec<Request> = self.waiting.drain(..count).collect();
             match result {
-                Ok(Applied::Done(_)) => {
-                    for (request, each) in taken.iter().zip(&group.consequences) {
-                        self.account(&request.command, each);
-                        self.look_soon(&request.command);
-                    }
-                    return self.answer(taken, group.decisions);
-                }
+                Ok(Applied::Done(_)) => return self.conclude(&image, taken, group).await,
                 // Somebody else's entry came first: decide again over what it made.
                 Ok(Applied::Stale) => self.put_back(taken),
                 Ok(Applied::Invalid) => return refuse(taken, ControllerError::Internal),
@@ -212,24 +217,66 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
 
     /// Commands whose group was too large, each as a group of its own.
     async fn work_singly(&mut self, requests: Vec<Request>) {
-        for request in requests {
+        let mut requests = requests.into_iter();
+        while self.unfinished.is_none()
+            && let Some(request) = requests.next()
+        {
             let image = self.publisher.image();
-            let mut draw = Draw::new(rand::random());
-            let mut group = Group::new(&self.settings, &image, &mut draw, &self.watch.sessions);
-            group.add(&request.command);
-            let mut group = group.decided();
+            let (mut group, alone) = self.decide(&image, [request].into()).await;
+            let alone = Vec::from(alone);
             match self.settle(&image, &mut group).await {
-                Ok(Applied::Done(_)) => {
-                    for each in &group.consequences {
-                        self.account(&request.command, each);
-                    }
-                    self.look_soon(&request.command);
-                    self.answer(vec![request], group.decisions);
-                }
-                Ok(Applied::Stale) => self.waiting.push_front(request),
-                Ok(Applied::Invalid) => refuse(vec![request], ControllerError::Internal),
-                Err(error) => refuse(vec![request], error),
+                Ok(Applied::Done(_)) => self.conclude(&image, alone, group).await,
+                Ok(Applied::Stale) => self.put_back(alone),
+                Ok(Applied::Invalid) => refuse(alone, ControllerError::Internal),
+                Err(error) => refuse(alone, error),
             }
+        }
+        self.put_back(requests.collect());
+    }
+
+    /// Decides as many of the first requests as fit into a group, and returns all requests with it.
+    async fn decide(
+        &self,
+        image: &Arc<MetadataImage>,
+        requests: VecDeque<Request>,
+    ) -> (DecidedGroup, VecDeque<Request>) {
+        let (settings, sessions) = (&self.settings, &self.watch.sessions);
+        if !requests
+            .iter()
+            .any(|it| is_large(settings, image, &it.command))
+        {
+            return (first_group(settings, image, sessions, &requests), requests);
+        }
+        let (settings, image, sessions) = (settings.clone(), image.clone(), sessions.clone());
+        aside(move || {
+            (
+                first_group(&settings, &image, &sessions, &requests),
+                requests,
+            )
+        })
+        .await
+    }
+
+    /// Logs and answers the commands of a group that was decided over `image` and is applied.
+    async fn conclude(
+        &mut self,
+        image: &Arc<MetadataImage>,
+        requests: Vec<Request>,
+        group: DecidedGroup,
+    ) {
+        let (now, mut is_balanced) = (clock::mono(), false);
+        for (request, each) in requests.iter().zip(&group.consequences) {
+            self.account(&request.command, each);
+            self.look_soon(&request.command);
+            self.watch.sessions.excuse(now, &request.command);
+            if let Command::Balance(sizes) = &request.command {
+                self.balanced = Some((image.version(), sizes.clone()));
+                is_balanced = true;
+            }
+        }
+        self.answer(requests, group.decisions);
+        if is_balanced {
+            self.say_obstacle(image).await;
         }
     }
 
@@ -252,7 +299,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         records: Vec<Record>,
     ) -> Result<Applied, ControllerError> {
         let parts = entries::cut(records);
-        let max = self.quorum.entry_size_max();
+        let max = self.entry_size_max(image.feature_level());
         // Nothing is begun that can't be ended.
         if parts.len() > 1
             && let Some(part) = parts.iter().find(|part| part.size > max)
@@ -263,7 +310,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         let mut reached = image.version();
         for part in parts {
             let applied = self
-                .propose_entry(image.feature_level(), reached, part.records)
+                .propose_entry(image.feature_level(), reached, part)
                 .await;
             match applied {
                 Ok(Applied::Done(version)) => reached = version,
@@ -275,34 +322,53 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         Ok(Applied::Done(reached))
     }
 
+    fn entry_size_max(&self, feature_level: u16) -> usize {
+        let max = self.quorum.entry_size_max();
+        if feature_level < LARGE_ENTRIES_SINCE {
+            max.min(EARLY_ENTRY_SIZE_MAX)
+        } else {
+            max
+        }
+    }
+
     async fn propose_entry(
         &self,
         feature_level: u16,
         decided_on: ImageVersion,
-        records: Vec<Record>,
+        part: entries::Part,
     ) -> Result<Applied, ControllerError> {
         let entry = Entry {
             decided_on: decided_on.0,
-            records,
+            records: part.records,
         };
-        let bytes = entry.encode(feature_level);
+        let bytes = if part.size > GROUP_SIZE_MAX {
+            aside(move || entry.encode(feature_level)).await
+        } else {
+            entry.encode(feature_level)
+        };
         let bytes = bytes.map_err(|_| ControllerError::Internal)?;
+        let (size, max) = (bytes.len(), self.entry_size_max(feature_level));
+        if size > max {
+            return Err(ControllerError::TooLarge { size, max });
+        }
         let answer = self.quorum.propose(bytes).await?;
         Applied::decode(&answer).ok_or(ControllerError::Internal)
     }
 
     fn answer(&mut self, requests: Vec<Request>, decisions: Vec<group::Decided>) {
-        let mut unfinished = Vec::new();
         for (request, decision) in requests.into_iter().zip(decisions) {
             match decision {
                 group::Decided::Last(outcome) => {
                     // Fails if the caller no longer waits.
                     let _ = request.answer.send(outcome);
                 }
-                group::Decided::Step => unfinished.push(request),
+                // Only the last command of a group can be a step.
+                group::Decided::Step if request.command.is_urgent() => {
+                    self.unfinished = Some(request);
+                }
+                group::Decided::Step => self.waiting.push_front(request),
             }
         }
-        self.put_back(unfinished);
     }
 
     fn put_back(&mut self, requests: Vec<Request>) {
@@ -316,6 +382,22 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         refuse(self.watch.take_parked(), error);
         refuse(self.waiting.drain(..).collect(), error);
     }
+}
+
+fn first_group(
+    settings: &Settings,
+    image: &MetadataImage,
+    sessions: &Sessions,
+    requests: &VecDeque<Request>,
+) -> DecidedGroup {
+    let mut draw = Draw::new(rand::random());
+    let mut group = Group::new(settings, image, &mut draw, sessions);
+    for request in requests {
+        if !group.add(&request.command) {
+            break;
+        }
+    }
+    group.decided()
 }
 
 fn refuse(requests: Vec<Request>, error: ControllerError) {

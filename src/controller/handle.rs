@@ -34,8 +34,9 @@ pub enum ControllerError {
     OutcomeUnknown,
     /// The command makes more bytes than an entry of the quorum's log may have.
     #[error(
-        "the operation makes {size} bytes of metadata that belong together, the limit is {max}: split it; a topic is \
-         created with fewer partitions, and the rest added"
+        "the operation makes {size} bytes of metadata that belong together, and the limit is {max}: {}split the \
+         operation, for example by creating the topic with fewer partitions and then adding the rest",
+        upgrade_advice(*max)
     )]
     TooLarge {
         /// Its bytes.
@@ -52,6 +53,14 @@ pub enum ControllerError {
     /// The node is stopping.
     #[error("the controller is stopping")]
     Stopping,
+}
+
+fn upgrade_advice(entry_size_max: usize) -> &'static str {
+    if entry_size_max == crate::driver::EARLY_ENTRY_SIZE_MAX {
+        "raise the feature level with `ottla cluster upgrade`, or "
+    } else {
+        ""
+    }
 }
 
 /// A command on its way.

@@ -55,6 +55,11 @@ impl Inquiry {
         self.leaderless.is_empty()
     }
 
+    /// How many partitions are waiting.
+    pub fn len(&self) -> usize {
+        self.leaderless.len()
+    }
+
     /// Takes in the latest image.
     pub fn follow(&mut self, settings: &Settings, image: &Arc<MetadataImage>) {
         if image.feature_level() < REPAIR_SINCE {
@@ -119,20 +124,24 @@ impl Inquiry {
         let Some(image) = &self.image else {
             return questions;
         };
-        for (key, one) in &self.leaderless {
+        let first = round.wrapping_mul(PARTITIONS_MAX).checked_rem(self.len());
+        let first = first.unwrap_or(0);
+        let all = self.leaderless.iter();
+        let mut is_full = false;
+        for (key, one) in all.clone().skip(first).chain(all.take(first)) {
             if !one.policy.needs_reports(&one.partition) {
                 continue;
             }
             for broker in available(image, &one.partition) {
                 if current(image, &one.partition, &one.reports, broker).is_none() {
-                    questions.entry(broker).or_default().push(*key);
+                    let keys = questions.entry(broker).or_default();
+                    keys.push(*key);
+                    is_full |= keys.len() == PARTITIONS_MAX;
                 }
             }
-        }
-        for keys in questions.values_mut() {
-            let first = round.wrapping_mul(PARTITIONS_MAX) % keys.len();
-            keys.rotate_left(first);
-            keys.truncate(PARTITIONS_MAX);
+            if is_full {
+                break;
+            }
         }
         questions
     }

@@ -113,6 +113,25 @@ impl Sessions {
         }
     }
 
+    /// A broker sends no heartbeat while it waits for an answer. If the controller has kept a command waiting for most of a session,
+    /// its sender therefore gets half a session more.
+    pub(crate) fn excuse(&mut self, now: MonoMillis, command: &Command) {
+        let (broker, epoch) = match command {
+            Command::Heartbeat(heartbeat) => (heartbeat.broker, heartbeat.epoch),
+            Command::AlterPartition(change) => (change.broker, change.epoch),
+            Command::AssignReplicas(report) => (report.broker, report.epoch),
+            _ => return,
+        };
+        let least = now.saturating_add(self.timeout / 2);
+        // A process that is known to be gone has no excuse.
+        if let Some(session) = self.find_mut(broker, epoch)
+            && session.probe != ProbeFence::Done
+            && session.deadline != MonoMillis::ZERO
+        {
+            session.deadline = session.deadline.max(least);
+        }
+    }
+
     /// A heartbeat also says which image its broker works by.
     pub fn touch(&mut self, now: MonoMillis, heartbeat: &Heartbeat) {
         let Some(session) = self.renew(now, heartbeat.broker, heartbeat.epoch) else {

@@ -45,6 +45,8 @@ pub struct Fake {
     pub is_isolated: Cell<bool>,
     /// How long the next entry takes.
     pub delay_next: Cell<Duration>,
+    /// How many barriers the driver has asked for.
+    pub barriers: Cell<usize>,
     pub counters: Arc<Counters>,
 }
 
@@ -96,6 +98,7 @@ impl Quorum for FakeQuorum {
     }
 
     async fn barrier(&self) -> Result<(), QuorumError> {
+        self.fake.barriers.set(self.fake.barriers.get() + 1);
         match self.leader().node {
             Some(_) if !self.fake.is_isolated.get() => Ok(()),
             _ => Err(QuorumError::NotLeader { leader: None }),
@@ -165,6 +168,7 @@ pub(crate) fn spawn_among(
         is_applied_anyway: Cell::default(),
         intruder: RefCell::default(),
         entry_size_max: Cell::new(usize::MAX),
+        barriers: Cell::new(0),
         is_isolated: Cell::default(),
         delay_next: Cell::default(),
         counters: Arc::default(),

@@ -13,6 +13,7 @@ mod configs;
 pub(crate) mod cow_map;
 mod deletions;
 mod digest;
+mod load;
 mod partition;
 mod quotas;
 mod topics;
@@ -31,6 +32,7 @@ pub use configs::{
     CLUSTER_ID, ConfigResource, ConfigsImage, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS, Overrides,
 };
 pub use deletions::{Deletion, DeletionsImage};
+pub use load::BrokerLoad;
 pub use partition::{PartitionImage, RecoveryState};
 pub use quotas::QuotasImage;
 pub use topics::{TopicImage, TopicsImage, squashed_name};
@@ -53,9 +55,26 @@ pub struct MetadataImage {
     quotas: QuotasImage,
     next_broker_epoch: BrokerEpoch,
     next_producer_id: i64,
+    brokers_and_acls_version: Stamp,
+}
+
+/// The version at which this process saw a part of the image change. It is not content: all stamps are equal.
+#[derive(Clone, Copy, Debug, Default)]
+struct Stamp(ImageVersion);
+
+impl PartialEq for Stamp {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 impl MetadataImage {
+    /// Two images that one node has published have the same brokers, ACLs, first administrator and feature levels if this is equal.
+    /// It is not part of the digest or of a snapshot, so it can differ between nodes.
+    pub const fn brokers_and_acls_version(&self) -> ImageVersion {
+        self.brokers_and_acls_version.0
+    }
+
     /// How many entries it has applied.
     pub const fn version(&self) -> ImageVersion {
         self.version
@@ -159,10 +178,7 @@ impl MetadataImage {
 
     /// Whether a broker leads a partition.
     pub fn leads_any(&self, broker: BrokerId) -> bool {
-        self.topics().iter().any(|topic| {
-            let mut partitions = topic.partitions();
-            partitions.any(|(_, partition)| partition.leader == Some(broker))
-        })
+        self.topics.load(broker).led > 0
     }
 
     /// A number that is equal for equal content of one version and, in practice, for no other (M1).
@@ -244,6 +260,7 @@ impl MetadataImage {
         next_producer_id: i64,
     ) -> Self {
         self.version = version;
+        self.brokers_and_acls_version = Stamp(version);
         self.rejected = rejected;
         self.next_broker_epoch = next_broker_epoch;
         self.next_producer_id = next_producer_id;

@@ -26,6 +26,7 @@ pub use delta::MetadataDelta;
 pub use ids::{
     BrokerEpoch, BrokerId, ImageVersion, Incarnation, PartitionEpoch, PartitionIndex, TopicId,
 };
+pub use image::cow_map::CowMap;
 pub use image::{
     BrokerImage, ConfigResource, MetadataImage, Overrides, PartitionImage, RecoveryState,
     TopicImage,

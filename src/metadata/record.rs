@@ -28,6 +28,8 @@ pub const FEATURE_MIN: u16 = 1;
 pub const FEATURE_MAX: u16 = 8;
 /// The level from which on consumer groups can have configs.
 pub const GROUP_CONFIGS_SINCE: u16 = 2;
+/// The first level at which every node can send entries of many MiB when it leads the quorum.
+pub const LARGE_ENTRIES_SINCE: u16 = 2;
 /// The level from which on partitions can move to other brokers: every controller and every leader counts their replicas alike.
 pub const REASSIGNMENTS_SINCE: u16 = 3;
 /// The level from which on there are users, ACLs and quotas, and an authorizer is enforced.

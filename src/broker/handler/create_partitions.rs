@@ -29,7 +29,7 @@ pub(crate) async fn handle<'r>(
         let present = image
             .topics()
             .by_name(&topic.name)
-            .map_or(0, |known| known.partitions().count());
+            .map_or(0, |known| known.partition_count());
         u64::try_from(topic.count)
             .unwrap_or(0)
             .saturating_sub(present as u64)

@@ -120,7 +120,7 @@ fn partition_count(image: &MetadataImage, topic: &TopicRef) -> u64 {
         TopicRef::Name(name) => image.topics().by_name(name),
         TopicRef::Id(id) => image.topics().by_id(*id),
     };
-    found.map_or(0, |topic| topic.partitions().count() as u64)
+    found.map_or(0, |topic| topic.partition_count() as u64)
 }
 
 /// What to ask the controller for. A refused id gets its name if the principal may see the topic.

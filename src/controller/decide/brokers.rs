@@ -202,7 +202,7 @@ pub(super) fn fence(
     image: &MetadataImage,
     broker: &BrokerImage,
 ) -> (Vec<Record>, bool) {
-    let (mut records, is_last) = depart(settings, image, broker.id, |_| Departure::Clean);
+    let (mut records, is_last) = depart_cleanly(settings, image, broker.id);
     if is_last && !broker.is_fenced {
         records.push(changed(broker, |change| {
             change.fenced = Some(true);
@@ -226,18 +226,16 @@ pub(super) fn unfence(
         }));
     }
     let candidates = Candidates::new(image).with_entering(broker.id);
-    let is_concerned = |partition: &PartitionImage| match partition.leader {
-        None => partition.has_replica(broker.id),
-        Some(leader) => partition.elr.contains(&broker.id) && partition.is_damaged(leader),
-    };
-    let is_last = update_partitions(
-        settings,
-        image,
-        &mut records,
-        candidates,
-        is_concerned,
-        |_| (),
-    );
+    // Every heartbeat comes here, so the partitions are walked only if one of them waits.
+    let is_last = image.topics().load(broker.id).awaited == 0
+        || update_partitions(
+            settings,
+            image,
+            &mut records,
+            candidates,
+            |partition| partition.awaits(broker.id),
+            |_| (),
+        );
     (records, is_last)
 }
 
@@ -253,7 +251,7 @@ pub(super) fn shut_down(
             change.in_controlled_shutdown = Some(true);
         }));
     }
-    let (moves, is_last) = depart(settings, image, broker.id, |_| Departure::Clean);
+    let (moves, is_last) = depart_cleanly(settings, image, broker.id);
     records.extend(moves);
     (records, is_last)
 }
@@ -298,6 +296,18 @@ enum Departure {
     Restored,
     /// Perhaps without, and nobody knows any more where the replica lies, if it does.
     Lost,
+}
+
+/// A fenced or stopping broker repeats this with every heartbeat, so it walks the partitions only while the broker is in an ISR.
+fn depart_cleanly(
+    settings: &Settings,
+    image: &MetadataImage,
+    broker: BrokerId,
+) -> (Vec<Record>, bool) {
+    if image.topics().load(broker).in_sync == 0 {
+        return (Vec::new(), true);
+    }
+    depart(settings, image, broker, |_| Departure::Clean)
 }
 
 /// Takes a broker out of ISRs and leaderships; returns whether nothing is left to take.
@@ -353,13 +363,12 @@ pub(super) fn update_partitions(
         // Resolving a config costs more than looking at many partitions: only when needed.
         let config = OnceCell::new();
         for (index, partition) in topic.partitions().filter(|(_, each)| is_concerned(each)) {
-            let config = config.get_or_init(|| settings.topic_config(image, topic));
-            let mut begun = PartitionUpdate::new(
-                partition,
-                candidates,
-                config.min_insync_replicas,
-                config.unclean_leader_election,
-            );
+            let (min_insync, is_unclean_allowed) = *config.get_or_init(|| {
+                let min_insync = settings.min_insync_replicas(image, topic);
+                (min_insync, settings.allows_unclean_election(image, topic))
+            });
+            let mut begun =
+                PartitionUpdate::new(partition, candidates, min_insync, is_unclean_allowed);
             update(&mut begun);
             let Some(change) = begun.build(topic.id(), index) else {
                 continue;

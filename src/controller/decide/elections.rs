@@ -144,13 +144,12 @@ impl Elections<'_> {
         if !is_needed {
             return Err(ElectionError::NotNeeded);
         }
-        let config = self.settings.topic_config(self.image, topic);
-        let is_unclean_allowed =
-            self.kind == ElectionKind::Unclean || config.unclean_leader_election;
+        let is_unclean_allowed = self.kind == ElectionKind::Unclean
+            || self.settings.allows_unclean_election(self.image, topic);
         let mut update = PartitionUpdate::new(
             partition,
             Candidates::new(self.image),
-            config.min_insync_replicas,
+            self.settings.min_insync_replicas(self.image, topic),
             is_unclean_allowed,
         );
         if self.kind == ElectionKind::Preferred {

@@ -144,13 +144,12 @@ fn defer(
         .topic
         .as_ref()
         .or_else(|| image.topics().by_id(id))?;
-    let indexes = topic.partitions().map(|(index, _)| index.get());
-    let mut named = marker.partitions.clone();
-    named.sort_unstable();
+    let mut partitions = marker.partitions.clone();
+    partitions.retain(|at| usize::try_from(*at).is_ok_and(|at| at < topic.partition_count()));
+    partitions.sort_unstable();
+    partitions.dedup();
     let marker = DeferredMarker {
-        partitions: indexes
-            .filter(|at| named.binary_search(at).is_ok())
-            .collect(),
+        partitions,
         ..marker.clone()
     };
     deletion
@@ -176,7 +175,7 @@ fn restore(
         return Err(KeptTopicError::Internal(name.to_owned()));
     }
     let max = settings.operation_records_max;
-    if 2 * kept.partition_count() >= max {
+    if kept.partition_count() >= max {
         return Err(OperationTooLarge { max }.into());
     }
     let mut records = vec![Record::TopicRestoration {

@@ -115,12 +115,11 @@ impl<'a> PartitionUpdate<'a> {
         topic: &TopicImage,
         partition: &'a PartitionImage,
     ) -> Self {
-        let config = settings.topic_config(image, topic);
         Self::new(
             partition,
             Candidates::new(image),
-            config.min_insync_replicas,
-            config.unclean_leader_election,
+            settings.min_insync_replicas(image, topic),
+            settings.allows_unclean_election(image, topic),
         )
     }
 

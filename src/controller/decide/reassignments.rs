@@ -11,7 +11,7 @@ use ottla_metadata::record::{PartitionChange, REASSIGNMENTS_SINCE, Record};
 use ottla_metadata::{MetadataImage, PartitionImage, PartitionIndex};
 
 use crate::command::{AlterReassignments, OperationTooLarge, ReassignError, Reassignment};
-use crate::decide::partitions::{Candidates, PartitionUpdate};
+use crate::decide::partitions::PartitionUpdate;
 use crate::decide::topics::check_brokers;
 use crate::decide::{Decision, Settings};
 
@@ -68,13 +68,7 @@ fn alter_one(
             partition: wanted.partition,
         });
     };
-    let config = settings.topic_config(image, topic);
-    let mut update = PartitionUpdate::new(
-        partition,
-        Candidates::new(image),
-        config.min_insync_replicas,
-        config.unclean_leader_election,
-    );
+    let mut update = PartitionUpdate::of(settings, image, topic, partition);
     if let Some(target) = &wanted.replicas {
         let target = check_brokers(image, target)?;
         let (from, to) = (factor(partition), target.len());
@@ -86,7 +80,7 @@ fn alter_one(
         if !partition.is_reassigning() {
             return Err(ReassignError::NotReassigning);
         }
-        if !update.move_back() && !config.unclean_leader_election {
+        if !update.move_back() && !settings.allows_unclean_election(image, topic) {
             return Err(ReassignError::Unclean {
                 topic: wanted.topic.clone(),
                 partition: wanted.partition,

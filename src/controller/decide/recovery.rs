@@ -41,10 +41,9 @@ impl Policy {
         topic: &TopicImage,
         is_chosen: bool,
     ) -> Self {
-        let config = settings.topic_config(image, topic);
         Self {
-            is_unclean_allowed: is_chosen || config.unclean_leader_election,
-            is_flushed: config.flush_on_ack,
+            is_unclean_allowed: is_chosen || settings.allows_unclean_election(image, topic),
+            is_flushed: settings.is_set(image, topic, "flush.on.ack"),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Creating and deleting topics, and adding partitions to them.
 //!
 //! The topics of one request are decided in its order, each over what the ones before it made, so a
-//! request can't create two topics that collide. The operation as a whole is one atomic entry.
+//! request can't create two topics that collide. A topic and all its partitions are in one entry.
 
 use ottla_config::{Overrides, TopicConfig};
 use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
@@ -408,7 +408,7 @@ fn find(
             .by_id(*id)
             .ok_or(DeleteTopicError::UnknownId)?,
     };
-    if settings.topic_config(image, found).is_delete_protected {
+    if settings.is_set(image, found, "delete.protection") {
         return Err(DeleteTopicError::Protected);
     }
     Ok(DeletedTopic {
@@ -479,6 +479,11 @@ fn add_to_one(
             current,
             total,
         });
+    }
+    // A restoration is one operation, with a record for the topic and one for each partition.
+    if total >= too_large.max {
+        let max = too_large.max.saturating_sub(1);
+        return Err(CreatePartitionsError::TooMany { max });
     }
     let added = total - current;
     let replicas = match &more.assignments {

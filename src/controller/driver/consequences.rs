@@ -382,9 +382,9 @@ fn without(partition: &PartitionImage, some: &[BrokerId]) -> Vec<i32> {
 fn standing(image: &MetadataImage) -> Standing {
     let mut standing = Standing::default();
     standing.leaving.extend(image.leaving().map(BrokerId::get));
-    for (_, partition) in image.topics().iter().flat_map(|topic| topic.partitions()) {
-        for id in without(partition, &partition.adding_replicas) {
-            *standing.replicas.entry(id).or_default() += 1;
+    for (broker, load) in image.topics().loads() {
+        if load.settled > 0 {
+            standing.replicas.insert(broker.get(), load.settled);
         }
     }
     standing

@@ -4,6 +4,7 @@
 //!   some of them only. So it is cut where each entry makes sense by itself.
 //! - A new topic is whole, with its configs and partitions, and so are the changed configs of one resource.
 
+use ottla_metadata::BrokerId;
 use ottla_metadata::image::HAD_FIRST_ADMINISTRATOR;
 use ottla_metadata::record::{PartitionChange, PartitionState, Record, Resource};
 
@@ -52,9 +53,10 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
         (Record::Topic { id, .. }, Record::Config { resource, .. }) => {
             *resource == Resource::Topic(*id)
         }
-        // Until these changes, a restored partition still names the leader that it had at the deletion.
+        // Until these changes, a restored partition still names the leader that it had at the deletion. The elections
+        // after them may be cut off, because the next heartbeats would hold them too.
         (Record::TopicRestoration { id, .. }, Record::PartitionChange(change)) => {
-            *id == change.topic
+            *id == change.topic && change.leader == Some(BrokerId::to_wire(None))
         }
         // A mark without its administrator would leave the cluster without one for good.
         (Record::Config { key, .. }, Record::Administrator { .. } | Record::Credential { .. }) => {

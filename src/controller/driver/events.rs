@@ -4,6 +4,7 @@
 //!   counts from when it is taken, or an overloaded controller would fence healthy brokers.
 //! - Urgent commands go before bulk ones, and a fence before all.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage};
@@ -11,6 +12,7 @@ use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 
 use super::group::queue_up;
+use super::large::aside;
 use super::watch::Probed;
 use super::{Driver, Quorum};
 use crate::Command;
@@ -44,6 +46,9 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             // What waits is heard before anybody is held for silent, however long it has waited.
             self.drain();
             self.notice();
+            if self.unfinished.is_some() {
+                return true;
+            }
             self.expire();
             self.balance();
             if !self.waiting.is_empty() || self.is_leader_unactivated() {
@@ -104,9 +109,11 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
         let image = self.publisher.image();
         self.balance_at = now.saturating_add(self.balance_interval(&image));
-        let balance = Request::own(Command::Balance(self.sizes.borrow().clone()));
-        self.waiting.push_back(balance);
-        self.say_obstacle(&image);
+        let sizes = self.sizes.borrow().clone();
+        if self.balanced != Some((image.version(), sizes.clone())) {
+            self.waiting
+                .push_back(Request::own(Command::Balance(sizes)));
+        }
         for broker in image.leaving().filter_map(|id| image.brokers().find(id)) {
             if !image.has_any_replica(broker.id) && !self.quorum.has_vote(broker.id) {
                 tracing::info!(broker = %broker.id, "has nothing any more, and leaves the cluster");
@@ -117,8 +124,14 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     /// Says why brokers can't leave, once for each reason.
-    fn say_obstacle(&mut self, image: &MetadataImage) {
-        let obstacle = check_leaving(image).err().map(|error| error.to_string());
+    pub(super) async fn say_obstacle(&mut self, image: &Arc<MetadataImage>) {
+        let mut obstacle = None;
+        if image.leaving().any(|broker| image.has_any_replica(broker)) {
+            // The check plans the moves of all partitions.
+            let image = image.clone();
+            let checked = aside(move || check_leaving(&image)).await;
+            obstacle = checked.err().map(|error| error.to_string());
+        }
         if let Some(obstacle) = obstacle.as_ref().filter(|_| obstacle != self.obstacle) {
             tracing::warn!("replicas can't leave their brokers: {obstacle}");
         }
@@ -150,8 +163,14 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         if !self.is_active() {
             return;
         }
-        let image = self.publisher.image();
-        let expired = self.watch.sessions.take_expired(clock::mono(), &image);
+        let (now, image) = (clock::mono(), self.publisher.image());
+        let sessions = &mut self.watch.sessions;
+        if sessions.next_deadline(&image).is_some_and(|at| at <= now) {
+            for request in &self.waiting {
+                sessions.excuse(now, &request.command);
+            }
+        }
+        let expired = sessions.take_expired(now, &image);
         if let Some((broker, epoch)) = expired {
             self.fence(broker, epoch);
         }

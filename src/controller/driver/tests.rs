@@ -3,12 +3,14 @@
 use std::rc::Rc;
 
 use ottla_metadata::record::FEATURE_MAX;
+use ottla_storage::time::WallMillis;
 use tokio::task::LocalSet;
 
 use super::*;
 use crate::ControllerHandle;
 use crate::command::{
-    BrokerState, ChangeBroker, Command, CreateTopicError, CreateTopics, NewTopic, Outcome,
+    AlterKeptTopics, BrokerState, ChangeBroker, Command, CreateTopicError, CreateTopics,
+    DeleteTopics, NewTopic, Outcome, TopicRef,
 };
 use crate::decide::tests::{broker, registration, settings};
 use crate::testing::{self, Doors, Fake};
@@ -210,6 +212,79 @@ fn many_topics_take_several_entries_and_one_answer() {
         let refused = world.controller.create_topics(topics(2, 10_000)).await;
         assert!(matches!(refused, Err(ControllerError::TooLarge { .. })));
         assert_eq!(world.publisher.image().topics().count(), 5000);
+    });
+}
+
+#[test]
+fn entries_stay_small_while_the_level_admits_a_release_that_cannot_send_large_ones() {
+    with_driver(|world| async move {
+        let mut old = registration(1);
+        old.feature.max = 1;
+        testing::join(&world.controller, old).await;
+        assert_eq!(world.publisher.image().feature_level(), 1);
+        let create = async |name, partitions| {
+            let mut command = CreateTopics::with_defaults(name);
+            command.topics[0].partitions = partitions;
+            world.controller.create_topics(command).await
+        };
+        let refused = create("large", 12_000).await.unwrap_err();
+        assert!(refused.to_string().contains("ottla cluster upgrade"));
+        for name in ["a", "b"] {
+            assert!(create(name, 7_000).await.unwrap()[0].is_ok());
+        }
+        let image = world.publisher.image();
+        let fence = ChangeBroker {
+            broker: broker(1),
+            epoch: image.brokers().find(broker(1)).unwrap().epoch,
+            to: BrokerState::Fenced,
+        };
+        let fenced = world.controller.change_broker(fence).await;
+        fenced.unwrap().unwrap();
+        assert_eq!(world.publisher.image().topics().load(broker(1)).led, 0);
+    });
+}
+
+/// Kafka creates a topic of 10 000 partitions with three replicas. It was refused, and so was its restoration.
+#[test]
+fn a_large_topic_is_created_in_one_entry_and_can_be_restored() {
+    with_driver(|world| async move {
+        let (cluster, directory) = (
+            ottla_raft::ClusterId([1; 16]),
+            ottla_raft::DirectoryId([1; 16]),
+        );
+        let quorum = ottla_raft::RaftConfig::new(cluster, ottla_raft::NodeId(1), directory);
+        world
+            .fake
+            .entry_size_max
+            .set(quorum.command_size_max as usize);
+        for id in 1..=3 {
+            testing::join(&world.controller, registration(id)).await;
+        }
+        let mut large = CreateTopics::with_defaults("large");
+        large.topics[0].partitions = 10_000;
+        let created = world.controller.create_topics(large).await.unwrap();
+        let id = created[0].as_ref().unwrap().id;
+        assert_eq!(
+            world.fake.entries.borrow().last().unwrap().records.len(),
+            10_001
+        );
+
+        let topics = vec![TopicRef::Id(id)];
+        let deleted = world
+            .controller
+            .delete_and_keep_topics(DeleteTopics { topics }, WallMillis::from_millis(0));
+        assert!(deleted.await.unwrap()[0].is_ok());
+        let before = world.fake.entries.borrow().len();
+        let name = "large".to_owned();
+        let restored = world
+            .controller
+            .alter_kept_topics(AlterKeptTopics::Restore { id, name });
+        restored.await.unwrap().unwrap();
+        // No entry shows a restored partition with its old leader.
+        assert_eq!(world.fake.entries.borrow()[before].records.len(), 10_001);
+        let image = world.publisher.image();
+        let led = image.topics().loads().map(|(_, load)| load.led);
+        assert_eq!(led.sum::<usize>(), 10_000);
     });
 }
 

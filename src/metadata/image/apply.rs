@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_storage::time::WallMillis;
 
-use crate::image::{ConfigResource, Deletion, MetadataImage};
+use crate::image::{ConfigResource, Deletion, MetadataImage, Stamp};
 use crate::record::{Entry, FEATURE, FEATURE_MAX, REPAIR_SINCE, Record, Resource};
 use crate::{ImageVersion, TopicId};
 
@@ -100,6 +100,9 @@ impl MetadataImage {
         for (position, record) in records.iter().enumerate() {
             self.apply_record(record)
                 .map_err(|reason| Rejection::Invalid { position, reason })?;
+            if is_about_brokers_or_acls(record) {
+                self.brokers_and_acls_version = Stamp(self.version.next());
+            }
         }
         Ok(())
     }
@@ -265,6 +268,18 @@ impl MetadataImage {
         self.configs.set(resource, key, value);
         Ok(())
     }
+}
+
+const fn is_about_brokers_or_acls(record: &Record) -> bool {
+    matches!(
+        record,
+        Record::FeatureLevel { .. }
+            | Record::BrokerRegistration(_)
+            | Record::BrokerChange(_)
+            | Record::BrokerRemoval { .. }
+            | Record::Administrator { .. }
+            | Record::Acl { .. }
+    )
 }
 
 fn topic_id(bytes: &[u8; 16]) -> Result<TopicId, RecordError> {

@@ -47,7 +47,6 @@ impl MetadataImage {
 
     /// Whether a broker has a replica.
     pub fn has_any_replica(&self, broker: BrokerId) -> bool {
-        let mut partitions = self.topics().iter().flat_map(|topic| topic.partitions());
-        partitions.any(|(_, partition)| partition.has_replica(broker))
+        self.topics().load(broker).replicas > 0
     }
 }

@@ -1,7 +1,7 @@
 //! An ordered map whose clones share their content.
 //!
-//! - Sorted entries in sorted chunks, each behind an `Arc`: a clone copies one pointer per chunk, a
-//!   change copies at most one chunk. With 100 000 entries that is some microseconds, where cloning
+//! - The entries are sorted into chunks. Each chunk and the list of them is behind an `Arc`, so a clone copies one pointer.
+//! - The first change after a clone copies the list and one chunk. With 100 000 entries that is some microseconds, where cloning
 //!   a `BTreeMap` takes milliseconds.
 //! - No chunk is empty or longer than [`CHUNK_MAX`].
 
@@ -15,8 +15,8 @@ type Chunk<K, V> = Arc<Vec<(K, V)>>;
 
 /// The map.
 #[derive(Clone, Debug)]
-pub(crate) struct CowMap<K, V> {
-    chunks: Vec<Chunk<K, V>>,
+pub struct CowMap<K, V> {
+    chunks: Arc<Vec<Chunk<K, V>>>,
     len: usize,
 }
 
@@ -34,7 +34,7 @@ pub(crate) enum Change<'a, K, V> {
 impl<K, V> Default for CowMap<K, V> {
     fn default() -> Self {
         Self {
-            chunks: Vec::new(),
+            chunks: Arc::default(),
             len: 0,
         }
     }
@@ -42,13 +42,9 @@ impl<K, V> Default for CowMap<K, V> {
 
 impl<K: PartialEq, V: PartialEq> PartialEq for CowMap<K, V> {
     fn eq(&self, other: &Self) -> bool {
-        let entries = |map: &Self| map.chunks.clone();
-        let (ours, theirs) = (entries(self), entries(other));
-        self.len == other.len
-            && ours
-                .iter()
-                .flat_map(|c| c.iter())
-                .eq(theirs.iter().flat_map(|c| c.iter()))
+        let ours = self.chunks.iter().flat_map(|chunk| chunk.iter());
+        let theirs = other.chunks.iter().flat_map(|chunk| chunk.iter());
+        Arc::ptr_eq(&self.chunks, &other.chunks) || (self.len == other.len && ours.eq(theirs))
     }
 }
 
@@ -59,7 +55,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     }
 
     /// The value of `key`.
-    pub(crate) fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
@@ -74,19 +70,20 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         K: Borrow<Q>,
     {
         let at = self.chunk_of(key)?;
-        let chunk = self.chunks.get_mut(at)?;
+        let chunk = Arc::make_mut(&mut self.chunks).get_mut(at)?;
         let found = chunk.binary_search_by(|(k, _)| k.borrow().cmp(key)).ok()?;
         Arc::make_mut(chunk).get_mut(found).map(|(_, value)| value)
     }
 
     /// Sets the value of `key` and returns the one it had.
-    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
+    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let Some(at) = self.chunk_of(&key) else {
-            self.chunks.push(Arc::new(vec![(key, value)]));
+            self.chunks = Arc::new(vec![Arc::new(vec![(key, value)])]);
             self.len = 1;
             return None;
         };
-        let chunk = self.chunks.get_mut(at).map(Arc::make_mut)?;
+        let chunks = Arc::make_mut(&mut self.chunks);
+        let chunk = chunks.get_mut(at).map(Arc::make_mut)?;
         match chunk.binary_search_by(|(k, _)| k.cmp(&key)) {
             Ok(found) => {
                 let slot = chunk.get_mut(found)?;
@@ -100,7 +97,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
                     let is_append = gap + 1 == chunk.len();
                     let cut = if is_append { CHUNK_MAX } else { CHUNK_MAX / 2 };
                     let right = chunk.split_off(cut);
-                    self.chunks.insert(at + 1, Arc::new(right));
+                    chunks.insert(at + 1, Arc::new(right));
                 }
                 None
             }
@@ -108,23 +105,24 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     }
 
     /// Removes `key` and returns its value.
-    pub(crate) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
+    pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
         let at = self.chunk_of(key)?;
-        let chunk = self.chunks.get_mut(at)?;
+        let chunks = Arc::make_mut(&mut self.chunks);
+        let chunk = chunks.get_mut(at)?;
         let found = chunk.binary_search_by(|(k, _)| k.borrow().cmp(key)).ok()?;
         let (_, value) = Arc::make_mut(chunk).remove(found);
         if chunk.is_empty() {
-            self.chunks.remove(at);
+            chunks.remove(at);
         }
         self.len -= 1;
         Some(value)
     }
 
     /// Every entry, by key.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.chunks
             .iter()
             .flat_map(|chunk| chunk.iter())
@@ -160,6 +158,9 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         is_same: impl Fn(&V, &V) -> bool,
     ) -> Vec<Change<'a, K, V>> {
         let mut changes = Vec::new();
+        if Arc::ptr_eq(&self.chunks, &newer.chunks) {
+            return changes;
+        }
         let (mut old, mut new) = (Cursor::new(&self.chunks), Cursor::new(&newer.chunks));
         loop {
             if old.skip_shared(&mut new) {

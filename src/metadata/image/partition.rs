@@ -87,6 +87,14 @@ impl PartitionImage {
         self.replicas.contains(&broker)
     }
 
+    /// Whether a broker might take the lead once it is active: nobody leads, or a damaged replica leads in its place.
+    pub fn awaits(&self, broker: BrokerId) -> bool {
+        match self.leader {
+            None => self.has_replica(broker),
+            Some(leader) => self.elr.contains(&broker) && self.is_damaged(leader),
+        }
+    }
+
     pub(super) fn from_record(state: &PartitionState) -> Result<Self, RecordError> {
         let partition = Self {
             replicas: ids(&state.replicas)?,

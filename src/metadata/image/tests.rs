@@ -199,6 +199,42 @@ proptest! {
         }
     }
 
+    /// The counts that follow each change are those that a walk over all partitions finds.
+    #[test]
+    fn loads_follow_the_partitions(log in log()) {
+        for image in play(&log) {
+            for broker in (0..4).filter_map(BrokerId::from_wire) {
+                let count = |has_role: &dyn Fn(&PartitionImage) -> bool| {
+                    let all = image.topics().iter().flat_map(|topic| topic.partitions());
+                    all.filter(|(_, partition)| has_role(partition)).count()
+                };
+                let walked = BrokerLoad {
+                    replicas: count(&|it| it.has_replica(broker)),
+                    settled: count(&|it| it.is_settled(broker)),
+                    in_sync: count(&|it| it.isr.contains(&broker)),
+                    led: count(&|it| it.leader == Some(broker)),
+                    awaited: count(&|it| it.awaits(broker)),
+                };
+                prop_assert_eq!(image.topics().load(broker), walked);
+            }
+        }
+    }
+
+    #[test]
+    fn other_brokers_or_acls_have_another_version(log in log()) {
+        let images = play(&log);
+        for (before, after) in images.iter().zip(&images[1..]) {
+            if before.brokers_and_acls_version() == after.brokers_and_acls_version() {
+                prop_assert_eq!(before.brokers(), after.brokers());
+                prop_assert_eq!(before.acls(), after.acls());
+                prop_assert_eq!(before.features(), after.features());
+            }
+        }
+        let last = images.last().unwrap();
+        let loaded = snapshot::decode(&snapshot::encode(last).unwrap()).unwrap();
+        prop_assert_eq!(loaded.brokers_and_acls_version(), last.version());
+    }
+
     /// M1 through snapshots: equal bytes for equal images, and the image comes back.
     #[test]
     fn an_image_survives_its_snapshot(log in log()) {

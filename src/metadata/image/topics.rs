@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
+use crate::image::load::{BrokerLoad, Loads};
 use crate::image::{PartitionImage, RecordError};
 use crate::record::{PartitionChange, PartitionState, Record};
-use crate::{PartitionIndex, TopicId};
+use crate::{BrokerId, PartitionIndex, TopicId};
 
 /// One topic.
 #[derive(Clone, Debug, PartialEq)]
@@ -102,6 +103,7 @@ pub struct TopicsImage {
     /// (name with '.' as '_', name) of every topic whose name has either.
     squashed: CowMap<(Arc<str>, Arc<str>), ()>,
     partition_count: usize,
+    loads: Loads,
     digest: u64,
 }
 
@@ -119,6 +121,16 @@ impl TopicsImage {
     /// How many partitions all topics have.
     pub const fn partition_count(&self) -> usize {
         self.partition_count
+    }
+
+    /// A broker's part in the partitions, whether it is registered or not.
+    pub fn load(&self, broker: BrokerId) -> BrokerLoad {
+        self.loads.of(broker)
+    }
+
+    /// Every broker that has a replica, with its part in the partitions.
+    pub fn loads(&self) -> impl Iterator<Item = (BrokerId, BrokerLoad)> {
+        self.loads.iter()
     }
 
     /// The topic with this id.
@@ -193,6 +205,9 @@ impl TopicsImage {
             partitions,
         };
         self.partition_count += topic.partition_count();
+        for (_, partition) in topic.partitions() {
+            self.loads.add(partition);
+        }
         self.digest = self.digest.wrapping_add(topic.whole_digest());
         if let Some(key) = squashed_key(&name) {
             self.squashed.insert(key, ());
@@ -209,6 +224,9 @@ impl TopicsImage {
             self.squashed.remove(&key);
         }
         self.partition_count -= topic.partition_count();
+        for (_, partition) in topic.partitions() {
+            self.loads.subtract(partition);
+        }
         self.digest = self.digest.wrapping_sub(topic.whole_digest());
         Ok(topic)
     }
@@ -219,13 +237,14 @@ impl TopicsImage {
         index: i32,
         state: &PartitionState,
     ) -> Result<(), RecordError> {
-        let partition = PartitionImage::from_record(state)?;
+        let partition = Arc::new(PartitionImage::from_record(state)?);
         let topic = self.topic_mut(id)?;
         let index = PartitionIndex::from_wire(index)
             .filter(|index| index.position() == topic.partitions.len())
             .ok_or(RecordError::Field("partition index"))?;
         let digest = partition.digest(id, index);
-        topic.partitions.insert(index, Arc::new(partition));
+        topic.partitions.insert(index, partition.clone());
+        self.loads.add(&partition);
         self.partition_count += 1;
         self.digest = self.digest.wrapping_add(digest);
         Ok(())
@@ -270,13 +289,13 @@ impl TopicsImage {
         let id = TopicId::from_wire(topic).ok_or(RecordError::UnknownTopic)?;
         let index = PartitionIndex::from_wire(partition).ok_or(RecordError::UnknownPartition)?;
         let topic = self.topic_mut(id)?;
-        let old = topic
-            .partitions
-            .find(&index)
-            .ok_or(RecordError::UnknownPartition)?;
-        let new = change(old)?;
+        let slot = topic.partitions.find_mut(&index);
+        let slot = slot.ok_or(RecordError::UnknownPartition)?;
+        let new = Arc::new(change(slot)?);
+        let old = std::mem::replace(slot, new.clone());
+        self.loads.add(&new);
+        self.loads.subtract(&old);
         let (was, is) = (old.digest(id, index), new.digest(id, index));
-        topic.partitions.insert(index, Arc::new(new));
         self.digest = self.digest.wrapping_sub(was).wrapping_add(is);
         Ok(())
     }

@@ -148,7 +148,7 @@ fn each_wrong_topic_has_its_error() {
             .into(),
         ),
         (
-            sized("t", 100_001, 1),
+            sized("t", 1 << 17, 1),
             OperationTooLarge {
                 max: OPERATION_RECORDS_MAX,
             }
@@ -400,10 +400,12 @@ fn partitions_are_added_by_their_rules() {
         ),
         (
             more("t", i32::MAX, None),
-            Err(OperationTooLarge {
-                max: OPERATION_RECORDS_MAX,
-            }
-            .into()),
+            Err(CreatePartitionsError::TooMany { max: 131_071 }),
+        ),
+        // It could not be restored after a deletion.
+        (
+            more("t", 131_072, None),
+            Err(CreatePartitionsError::TooMany { max: 131_071 }),
         ),
         (more("t", 3, Some(vec![vec![3, 1]])), Ok(())),
         (more("t", 5, None), Ok(())),

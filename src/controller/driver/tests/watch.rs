@@ -416,3 +416,71 @@ fn each_fence_is_counted_with_its_reason() {
         assert_eq!(counts(), [0, 1, 1, 1, 1]);
     });
 }
+
+/// A second fence went before the remaining steps of the first, and elected the broker that the first had not fenced yet.
+#[test]
+fn a_fence_of_several_steps_is_finished_before_the_next_begins() {
+    with_driver(|world| async move {
+        let epochs = [world.let_in(2).await, world.let_in(3).await];
+        let mut large = CreateTopics::with_defaults("t");
+        large.topics[0].partitions = 9_000;
+        world.controller.create_topics(large).await.unwrap();
+        let before = world.fake.entries.borrow().len();
+        world.doors.are_shut.store(true, Ordering::Relaxed);
+        world.fake.delay_next.set(SHORT);
+        world.controller.suspect(broker(2), epochs[0]);
+        while !world.fake.delay_next.get().is_zero() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        world.controller.suspect(broker(3), epochs[1]);
+        // The probe of broker 3 ends during the second step.
+        world.fake.delay_next.set(SHORT);
+        world.until_fenced(2).await;
+        world.until_fenced(3).await;
+        let entries = world.fake.entries.borrow();
+        let records = entries[before..].iter().flat_map(|entry| &entry.records);
+        let fenced = records.filter_map(|record| match record {
+            Record::BrokerChange(change) => Some(change.broker),
+            _ => None,
+        });
+        assert_eq!(fenced.collect::<Vec<_>>(), [2, 3]);
+    });
+}
+
+/// A broker whose heartbeat waited at a busy controller for a whole session was fenced as silent.
+#[test]
+fn a_broker_is_not_fenced_for_the_time_that_its_heartbeat_waited() {
+    let session_timeout = SHORT * 10;
+    let short = Settings {
+        session_timeout,
+        ..settings()
+    };
+    with_settings(short, |world| async move {
+        let epoch = world.let_in(2).await;
+        world.fake.delay_next.set(session_timeout + SHORT);
+        // Both are in one group.
+        let slow = world.controller.allocate_producer_ids(broker(2), epoch);
+        let (slow, _) = tokio::join!(slow, world.hear(epoch));
+        slow.unwrap().unwrap();
+        world.hear(epoch).await;
+        assert_eq!(world.fake.counters.fences.session.get(), 0);
+    });
+}
+
+/// A balance walks all partitions. One that changes nothing shows as a barrier.
+#[test]
+fn a_balance_is_not_repeated_over_the_same_metadata() {
+    let eager = Settings {
+        balance_interval: Duration::from_millis(1),
+        ..settings()
+    };
+    with_settings(eager, |world| async move {
+        world.let_in(2).await;
+        while world.fake.barriers.get() < 2 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        tokio::time::sleep(SHORT).await;
+        // One is the activation's, and there have been three images.
+        assert!(world.fake.barriers.get() <= 4);
+    });
+}

@@ -1,0 +1,58 @@
+//! Moves large decisions off the quorum's thread, which also has to send and answer the quorum's heartbeats.
+
+use ottla_metadata::MetadataImage;
+
+use crate::Command;
+use crate::command::AlterKeptTopics;
+use crate::decide::Settings;
+
+/// Work on more partitions than this can take longer than the interval of the quorum's heartbeats.
+const PARTITIONS_MAX: usize = 2_000;
+
+/// Whether deciding a command may involve very many partitions.
+pub(super) fn is_large(settings: &Settings, image: &MetadataImage, command: &Command) -> bool {
+    let count = |given: i32| usize::try_from(given).unwrap_or(0);
+    let partitions = match command {
+        Command::CreateTopics(command) => {
+            let topics = command.topics.iter();
+            let counts = topics.map(|topic| match topic.partitions {
+                -1 => count(settings.partitions_default).max(topic.assignments.len()),
+                given => count(given),
+            });
+            counts.fold(0, usize::saturating_add)
+        }
+        Command::CreatePartitions(command) => {
+            let totals = command.topics.iter().map(|topic| count(topic.total));
+            totals.fold(0, usize::saturating_add)
+        }
+        Command::AlterKeptTopics(AlterKeptTopics::Restore { id, .. }) => {
+            let kept = image.deletions().kept(*id);
+            kept.map_or(0, |topic| topic.partition_count())
+        }
+        Command::Heartbeat(heartbeat) => {
+            let load = image.topics().load(heartbeat.broker);
+            if heartbeat.wants_fence || heartbeat.wants_shut_down {
+                load.in_sync
+            } else {
+                load.awaited
+            }
+        }
+        // Brokers send these in small batches.
+        Command::AlterPartition(_)
+        | Command::AssignReplicas(_)
+        | Command::AllocateProducerIds { .. } => 0,
+        _ => image.topics().partition_count(),
+    };
+    partitions > PARTITIONS_MAX
+}
+
+/// Runs `work` on another thread and waits for it.
+pub(super) async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let done = tokio::task::spawn_blocking(work).await;
+    match done.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(result) => result,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down, and drops this task too.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}

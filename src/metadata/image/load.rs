@@ -1,0 +1,60 @@
+//! Counts each broker's part in the partitions, so that a heartbeat does not have to look at all of them.
+
+use std::collections::BTreeMap;
+
+use crate::{BrokerId, PartitionImage};
+
+/// In how many partitions a broker has each role. Kept topics do not count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BrokerLoad {
+    /// It has a replica.
+    pub replicas: usize,
+    /// It has a replica that no reassignment is still adding.
+    pub settled: usize,
+    /// It is in the ISR.
+    pub in_sync: usize,
+    /// It leads.
+    pub led: usize,
+    /// See [`PartitionImage::awaits`].
+    pub awaited: usize,
+}
+
+/// The loads of the brokers that have a replica. They follow from the partitions, so digests and snapshots leave them out.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Loads(BTreeMap<BrokerId, BrokerLoad>);
+
+impl Loads {
+    pub(super) fn of(&self, broker: BrokerId) -> BrokerLoad {
+        self.0.get(&broker).copied().unwrap_or_default()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (BrokerId, BrokerLoad)> {
+        self.0.iter().map(|(broker, load)| (*broker, *load))
+    }
+
+    pub(super) fn add(&mut self, partition: &PartitionImage) {
+        self.count(partition, usize::saturating_add);
+    }
+
+    pub(super) fn subtract(&mut self, partition: &PartitionImage) {
+        self.count(partition, usize::saturating_sub);
+    }
+
+    fn count(&mut self, partition: &PartitionImage, step: fn(usize, usize) -> usize) {
+        for broker in partition.replicas.iter().copied() {
+            let load = self.0.entry(broker).or_default();
+            for (count, has_role) in [
+                (&mut load.replicas, true),
+                (&mut load.settled, partition.is_settled(broker)),
+                (&mut load.in_sync, partition.isr.contains(&broker)),
+                (&mut load.led, partition.leader == Some(broker)),
+                (&mut load.awaited, partition.awaits(broker)),
+            ] {
+                *count = step(*count, usize::from(has_role));
+            }
+            if load.replicas == 0 {
+                self.0.remove(&broker);
+            }
+        }
+    }
+}
