@@ -28,6 +28,7 @@ use tokio::time::{Instant, Sleep};
 
 use super::admit::Admitted;
 use super::buffer::{Budget, LARGE, Pool, SMALL, Share};
+use super::last_read;
 use super::output::{Output, Progress};
 use super::pace::Pace;
 use super::session::Session;
@@ -44,6 +45,8 @@ const TURN_TIME: Duration = Duration::from_micros(500);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// How much longer than what has come of its first long frame a connection's buffer is.
 const GROWTH: usize = 4;
+/// How much more than a short frame's expected length a read asks for. A read that returns less shows that the socket is empty.
+const READ_AHEAD: usize = 4 << 10;
 /// The first two bytes of a TLS client.
 const TLS_HELLO: u32 = 0x1603;
 
@@ -309,6 +312,7 @@ impl<S: Service> Connection<S> {
     fn poll_turns(&mut self, cx: &mut Context<'_>) -> Poll<Result<End, End>> {
         let mut read = 0;
         let turn = Turn::begin();
+        last_read::expire();
         loop {
             let mut progress = self.start_frames(&turn);
             progress |= self.poll_slots(&turn, cx);
@@ -613,7 +617,8 @@ impl<S: Service> Connection<S> {
             let full = std::mem::replace(&mut self.buffer, next);
             self.shared.pool.borrow_mut().put(full);
         }
-        let missing = whole.saturating_sub(received).min(self.allowance());
+        let ahead = if whole < SMALL { READ_AHEAD } else { 0 };
+        let missing = (whole.saturating_sub(received) + ahead).min(self.allowance());
         missing.min(self.buffer.capacity() - received).max(1)
     }
 

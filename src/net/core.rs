@@ -20,6 +20,7 @@ use super::admit::Admission;
 use super::buffer::{Budget, Pool};
 use super::by_ip::OfIp;
 use super::connection::{Connection, ConnectionLimits, End, Shared};
+use super::last_read;
 use super::listener::Guard;
 use crate::reply::{CloseReason, Service};
 
@@ -92,6 +93,7 @@ impl CoreHandle {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .enable_time()
+            .on_thread_park(last_read::forget)
             .build()?;
         let name = format!("core-{}", config.index);
         let thread = std::thread::Builder::new().name(name).spawn(move || {

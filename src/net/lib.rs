@@ -13,6 +13,7 @@ mod by_ip;
 pub mod connection;
 mod core;
 pub mod dial;
+mod last_read;
 mod listener;
 mod low_water;
 mod output;

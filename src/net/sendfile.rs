@@ -14,6 +14,7 @@ use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
+use super::last_read;
 use crate::reply::FileSlice;
 
 /// From here on `sendfile` is the cheaper way.
@@ -49,12 +50,21 @@ pub(crate) fn try_send(socket: &TcpStream, slice: &mut FileSlice) -> io::Result<
 /// Reads the next bytes of a slice, at most `most`, and cuts them off.
 pub(crate) fn read(slice: &mut FileSlice, most: u32) -> io::Result<Bytes> {
     let count = usize::try_from(slice.len.min(most)).unwrap_or(usize::MAX);
+    let bytes = if slice.len <= most.min(SENDFILE_MIN) {
+        last_read::share(slice, || read_front(slice, count))?
+    } else {
+        read_front(slice, count)?
+    };
+    advance(slice, count)?;
+    Ok(bytes)
+}
+
+fn read_front(slice: &FileSlice, count: usize) -> io::Result<Bytes> {
     let mut bytes = BytesMut::zeroed(count);
     let file = slice.file.file().ok_or(io::ErrorKind::UnexpectedEof)?;
     if file.read_at(&mut bytes, slice.position)? < count {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    advance(slice, count)?;
     Ok(bytes.freeze())
 }
 

@@ -1,11 +1,11 @@
 //! The bytes of a connection, plain or inside TLS. A plain stream is its socket and costs nothing more.
 
 use std::io::{self, IoSlice};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
 use bytes::BufMut;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::sendfile;
@@ -41,7 +41,8 @@ impl Stream {
         buffer: &mut impl BufMut,
     ) -> Poll<io::Result<usize>> {
         match self {
-            Self::Plain(socket) => poll_socket(socket, cx, buffer),
+            // Unlike `try_read_buf`, this takes a short read as proof that the socket is empty, which saves a second call.
+            Self::Plain(socket) => pin!(socket.read_buf(buffer)).poll(cx),
             Self::Tls(tls) => tls.poll_read_buf(cx, buffer),
         }
     }
@@ -71,20 +72,6 @@ impl Stream {
         match self {
             Self::Plain(socket) => sendfile::try_write(socket, buffers, more),
             Self::Tls(tls) => tls.try_write(buffers, more),
-        }
-    }
-}
-
-fn poll_socket(
-    socket: &TcpStream,
-    cx: &mut Context<'_>,
-    buffer: &mut impl BufMut,
-) -> Poll<io::Result<usize>> {
-    loop {
-        ready!(socket.poll_read_ready(cx))?;
-        match socket.try_read_buf(buffer) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            read => return Poll::Ready(read),
         }
     }
 }
@@ -129,5 +116,38 @@ impl AsyncWrite for Stream {
             Self::Plain(socket) => Pin::new(socket).poll_shutdown(cx),
             Self::Tls(tls) => tls.poll_shutdown(cx),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::task::Waker;
+
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Every request cost a second read, which found nothing. The end of the stream must still be seen if it came with the bytes.
+    #[tokio::test]
+    async fn a_short_read_is_followed_by_another_only_if_more_has_come() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut client = TcpStream::connect(address).await.unwrap();
+        let mut stream = Stream::Plain(listener.accept().await.unwrap().0);
+        let read = async |stream: &mut Stream| {
+            let mut buffer = Vec::with_capacity(100);
+            let read = poll_fn(|cx| stream.poll_read_buf(cx, &mut buffer));
+            read.await.unwrap()
+        };
+        client.write_all(b"first").await.unwrap();
+        assert_eq!(read(&mut stream).await, 5);
+        let mut cx = Context::from_waker(Waker::noop());
+        assert!(stream.poll_read_ready(&mut cx).is_pending());
+        client.write_all(b"last").await.unwrap();
+        drop(client);
+        assert_eq!(read(&mut stream).await, 4);
+        assert_eq!(read(&mut stream).await, 0);
     }
 }

@@ -675,6 +675,27 @@ fn file_ranges_are_sent_as_they_are() {
     }
 }
 
+/// A core keeps the range that it has read last for other readers. An idle core must not keep a deleted segment open.
+#[test]
+fn an_idle_core_holds_no_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("segment");
+    std::fs::write(&path, "records").unwrap();
+    let file = Arc::new(WholeFile(StdFs.open(&path, OpenMode::Read).unwrap()));
+    let node = Node::start(limits());
+    let slice = FileSlice {
+        file: file.clone(),
+        position: 0,
+        len: 7,
+    };
+    *node.script.file.lock().unwrap() = Some(slice);
+    let mut client = node.connect();
+    client.write_all(&frame(b"f")).unwrap();
+    assert_eq!(read_text(&mut client), "records");
+    *node.script.file.lock().unwrap() = None;
+    node.wait_until("the file is let go", |_| Arc::strong_count(&file) == 1);
+}
+
 /// A range beyond the end of its file closes the connection: the size is on the wire already.
 #[test]
 fn a_file_that_is_too_short_closes_the_connection() {

@@ -1,0 +1,110 @@
+//! The short file range that a core has read last. An append wakes all readers of its partition, and they send the same bytes.
+//!
+//! - The range is held together with its bytes, so the file still has the same bytes there (S5).
+//! - A held range keeps its file open, so the core forgets it before it sleeps. A core that never sleeps forgets it after
+//!   [`KEPT`].
+
+use std::cell::RefCell;
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use crate::reply::FileSlice;
+
+/// Enough to answer hundreds of readers.
+const KEPT: Duration = Duration::from_millis(10);
+
+struct LastRead {
+    slice: FileSlice,
+    bytes: Bytes,
+    at: Instant,
+}
+
+thread_local! {
+    static LAST: RefCell<Option<LastRead>> = const { RefCell::new(None) };
+}
+
+/// All bytes of `slice`. It calls `read` unless this thread has just read them.
+pub(super) fn share(
+    slice: &FileSlice,
+    read: impl FnOnce() -> io::Result<Bytes>,
+) -> io::Result<Bytes> {
+    LAST.with_borrow_mut(|last| {
+        if let Some(last) = last.as_ref().filter(|last| is_same(&last.slice, slice)) {
+            return Ok(last.bytes.clone());
+        }
+        let bytes = read()?;
+        *last = Some(LastRead {
+            slice: slice.clone(),
+            bytes: bytes.clone(),
+            at: Instant::now(),
+        });
+        Ok(bytes)
+    })
+}
+
+fn is_same(one: &FileSlice, other: &FileSlice) -> bool {
+    let files = || one.file.file().zip(other.file.file());
+    (one.position, one.len) == (other.position, other.len)
+        && files().is_some_and(|(one, other)| std::ptr::addr_eq(one, other))
+}
+
+/// Lets go of the range.
+pub(super) fn forget() {
+    LAST.set(None);
+}
+
+/// Lets go of the range if it has been held for [`KEPT`].
+pub(super) fn expire() {
+    LAST.with_borrow_mut(|last| last.take_if(|last| last.at.elapsed() >= KEPT));
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use ottla_storage::fs::{File, Fs, OpenMode, StdFs};
+
+    use super::*;
+    use crate::reply::HeldFile;
+    use crate::sendfile;
+
+    #[derive(Debug)]
+    struct Held(Arc<dyn File>);
+
+    impl HeldFile for Held {
+        fn file(&self) -> Option<&dyn File> {
+            Some(&*self.0)
+        }
+    }
+
+    #[test]
+    fn only_readers_of_the_same_range_share_its_bytes_and_not_for_long() {
+        let dir = tempfile::tempdir().unwrap();
+        let [one, other] = ["abcdef", "uvwxyz"].map(|content| {
+            let path = dir.path().join(content);
+            std::fs::write(&path, content).unwrap();
+            StdFs.open(&path, OpenMode::Read).unwrap()
+        });
+        let read = |file: &Arc<dyn File>, position, len| {
+            let file = Arc::new(Held(file.clone()));
+            let mut slice = FileSlice {
+                file,
+                position,
+                len,
+            };
+            sendfile::read(&mut slice, sendfile::CHUNK_MAX).unwrap()
+        };
+        let first = read(&one, 1, 3);
+        assert_eq!(read(&one, 1, 3).as_ptr(), first.as_ptr());
+        assert_eq!(read(&one, 2, 3), "cde");
+        assert_eq!(read(&one, 2, 4), "cdef");
+        assert_eq!(read(&other, 2, 4), "wxyz");
+        assert_eq!((Arc::strong_count(&one), Arc::strong_count(&other)), (1, 2));
+        LAST.with_borrow_mut(|last| last.as_mut().unwrap().at -= KEPT);
+        expire();
+        assert_eq!(Arc::strong_count(&other), 1);
+    }
+}
