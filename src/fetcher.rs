@@ -3,15 +3,18 @@
 //! - A follower is a Kafka consumer of its leader with a few fields more: its fetch offset acknowledges all below (R4).
 //! - A partition always belongs to the same one of `num.replica.fetchers` threads.
 //! - A thread has one task and one connection for each leader, one fetch in flight on it: the answer is appended before the next
-//!   fetch says so. An order that comes meanwhile does not wait for a parked fetch: the connection is given up for it.
+//!   fetch says so. A partition that is new or ready meanwhile does not wait for a parked fetch: a second, empty one ends the wait.
 //! - It decides nothing about a log: it asks from where the partition's view says, and brings back what the leader said.
 
+mod answer;
 mod exchange;
 mod leader;
 mod partitions;
 mod session;
 
-pub use leader::said;
+pub use answer::said;
+pub use partitions::{Limit, Partitions};
+pub use session::{Ask, Position, Purpose};
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,7 +23,6 @@ use std::time::Duration;
 
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::LocalSet;
 
 use crate::config::NodeConfig;
 use crate::metadata::{BrokerEpoch, BrokerId, Publisher};
@@ -123,7 +125,7 @@ impl Thread {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let (stop, stopped) = oneshot::channel();
         let run = move || {
-            LocalSet::new().block_on(&runtime, async {
+            runtime.block_on(async {
                 tokio::select! {
                     () = deal(settings, orders, &others) => {}
                     _ = stopped => {}
@@ -175,7 +177,7 @@ async fn deal(
         followed.insert(key, leader);
         let task = leaders.entry(leader).or_insert_with(|| {
             let (task, orders) = following::queue();
-            tokio::task::spawn_local(leader::run(settings.clone(), leader, orders));
+            tokio::spawn(leader::run(settings.clone(), leader, orders));
             task
         });
         let _ = task.send(order);

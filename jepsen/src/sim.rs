@@ -26,6 +26,7 @@ pub mod groups;
 mod handle;
 mod history;
 mod isr;
+mod leading;
 mod life;
 mod log_content;
 mod machine;

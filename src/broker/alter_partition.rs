@@ -55,11 +55,8 @@ pub async fn run(
         while let Ok(proposal) = proposals.try_recv() {
             keep(&mut waiting, proposal);
         }
-        forget_what_is_over(&broker, &mut waiting);
-        if waiting.is_empty() {
-            continue;
-        }
-        if !send(&broker, &channel, &mut waiting).await {
+        let batch = next_batch(&broker, &mut waiting);
+        if !batch.is_empty() && !send(&broker, &channel, &mut waiting, batch).await {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
@@ -70,16 +67,25 @@ fn keep(waiting: &mut Waiting, proposal: IsrProposal) {
     waiting.insert((topic, partition), proposal);
 }
 
-/// The metadata have decided: the replica hears of it from there.
-fn forget_what_is_over(broker: &Broker, waiting: &mut Waiting) {
+/// The first proposals that still stand. It drops those before them that the metadata have decided: the replica hears of it from there.
+fn next_batch(broker: &Broker, waiting: &mut Waiting) -> Vec<IsrProposal> {
     let image = broker.metadata.image();
-    waiting.retain(|_, proposal| {
-        let stands = stands(&image, broker.id, proposal);
-        if !stands {
-            broker.replicas.isr_answered(proposal, IsrAnswer::Ambiguous);
+    let (mut batch, mut over) = (Vec::new(), Vec::new());
+    for (key, proposal) in &*waiting {
+        if batch.len() == BATCH_MAX {
+            break;
         }
-        stands
-    });
+        if stands(&image, broker.id, proposal) {
+            batch.push(proposal.clone());
+        } else {
+            broker.replicas.isr_answered(proposal, IsrAnswer::Ambiguous);
+            over.push(*key);
+        }
+    }
+    for key in over {
+        waiting.remove(&key);
+    }
+    batch
 }
 
 /// Whether the controller can still accept it. An image that is behind the replica says nothing.
@@ -94,12 +100,16 @@ pub fn stands(image: &MetadataImage, me: BrokerId, proposal: &IsrProposal) -> bo
     })
 }
 
-/// Sends what waits and hands the answers out. `false`: something has to be sent again.
-async fn send(broker: &Broker, channel: &ControllerChannel, waiting: &mut Waiting) -> bool {
+/// Sends a batch and hands the answers out. `false`: something has to be sent again.
+async fn send(
+    broker: &Broker,
+    channel: &ControllerChannel,
+    waiting: &mut Waiting,
+    asked: Vec<IsrProposal>,
+) -> bool {
     let Some(epoch) = broker.epoch() else {
         return false;
     };
-    let asked: Vec<_> = waiting.values().take(BATCH_MAX).cloned().collect();
     let request = request(broker.id, epoch, &asked);
     tracing::debug!(partitions = asked.len(), "asks for other in-sync sets");
     let body = match channel.ask(&request, CALL_WITHIN).await {

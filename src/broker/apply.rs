@@ -178,20 +178,36 @@ fn delete(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     }
 }
 
-fn create_and_lead(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
-    let mut configs: HashMap<TopicId, TopicConfig> = HashMap::new();
-    for (topic, _) in delta.partitions.keys() {
-        configs
-            .entry(*topic)
-            .or_insert_with(|| topic_config(here, image, *topic));
+/// The configurations of some topics. Those without overrides share one, because resolving it costs more than changing a replica.
+struct Configs(HashMap<Option<TopicId>, TopicConfig>);
+
+impl Configs {
+    fn of(here: Here<'_>, image: &MetadataImage, topics: impl Iterator<Item = TopicId>) -> Self {
+        let mut configs = HashMap::new();
+        for topic in topics {
+            let config = configs.entry(Self::key(image, topic));
+            config.or_insert_with(|| topic_config(here, image, topic));
+        }
+        Self(configs)
     }
+
+    fn find(&self, image: &MetadataImage, topic: TopicId) -> Option<&TopicConfig> {
+        self.0.get(&Self::key(image, topic))
+    }
+
+    fn key(image: &MetadataImage, topic: TopicId) -> Option<TopicId> {
+        image.topic_overrides(topic).map(|_| topic)
+    }
+}
+
+fn create_and_lead(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
+    let own = delta.partitions.iter();
+    let own = own.filter(|(_, change)| is_here(here, &change.new));
+    let configs = Configs::of(here, image, own.clone().map(|((topic, _), _)| *topic));
     let mut changes = Vec::new();
-    for ((topic, partition), change) in &delta.partitions {
-        let known = (image.topics().by_id(*topic), configs.get(topic));
-        let (Some(named), Some(config)) = known else {
-            continue;
-        };
-        if is_here(here, &change.new) {
+    for ((topic, partition), change) in own {
+        let known = (image.topics().by_id(*topic), configs.find(image, *topic));
+        if let (Some(named), Some(config)) = known {
             changes.push(PartitionChange {
                 key: ReplicaKey {
                     topic: *topic,
@@ -284,32 +300,25 @@ fn is_about_broker(broker: BrokerId, delta: &MetadataDelta) -> bool {
 }
 
 fn configure(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
-    if is_about_broker(here.id, delta) {
-        for topic in image.topics().iter() {
-            configure_topic(here, image, topic.id());
-        }
-        return;
-    }
-    for resource in &delta.configs {
-        if let ConfigResource::Topic(topic) = resource {
-            configure_topic(here, image, *topic);
-        }
-    }
-}
-
-fn configure_topic(here: Here<'_>, image: &MetadataImage, id: TopicId) {
-    let Some(topic) = image.topics().by_id(id) else {
-        return;
+    let topics: Vec<_> = if is_about_broker(here.id, delta) {
+        image.topics().iter().collect()
+    } else {
+        let changed = delta.configs.iter().filter_map(|resource| match resource {
+            ConfigResource::Topic(id) => image.topics().by_id(*id),
+            _ => None,
+        });
+        changed.collect()
     };
-    let config = topic_config(here, image, id);
-    for (partition, _) in topic.partitions() {
-        here.replicas.configure(
-            ReplicaKey {
-                topic: id,
-                partition,
-            },
-            &config,
-        );
+    let configs = Configs::of(here, image, topics.iter().map(|topic| topic.id()));
+    for topic in topics {
+        let Some(config) = configs.find(image, topic.id()) else {
+            continue;
+        };
+        for (partition, _) in topic.partitions() {
+            let topic = topic.id();
+            here.replicas
+                .configure(ReplicaKey { topic, partition }, config);
+        }
     }
 }
 

@@ -70,6 +70,13 @@ struct Report {
     taken_at: Option<ImageVersion>,
 }
 
+impl Report {
+    fn is_due(&self, image: &MetadataImage) -> bool {
+        self.taken_at
+            .is_none_or(|version| version <= image.version())
+    }
+}
+
 impl Reports {
     /// A replica lies there, and the metadata may say something else.
     pub fn add(&mut self, key: ReplicaKey, directory: DirectoryId) {
@@ -80,24 +87,31 @@ impl Reports {
         self.0.insert(key, report);
     }
 
-    /// The metadata show it, or know nothing of the replica any more.
+    /// Forgets the reports that the metadata show, and those of replicas that they no longer know. It stops when it has passed
+    /// enough due reports for one request, so that a long backlog is not checked again for each request.
     pub fn forget_what_is_over(&mut self, image: &MetadataImage, me: BrokerId) {
-        self.0.retain(|key, report| {
+        let (mut over, mut due) = (Vec::new(), 0);
+        for (key, report) in &self.0 {
             let topic = image.topics().by_id(key.topic);
             let partition = topic.and_then(|topic| topic.partition(key.partition));
             let shown = partition.and_then(|partition| partition.directory_of(me));
-            shown.is_some_and(|shown| shown != report.directory)
-        });
+            if shown.is_none_or(|shown| shown == report.directory) {
+                over.push(*key);
+            } else if report.is_due(image) {
+                due += 1;
+                if due == BATCH_MAX {
+                    break;
+                }
+            }
+        }
+        for key in over {
+            self.0.remove(&key);
+        }
     }
 
     /// What the controller has not taken, or has and yet the metadata don't show it by now; at most so many.
     pub fn due(&self, image: &MetadataImage, count_max: usize) -> Vec<(ReplicaKey, DirectoryId)> {
-        let is_due = |report: &Report| {
-            report
-                .taken_at
-                .is_none_or(|version| version <= image.version())
-        };
-        let due = self.0.iter().filter(|(_, report)| is_due(report));
+        let due = self.0.iter().filter(|(_, report)| report.is_due(image));
         due.map(|(key, report)| (*key, report.directory))
             .take(count_max)
             .collect()
@@ -230,8 +244,8 @@ mod tests {
         DirectoryId::new(Uuid::from_u128(id))
     }
 
-    /// Two partitions of a topic with this id, which this broker has in directory 7000.
-    fn image(topic: u128) -> MetadataImage {
+    /// A topic with this id, whose partitions this broker has in directory 7000.
+    fn image(topic: u128, partitions: i32) -> MetadataImage {
         let id = TopicId::new(Uuid::from_u128(topic)).to_bytes();
         let named = Record::Topic {
             id,
@@ -256,7 +270,9 @@ mod tests {
         };
         let entry = Entry {
             decided_on: 0,
-            records: vec![named, partition(0), partition(1)],
+            records: std::iter::once(named)
+                .chain((0..partitions).map(partition))
+                .collect(),
         };
         let outcome = MetadataImage::default().apply(&entry);
         assert_eq!(outcome.rejection, None);
@@ -271,7 +287,7 @@ mod tests {
 
     #[test]
     fn a_report_stands_until_the_metadata_show_it() {
-        let image = image(500);
+        let image = image(500, 2);
         let mut reports = Reports::default();
         reports.add(key(500, 0), directory(7000));
         assert!(due(&mut reports, &image).is_empty() && reports.0.is_empty());
@@ -293,11 +309,28 @@ mod tests {
         assert_eq!(due(&mut reports, &image), [key(500, 0)]);
     }
 
+    #[test]
+    fn a_backlog_is_checked_only_as_far_as_the_next_request_reaches() {
+        let count = i32::try_from(BATCH_MAX).unwrap();
+        let image = image(500, count);
+        let mut reports = Reports::default();
+        for partition in 0..count {
+            reports.add(key(500, partition), directory(8000));
+        }
+        let gone = key(600, 0);
+        reports.add(gone, directory(8000));
+        reports.forget_what_is_over(&image, me());
+        assert!(reports.0.contains_key(&gone));
+        reports.add(key(500, 0), directory(7000));
+        reports.forget_what_is_over(&image, me());
+        assert_eq!(reports.due(&image, BATCH_MAX).len(), BATCH_MAX - 1);
+    }
+
     /// KAFKA-17190: topics that were deleted while their replicas were being placed were told of again and again, and the
     /// placement of all others waited behind them.
     #[test]
     fn a_deleted_topic_holds_up_no_other_replica() {
-        let image = image(500);
+        let image = image(500, 2);
         let mut reports = Reports::default();
         for partition in 0..4 {
             reports.add(key(400, partition), directory(8000));

@@ -24,6 +24,7 @@ use ottla_wire::writer::Writer;
 use super::Broker;
 use super::admin::NoAnswer;
 use super::core::Core;
+use super::fetch_session::LastFetch;
 use super::quota::Allowance;
 use super::reply::{CloseReason, FileSlice, Holding, Reply, Response};
 
@@ -78,6 +79,8 @@ pub struct Learned {
     pub(crate) is_follower: Cell<bool>,
     /// How many more of its fetches are expected to need the disk.
     pub(crate) cold_fetches: Cell<u8>,
+    /// The partitions of its last fetch, if that had no session.
+    pub(crate) last_fetch: LastFetch,
     /// For each partition, the first batch of a transaction, until it is in the log or refused for good.
     pub(crate) first_unsent: RefCell<BTreeMap<ReplicaKey, Unsent>>,
 }

@@ -10,26 +10,34 @@
 //! - Sessions are bounded in number and in the memory that they take; to create none is always legal. One that grows
 //!   beyond its bounds is gone, and its client begins with a full request, as after an eviction.
 //! - Partitions that nobody knows are kept like others, as in Kafka: the client hears of it when they come to be.
+//! - A session watches its partitions between fetches, and a fetch looks only at those that have changed: see [`Partitions`].
 //!
-//! Pure: time and the candidates for session ids come in with the call.
+//! Time and the candidates for session ids come in with the call.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::task::Waker;
+mod last_fetch;
+mod partitions;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ottla_metadata::TopicId;
 use ottla_storage::time::MonoMillis;
 
+pub(crate) use last_fetch::{LastFetch, Room};
+pub use partitions::{Offsets, Partitions, Place, Viewpoint};
+
 /// How long a session must be idle, or old, before another may take its place.
 const EVICTION_AFTER: Duration = Duration::from_mins(2);
 
 /// What a partition takes in a session, about, besides the name of its topic.
-const PARTITION_BYTES: usize = 256;
-/// What one session may take: some 130 000 partitions.
-const SESSION_BYTES_MAX: usize = 32 << 20;
-/// What all sessions may take.
-const CACHE_BYTES_MAX: usize = 64 << 20;
+const PARTITION_BYTES: usize = 320;
+/// What one session may take in a small cluster: some 130 000 partitions.
+const SESSION_BYTES_MAX: usize = 40 << 20;
+/// What all sessions may take in a small cluster.
+const CACHE_BYTES_MAX: usize = 80 << 20;
+/// In a larger cluster, the sessions may hold each of the broker's replicas so many times.
+const READERS_PER_REPLICA: usize = 4;
 
 /// The epoch of a full request that wants a session.
 const INITIAL_EPOCH: i32 = 0;
@@ -38,24 +46,24 @@ const FINAL_EPOCH: i32 = -1;
 
 /// A topic as its requests name it: by id from version 13, by name before.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) enum TopicKey {
+pub enum TopicKey {
     Name(Arc<str>),
     Id(TopicId),
 }
 
 /// One partition as its requests name it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) struct PartitionKey {
-    pub(crate) topic: TopicKey,
-    pub(crate) partition: i32,
+pub struct PartitionKey {
+    pub topic: TopicKey,
+    pub partition: i32,
 }
 
 impl PartitionKey {
-    /// What the partition takes in a session. A name counts for each: nobody else may hold it.
-    fn size(&self) -> usize {
+    /// What the topic's name takes in a session. It counts for each partition, because nobody else may hold it.
+    fn name_bytes(&self) -> usize {
         match &self.topic {
-            TopicKey::Name(name) => PARTITION_BYTES + name.len(),
-            TopicKey::Id(_) => PARTITION_BYTES,
+            TopicKey::Name(name) => name.len(),
+            TopicKey::Id(_) => 0,
         }
     }
 }
@@ -72,38 +80,40 @@ pub struct PartitionAsk {
 
 /// The session part of a fetch request.
 #[derive(Clone, Debug)]
-pub(crate) struct SessionAsk {
-    pub(crate) session_id: i32,
-    pub(crate) session_epoch: i32,
-    pub(crate) uses_topic_ids: bool,
-    pub(crate) is_follower: bool,
+pub struct SessionAsk {
+    pub session_id: i32,
+    pub session_epoch: i32,
+    pub uses_topic_ids: bool,
+    pub is_follower: bool,
     /// The principal, where there is an authorizer.
-    pub(crate) owner: Option<Arc<str>>,
-    pub(crate) partitions: Vec<(PartitionKey, PartitionAsk)>,
-    pub(crate) forgotten: Vec<PartitionKey>,
+    pub owner: Option<Arc<str>>,
+    pub partitions: Vec<(PartitionKey, PartitionAsk)>,
+    pub forgotten: Vec<PartitionKey>,
 }
 
 impl SessionAsk {
-    /// What a session of these partitions takes.
-    fn size(&self) -> usize {
-        self.partitions.iter().map(|(key, _)| key.size()).sum()
+    /// Whether the request names a session or wants one. Others need not wait for the cache's lock.
+    pub(crate) fn concerns_sessions(&self) -> bool {
+        self.session_id != 0 || self.session_epoch != FINAL_EPOCH
     }
 }
 
-/// What of a partition's answer decides whether an incremental response names it.
+/// What of a partition's answer decides whether an incremental response names it, and whether the partition may rest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PartitionAnswer {
-    pub(crate) high_watermark: i64,
-    pub(crate) log_start_offset: i64,
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
+pub struct PartitionAnswer {
+    pub(crate) offsets: Offsets,
     pub(crate) has_records: bool,
     pub(crate) has_error: bool,
     /// A diverging epoch or a preferred read replica.
     pub(crate) must_be_named: bool,
+    /// Whether the reader has everything that it may read.
+    pub(crate) is_at_end: bool,
 }
 
 /// Why an incremental request is refused; the answer names no partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum SessionError {
+pub enum SessionError {
     #[error("no fetch session with this id")]
     IdNotFound,
     #[error("not the next epoch of the fetch session")]
@@ -112,163 +122,67 @@ pub(crate) enum SessionError {
     TopicIdMode,
 }
 
-#[derive(Debug)]
-struct Cached {
-    key: PartitionKey,
-    ask: PartitionAsk,
-    high_watermark: i64,
-    log_start_offset: i64,
-}
-
-impl Cached {
-    /// Whether an incremental response names this partition; remembers what the client now knows.
-    fn learn(&mut self, answer: &PartitionAnswer) -> bool {
-        let mut named = answer.has_records || answer.must_be_named;
-        if self.high_watermark != answer.high_watermark {
-            self.high_watermark = answer.high_watermark;
-            named = true;
-        }
-        if self.log_start_offset != answer.log_start_offset {
-            self.log_start_offset = answer.log_start_offset;
-            named = true;
-        }
-        if answer.has_error {
-            // So that the recovery is named too, even if nothing else has changed by then.
-            self.high_watermark = -1;
-            named = true;
-        }
-        named
-    }
-}
-
-/// One client's partitions, in the order in which they are served.
-#[derive(Debug)]
-pub(crate) struct Session {
-    id: i32,
-    next_epoch: i32,
-    uses_topic_ids: bool,
-    order: BTreeMap<u64, Cached>,
-    places: HashMap<PartitionKey, u64>,
-    next_place: u64,
-    size: usize,
+/// One reader's partitions, and which of its fetches may use them.
+#[derive(Debug, Default)]
+pub struct Session {
+    /// The partitions.
+    pub partitions: Partitions,
+    /// Counts the fetches that were admitted. Only the latest may go on.
+    visit_count: u64,
     is_closed: bool,
-    /// The fetch that waits.
-    waiting: Option<Waker>,
 }
 
 impl Session {
-    fn new(id: i32, uses_topic_ids: bool) -> Self {
-        Self {
-            id,
-            next_epoch: 1,
-            uses_topic_ids,
-            order: BTreeMap::new(),
-            places: HashMap::new(),
-            next_place: 0,
-            size: 0,
-            is_closed: false,
-            waiting: None,
-        }
+    /// Whether it was closed or evicted. Its last fetch is answered, but does not wait.
+    pub fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+}
+
+/// One fetch's access to its reader's partitions.
+#[derive(Clone, Debug)]
+pub struct Visit {
+    session: Arc<Mutex<Session>>,
+    number: u64,
+}
+
+impl Visit {
+    /// For a full request of a reader of whom nothing is remembered.
+    pub fn first(ask: &SessionAsk) -> Self {
+        Self::replacing(Arc::default(), ask).0
     }
 
-    /// What the partitions would take that `ask` names and the session does not.
-    fn growth(&self, ask: &SessionAsk) -> usize {
-        let keys = ask.partitions.iter().map(|(key, _)| key);
-        let new = keys.filter(|key| !self.places.contains_key(*key));
-        new.map(PartitionKey::size).sum()
+    /// For a full request, with the size that the partitions then have.
+    fn replacing(session: Arc<Mutex<Session>>, ask: &SessionAsk) -> (Self, usize) {
+        let mut locked = lock(&session);
+        locked.partitions.replace(&ask.partitions);
+        let (number, size) = (locked.visit_count, locked.partitions.size());
+        drop(locked);
+        (Self { session, number }, size)
     }
 
-    fn set(&mut self, key: &PartitionKey, ask: PartitionAsk) {
-        if let Some(cached) = self
-            .places
-            .get(key)
-            .and_then(|place| self.order.get_mut(place))
-        {
-            cached.ask = ask;
-            return;
-        }
-        self.append(Cached {
-            key: key.clone(),
-            ask,
-            high_watermark: -1,
-            log_start_offset: -1,
-        });
-    }
-
-    fn append(&mut self, cached: Cached) {
-        self.size += cached.key.size();
-        self.places.insert(cached.key.clone(), self.next_place);
-        self.order.insert(self.next_place, cached);
-        self.next_place += 1;
-    }
-
-    fn remove(&mut self, key: &PartitionKey) -> Option<Cached> {
-        let place = self.places.remove(key)?;
-        self.size -= key.size();
-        self.order.remove(&place)
-    }
-
-    /// The partitions to read, first served first.
-    pub(crate) fn partitions(&self) -> impl Iterator<Item = (&PartitionKey, &PartitionAsk)> {
-        self.order.values().map(|cached| (&cached.key, &cached.ask))
-    }
-
-    /// Whether the request that was admitted as `admitted` is still the session's latest; a
-    /// duplicate that came in between has taken its place.
-    pub(crate) fn is_current(&self, admitted: i32) -> bool {
-        self.next_epoch == epoch_after(admitted)
-    }
-
-    /// Whether the request that was admitted as `admitted` may wait; `waker` is woken when it may not any more.
-    pub(crate) fn may_wait(&mut self, admitted: i32, waker: &Waker) -> bool {
-        let may_wait = self.is_current(admitted) && !self.is_closed;
-        if may_wait && !self.waiting.as_ref().is_some_and(|w| w.will_wake(waker)) {
-            self.waiting = Some(waker.clone());
-        }
-        may_wait
-    }
-
-    fn end_wait(&mut self) {
-        if let Some(waker) = self.waiting.take() {
-            waker.wake();
-        }
-    }
-
-    /// Remembers an answer; whether the incremental response names the partition.
-    pub(crate) fn learn(&mut self, key: &PartitionKey, answer: &PartitionAnswer) -> bool {
-        let Some(place) = self.places.get(key) else {
-            return answer.has_records;
-        };
-        let Some(cached) = self.order.get_mut(place) else {
-            return answer.has_records;
-        };
-        let named = cached.learn(answer);
-        if answer.has_records
-            && let Some(cached) = self.remove(key)
-        {
-            self.append(cached);
-        }
-        named
+    /// The session, unless a later fetch has taken this one's place.
+    pub fn open(&self) -> Option<MutexGuard<'_, Session>> {
+        Some(lock(&self.session)).filter(|session| session.visit_count == self.number)
     }
 }
 
 /// How a request is to be served.
 #[derive(Debug)]
-pub(crate) enum Admission {
+pub enum Admission {
     /// The partitions stand in the request; the answer names session 0.
     Sessionless,
     /// As `Sessionless`, and a session may be created from the request's partitions.
     Full,
-    /// The partitions stand in the session, which this request has moved on from `epoch`.
-    Incremental {
-        session: Arc<Mutex<Session>>,
-        epoch: i32,
-    },
+    /// The partitions stand in the session that the request names.
+    Incremental(Visit),
 }
 
 #[derive(Debug)]
 struct Slot {
     session: Arc<Mutex<Session>>,
+    next_epoch: i32,
+    uses_topic_ids: bool,
     created: MonoMillis,
     last_used: MonoMillis,
     owner: Option<Arc<str>>,
@@ -287,13 +201,16 @@ struct Limits {
 
 /// All sessions of a node.
 #[derive(Debug)]
-pub(crate) struct SessionCache {
+pub struct SessionCache {
     limits: Limits,
     slots: BTreeMap<i32, Slot>,
+    /// The sum of the slots' sizes.
+    size: usize,
 }
 
 impl SessionCache {
-    pub(crate) fn new(slot_count_max: usize) -> Self {
+    /// A cache for so many sessions.
+    pub fn new(slot_count_max: usize) -> Self {
         Self::with_limits(Limits {
             slot_count: slot_count_max,
             session_bytes: SESSION_BYTES_MAX,
@@ -302,12 +219,19 @@ impl SessionCache {
     }
 
     fn with_limits(limits: Limits) -> Self {
-        let slots = BTreeMap::new();
-        Self { limits, slots }
+        let (slots, size) = (BTreeMap::new(), 0);
+        Self {
+            limits,
+            slots,
+            size,
+        }
     }
 
-    fn size(&self) -> usize {
-        self.slots.values().map(|slot| slot.size).sum()
+    /// Lets the limits follow the number of the broker's replicas, so that followers have their sessions however many those are.
+    pub(crate) fn fit(&mut self, replica_count: usize) {
+        let all = replica_count * PARTITION_BYTES;
+        self.limits.session_bytes = SESSION_BYTES_MAX.max(all);
+        self.limits.cache_bytes = CACHE_BYTES_MAX.max(all * READERS_PER_REPLICA);
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -315,12 +239,11 @@ impl SessionCache {
     }
 
     /// Decides how `ask` is served, and moves its session on.
-    pub(crate) fn admit(
-        &mut self,
-        now: MonoMillis,
-        ask: &SessionAsk,
-    ) -> Result<Admission, SessionError> {
-        let slot = self.slots.get(&ask.session_id);
+    ///
+    /// # Errors
+    /// The request does not continue a session that it may use.
+    pub fn admit(&mut self, now: MonoMillis, ask: &SessionAsk) -> Result<Admission, SessionError> {
+        let slot = self.slots.get_mut(&ask.session_id);
         let slot = slot.filter(|slot| slot.owner == ask.owner);
         if ask.session_epoch == INITIAL_EPOCH || ask.session_epoch == FINAL_EPOCH {
             if slot.is_some() {
@@ -333,59 +256,74 @@ impl SessionCache {
                 Admission::Sessionless
             });
         }
-        let shared = slot.ok_or(SessionError::IdNotFound)?.session.clone();
-        let mut session = lock(&shared);
-        if session.next_epoch != ask.session_epoch {
+        let slot = slot.ok_or(SessionError::IdNotFound)?;
+        if slot.next_epoch != ask.session_epoch {
             return Err(SessionError::InvalidEpoch);
         }
-        if session.uses_topic_ids != ask.uses_topic_ids {
+        if slot.uses_topic_ids != ask.uses_topic_ids {
             return Err(SessionError::TopicIdMode);
         }
-        let growth = session.growth(ask);
+        let shared = slot.session.clone();
+        let mut session = lock(&shared);
+        let partitions = &mut session.partitions;
+        let growth = partitions.growth(ask.partitions.iter().map(|(key, _)| key));
         let has_room = growth == 0
-            || (session.size + growth <= self.limits.session_bytes
-                && self.size() + growth <= self.limits.cache_bytes);
+            || (slot.size + growth <= self.limits.session_bytes
+                && self.size + growth <= self.limits.cache_bytes);
         if !has_room {
             drop(session);
             self.close(ask.session_id);
             return Err(SessionError::IdNotFound);
         }
         for (key, partition) in &ask.partitions {
-            session.set(key, *partition);
+            partitions.set(key, *partition);
         }
         for key in &ask.forgotten {
-            session.remove(key);
+            partitions.forget(key);
         }
-        session.next_epoch = epoch_after(ask.session_epoch);
-        session.end_wait();
-        let (partition_count, size) = (session.order.len(), session.size);
+        // A request that is never served, as one over its quota, must not make the list grow.
+        partitions.sort_awake();
+        partitions.end_wait();
+        self.size = self.size - slot.size + partitions.size();
+        (slot.partition_count, slot.size) = (partitions.count(), partitions.size());
+        (slot.next_epoch, slot.last_used) = (epoch_after(ask.session_epoch), now);
+        session.visit_count += 1;
+        let number = session.visit_count;
         drop(session);
-        if partition_count == 0 {
+        if slot.partition_count == 0 {
             self.close(ask.session_id);
             return Ok(Admission::Sessionless);
         }
-        if let Some(slot) = self.slots.get_mut(&ask.session_id) {
-            slot.last_used = now;
-            slot.partition_count = partition_count;
-            slot.size = size;
-        }
-        Ok(Admission::Incremental {
+        Ok(Admission::Incremental(Visit {
             session: shared,
-            epoch: ask.session_epoch,
-        })
+            number,
+        }))
     }
 
-    /// Creates a session from a full request and what was answered to it; its id, or 0 for none.
+    /// Makes a session of the partitions of a full request that is being answered. Returns its id, or 0 for none.
     ///
     /// `candidate` gives random numbers; a session's id is not to be guessed from another's.
-    pub(crate) fn create<'a>(
+    pub fn create(
         &mut self,
         now: MonoMillis,
         ask: &SessionAsk,
-        answers: impl IntoIterator<Item = (&'a PartitionKey, PartitionAnswer)>,
+        visit: &Visit,
         mut candidate: impl FnMut() -> u32,
     ) -> i32 {
-        if ask.partitions.is_empty() || !self.make_room(now, ask) {
+        let session = lock(&visit.session);
+        let slot = Slot {
+            session: visit.session.clone(),
+            next_epoch: 1,
+            uses_topic_ids: ask.uses_topic_ids,
+            created: now,
+            last_used: now,
+            owner: ask.owner.clone(),
+            is_follower: ask.is_follower,
+            partition_count: session.partitions.count(),
+            size: session.partitions.size(),
+        };
+        drop(session);
+        if slot.partition_count == 0 || !self.make_room(now, &slot) {
             return 0;
         }
         let id = loop {
@@ -394,35 +332,19 @@ impl SessionCache {
                 break id;
             }
         };
-        let mut session = Session::new(id, ask.uses_topic_ids);
-        for (key, partition) in &ask.partitions {
-            session.set(key, *partition);
-        }
-        for (key, answer) in answers {
-            session.learn(key, &answer);
-        }
-        let slot = Slot {
-            partition_count: session.order.len(),
-            size: session.size,
-            session: Arc::new(Mutex::new(session)),
-            created: now,
-            last_used: now,
-            owner: ask.owner.clone(),
-            is_follower: ask.is_follower,
-        };
+        self.size += slot.size;
         self.slots.insert(id, slot);
         id
     }
 
-    /// Evicts sessions that must go for `ask` and may go; whether there is room.
-    fn make_room(&mut self, now: MonoMillis, ask: &SessionAsk) -> bool {
-        let size = ask.size();
-        let limits = self.limits;
+    /// Evicts sessions that must go for `new` and may go; whether there is room.
+    fn make_room(&mut self, now: MonoMillis, new: &Slot) -> bool {
+        let (size, limits) = (new.size, self.limits);
         if size > limits.session_bytes || size > limits.cache_bytes || limits.slot_count == 0 {
             return false;
         }
-        while self.slots.len() >= limits.slot_count || self.size() + size > limits.cache_bytes {
-            let Some(victim) = self.victim(now, ask) else {
+        while self.slots.len() >= limits.slot_count || self.size + size > limits.cache_bytes {
+            let Some(victim) = self.victim(now, new) else {
                 return false;
             };
             self.close(victim);
@@ -432,23 +354,23 @@ impl SessionCache {
 
     fn close(&mut self, id: i32) {
         if let Some(slot) = self.slots.remove(&id) {
+            self.size -= slot.size;
             let mut session = lock(&slot.session);
             session.is_closed = true;
-            session.end_wait();
+            session.partitions.end_wait();
         }
     }
 
-    /// The session that is the first to go for `ask`, if any may.
-    fn victim(&self, now: MonoMillis, ask: &SessionAsk) -> Option<i32> {
+    /// The session that is the first to go for `new`, if any may.
+    fn victim(&self, now: MonoMillis, new: &Slot) -> Option<i32> {
         let idlest = self.slots.iter().min_by_key(|(_, slot)| slot.last_used);
         let idle = idlest.filter(|(_, slot)| now.since(slot.last_used) > EVICTION_AFTER);
         let value = |slot: &Slot| (slot.is_follower, slot.partition_count);
         let lesser = || {
             let evictable = self.slots.iter().filter(|(_, slot)| {
                 let is_old = now.since(slot.created) > EVICTION_AFTER;
-                let yields_to_follower = ask.is_follower && !slot.is_follower;
-                (is_old || yields_to_follower)
-                    && value(slot) < (ask.is_follower, ask.partitions.len())
+                let yields_to_follower = new.is_follower && !slot.is_follower;
+                (is_old || yields_to_follower) && value(slot) < value(new)
             });
             evictable.min_by_key(|(_, slot)| value(slot))
         };
@@ -456,13 +378,8 @@ impl SessionCache {
     }
 }
 
-/// The id of a session, which an incremental answer repeats.
-pub(crate) fn session_id(session: &Mutex<Session>) -> i32 {
-    lock(session).id
-}
-
 /// Looks into a session. A holder that panicked has ended the process, so poison means nothing.
-pub(crate) fn lock(session: &Mutex<Session>) -> std::sync::MutexGuard<'_, Session> {
+fn lock(session: &Mutex<Session>) -> MutexGuard<'_, Session> {
     session.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

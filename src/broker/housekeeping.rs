@@ -1,11 +1,11 @@
-//! What needs doing from time to time: retention, forgetting producers that are gone, letting followers that lag go.
+//! The periodic work of the replicas: retention, the expiry of producers, and the removal of lagging followers from the ISR.
 //!
-//! One task for all partitions, on the thread that also applies metadata, so that no core waits for
-//! it. A log is opened for it only if retention may take something: an idle partition costs nothing.
+//! One task does it for all partitions, on the thread that also applies metadata, so that no core waits for it. A round visits only
+//! the replicas that have put themselves on the agenda, so an idle partition costs nothing.
 
 use std::time::Duration;
 
-use ottla_replica::Replica;
+use ottla_replica::Chore;
 
 use super::Broker;
 
@@ -26,28 +26,24 @@ pub(super) async fn run(broker: &Broker) {
         every(
             broker,
             (isr_check_interval, isr_check_interval),
-            Replica::check_isr
+            Chore::CheckIsr
         ),
-        every(
-            broker,
-            (first_retention, retention_interval),
-            Replica::retain
-        ),
+        every(broker, (first_retention, retention_interval), Chore::Retain),
         every(
             broker,
             (expiration_interval, expiration_interval),
-            Replica::expire_producers
+            Chore::ExpireProducers
         ),
     );
 }
 
-async fn every(broker: &Broker, (first, interval): (Duration, Duration), work: impl Fn(&Replica)) {
+async fn every(broker: &Broker, (first, interval): (Duration, Duration), chore: Chore) {
     let mut wait = first;
     loop {
         tokio::time::sleep(wait.max(Duration::from_millis(1))).await;
         wait = interval;
-        for (count, replica) in broker.replicas.all().iter().enumerate() {
-            work(replica);
+        for (count, replica) in broker.replicas.take_due(chore).iter().enumerate() {
+            replica.attend(chore);
             if count % TURN_COUNT == 0 {
                 tokio::task::yield_now().await;
             }

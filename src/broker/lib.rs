@@ -62,7 +62,7 @@ use admin::Admin;
 use aside::Aside;
 use client_metrics::ClientMetrics;
 use contact::Contact;
-use fetch_session::SessionCache;
+use fetch_session::{Room, SessionCache};
 use metrics::Metrics;
 use pauses::Pauses;
 use peers::Peers;
@@ -128,6 +128,7 @@ pub struct Broker {
     /// The metrics that clients push.
     pub client_metrics: ClientMetrics,
     sessions: Mutex<SessionCache>,
+    last_fetches: Room,
     workers: Workers,
     aside: Aside,
     backlog_lookups: Arc<Semaphore>,
@@ -188,6 +189,7 @@ impl Broker {
             applied: watch::Sender::new(ImageVersion::default()),
             registration,
             sessions: Mutex::new(SessionCache::new(session_count)),
+            last_fetches: Room::default(),
             workers: Workers::default(),
             aside: Aside::default(),
             backlog_lookups: Arc::new(Semaphore::new(backlog::LOOKUPS_MAX)),

@@ -11,6 +11,7 @@ use ottla_controller::command::{ElectionError, LogReport, TopicElections};
 use ottla_controller::{Command, ControllerError, Inquiry, PartitionKey, Settings};
 use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionIndex, TopicId};
 use ottla_storage::epoch_cache::EpochEntry;
+use ottla_storage::time::MonoMillis;
 use ottla_storage::{LeaderEpoch, Offset};
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
@@ -25,6 +26,8 @@ use crate::Broker;
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 /// How often waiting partitions are examined when no answer arrives.
 const WAIT_STEP: Duration = Duration::from_millis(200);
+/// A search for due elections looks at all waiting partitions. After one that found nothing, the next pauses this long for each.
+const PAUSE_PER_PARTITION: Duration = Duration::from_micros(10);
 /// How often a node checks whether it has become the controller, if no change of the metadata wakes it.
 const LEADERSHIP_STEP: Duration = Duration::from_secs(2);
 /// How long an operator's election waits for answers. It is shorter than the time for which a node waits on a forwarded request.
@@ -98,6 +101,8 @@ struct Recovery {
     asked: BTreeSet<BrokerId>,
     answers: JoinSet<(BrokerId, Reports)>,
     round: usize,
+    /// When the next search for due elections may begin.
+    search_at: MonoMillis,
 }
 
 impl Recovery {
@@ -109,6 +114,7 @@ impl Recovery {
             asked: BTreeSet::new(),
             answers: JoinSet::new(),
             round: 0,
+            search_at: MonoMillis::ZERO,
         }
     }
 
@@ -128,14 +134,22 @@ impl Recovery {
     /// Submits the elections that are due. If there are none, it asks the brokers and waits for an answer or a change.
     async fn step(&mut self) -> Result<(), ControllerError> {
         let mut versions = self.broker.metadata.versions();
-        if let Some(command) = self.inquiry.due(clock::mono()) {
-            let controller = &self.broker.admin.controller;
-            controller
-                .submit(Command::RecoverPartitions(command))
-                .await?;
-            if versions.has_changed().unwrap_or(false) {
-                return Ok(());
+        let now = clock::mono();
+        let mut wait = self.search_at.since(now);
+        if wait.is_zero() {
+            if let Some(command) = self.inquiry.due(now) {
+                let controller = &self.broker.admin.controller;
+                controller
+                    .submit(Command::RecoverPartitions(command))
+                    .await?;
+                if versions.has_changed().unwrap_or(false) {
+                    return Ok(());
+                }
             }
+            let count = u32::try_from(self.inquiry.len()).unwrap_or(u32::MAX);
+            let pause = PAUSE_PER_PARTITION.saturating_mul(count);
+            self.search_at = now.saturating_add(pause);
+            wait = pause.max(WAIT_STEP);
         }
         self.round = self.round.wrapping_add(1);
         for (to, keys) in self.inquiry.questions(self.round) {
@@ -154,7 +168,7 @@ impl Recovery {
                 }
             }
             _ = versions.changed() => {}
-            () = tokio::time::sleep(WAIT_STEP) => {}
+            () = tokio::time::sleep(wait) => {}
         }
         Ok(())
     }

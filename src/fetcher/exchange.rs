@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_storage::{LeaderEpoch, Offset};
 
 use super::Settings;
-use super::session::{Ask, Position};
+use super::session::{Ask, Position, Purpose};
 use crate::metadata::{BrokerEpoch, BrokerId};
 use crate::net::peer::{PeerConnection, PeerError, PeerLimits};
 use crate::replica::{Replica, ReplicaKey};
@@ -53,7 +53,8 @@ pub(super) async fn connect(
     let no_address = || ExchangeError::Address(leader, settings.listener.clone());
     let endpoint = endpoint.ok_or_else(no_address)?;
     let limits = PeerLimits {
-        in_flight_count: 1,
+        // A fetch, and the one that hurries it.
+        in_flight_count: 2,
         response_bytes: settings.frame_bytes_max,
         connect: Duration::from_secs(1),
         unacknowledged: Some(settings.request_timeout),
@@ -70,17 +71,15 @@ pub(super) async fn fetch(
     connection: &PeerConnection,
     broker_epoch: BrokerEpoch,
     ask: &Ask,
-    wait: Duration,
 ) -> Result<Bytes, ExchangeError> {
-    let request = fetch_request(settings, broker_epoch, ask, wait);
+    let request = fetch_request(settings, broker_epoch, ask);
     let version = ApiKey::Fetch.served().max;
     let encode = |correlation_id| {
         let header = header(ApiKey::Fetch, correlation_id);
         frame::encode_request(&header, |writer| request.encode(writer, version))
     };
-    Ok(connection
-        .call(encode, wait.saturating_add(settings.request_timeout))
-        .await?)
+    let within = settings.wait_max.saturating_add(settings.request_timeout);
+    Ok(connection.call(encode, within).await?)
 }
 
 /// Both ends are ottla: the newest version that this one serves.
@@ -104,8 +103,12 @@ fn fetch_request<'a>(
     settings: &Settings,
     broker_epoch: BrokerEpoch,
     ask: &Ask,
-    wait: Duration,
 ) -> FetchRequest<'a> {
+    let (wait, max_bytes) = match ask.purpose {
+        Purpose::Wait => (settings.wait_max, settings.response_bytes_max),
+        Purpose::Begin => (Duration::ZERO, settings.response_bytes_max),
+        Purpose::Hurry => (Duration::ZERO, 0),
+    };
     let mut topics: Vec<FetchTopic<'_>> = Vec::new();
     for (key, position) in &ask.named {
         let id = Uuid::from_bytes(key.topic.to_bytes());
@@ -139,7 +142,7 @@ fn fetch_request<'a>(
         },
         max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
         min_bytes: settings.bytes_min,
-        max_bytes: settings.response_bytes_max,
+        max_bytes,
         session_id: ask.session_id,
         session_epoch: ask.session_epoch,
         topics,

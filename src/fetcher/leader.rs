@@ -1,34 +1,30 @@
 //! The task that fetches from one leader.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_storage::batch::Batches;
-use ottla_storage::{LeaderEpoch, Offset};
+use ottla_storage::time::MonoMillis;
 use tokio::sync::mpsc;
 
 use super::Settings;
+use super::answer::said;
 use super::exchange::{self, ExchangeError};
-use super::partitions::{Followed, Partitions, Ready, position};
-use super::session::{Position, Session};
+use super::partitions::{Limit, Partitions};
+use super::session::{Ask, Purpose};
 use crate::clock;
-use crate::metadata::{BrokerId, PartitionIndex, TopicId};
+use crate::metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionIndex, TopicId};
 use crate::net::peer::PeerConnection;
 use crate::replica::ReplicaKey;
-use crate::replica::following::{Answer, FetchOrder, FromLeader, LeaderState};
-use crate::throttle::Side;
+use crate::replica::following::{Answer, FetchOrder};
 use crate::wire::api::ApiKey;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::fetch::{FetchResponse, PartitionData};
-use crate::wire::records::Records;
 
 /// The first and the longest pause after a leader could not be reached.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How long the others wait for a partition that is about to be ready, and how soon it is looked at again.
-const BUSY: Duration = Duration::from_millis(10);
 /// How long a node that is not registered waits.
 const UNREGISTERED: Duration = Duration::from_millis(20);
 
@@ -36,26 +32,14 @@ struct Leader {
     settings: Arc<Settings>,
     id: BrokerId,
     orders: mpsc::UnboundedReceiver<FetchOrder>,
+    /// Nobody gives orders any more.
+    is_ended: bool,
+    /// Every partition was taken away since the last fetch was sent. The leader may be gone then, and its next process must not
+    /// wait for this connection to time out.
+    is_deserted: bool,
     partitions: Partitions,
-    session: Session,
     connection: Option<Arc<PeerConnection>>,
     pause: Duration,
-    /// What the last fetch asked for and is held back.
-    throttled: BTreeSet<ReplicaKey>,
-    /// What has had all that is committed with the last answer.
-    caught_up: BTreeSet<ReplicaKey>,
-    /// The leader's last state of each partition whose replica is not aligned yet: the answer told it to truncate, or came
-    /// while its log was closed. The session does not name an idle partition again.
-    unaligned: BTreeMap<ReplicaKey, LeaderState>,
-}
-
-/// Why a round ended without an answer.
-enum Interrupted {
-    /// Nobody gives orders any more.
-    Ended,
-    /// There is something new to fetch.
-    NewOrder,
-    Failed(ExchangeError),
 }
 
 /// Runs until nobody gives orders any more.
@@ -68,180 +52,147 @@ pub(super) async fn run(
         settings,
         id,
         orders,
+        is_ended: false,
+        is_deserted: false,
         partitions: Partitions::default(),
-        session: Session::default(),
         connection: None,
         pause: PAUSE_MIN,
-        throttled: BTreeSet::new(),
-        caught_up: BTreeSet::new(),
-        unaligned: BTreeMap::new(),
     };
-    while leader.take_orders().await {
-        leader.round().await;
+    while !leader.is_ended {
+        if let Err(error) = leader.round().await {
+            leader.failed(&error).await;
+        }
+    }
+}
+
+impl Settings {
+    fn limit<'a>(&'a self, image: &'a MetadataImage) -> Limit<'a> {
+        Limit {
+            throttle: &self.throttle,
+            image,
+            me: self.me,
+        }
     }
 }
 
 impl Leader {
-    /// Takes the orders that are there; without a partition, waits for one. `false` at the end.
-    async fn take_orders(&mut self) -> bool {
-        loop {
-            match self.orders.try_recv() {
-                Ok(order) => {
-                    self.take(order);
-                }
-                Err(mpsc::error::TryRecvError::Disconnected) => return false,
-                Err(mpsc::error::TryRecvError::Empty) if !self.partitions.is_empty() => {
-                    return true;
-                }
-                Err(mpsc::error::TryRecvError::Empty) => match self.orders.recv().await {
-                    Some(order) => {
-                        self.take(order);
-                    }
-                    None => return false,
-                },
-            }
+    async fn round(&mut self) -> Result<(), ExchangeError> {
+        self.look();
+        if !self.partitions.is_ready() {
+            self.wait_for_change(self.partitions.next_look()).await;
+            return Ok(());
         }
+        let Some(broker_epoch) = (self.settings.broker_epoch)() else {
+            self.rest(UNREGISTERED).await;
+            return Ok(());
+        };
+        let open = self.connection.as_ref().filter(|open| !open.is_broken());
+        let Some(connection) = open.cloned() else {
+            self.disconnect();
+            self.connection = Some(exchange::connect(&self.settings, self.id).await?);
+            // Connecting takes time, in which the partitions may have changed.
+            return Ok(());
+        };
+        self.fetch(&connection, broker_epoch).await
     }
 
-    /// Whether there is something new to fetch: an order that only repeats another one changes nothing.
-    fn take(&mut self, order: FetchOrder) -> bool {
+    /// Takes the orders that are there, and looks at the partitions that have changed.
+    fn look(&mut self) {
+        while let Ok(order) = self.orders.try_recv() {
+            self.take(Some(order));
+        }
+        let image = self.settings.metadata.load();
+        let limit = self.settings.limit(&image);
+        self.partitions.look(clock::mono(), limit);
+    }
+
+    fn take(&mut self, order: Option<FetchOrder>) {
         match order {
-            FetchOrder::Follow {
+            Some(FetchOrder::Follow {
                 replica,
                 leader_epoch,
                 ..
-            } => self.partitions.follow(replica, leader_epoch),
-            FetchOrder::Stop(key) => {
+            }) => self.partitions.follow(clock::mono(), replica, leader_epoch),
+            Some(FetchOrder::Stop(key)) => {
                 self.partitions.stop(key);
-                false
+                self.is_deserted |= self.partitions.is_empty();
             }
-        }
-    }
-
-    async fn round(&mut self) {
-        let Some(broker_epoch) = (self.settings.broker_epoch)() else {
-            return tokio::time::sleep(UNREGISTERED).await;
-        };
-        let mut ready = self.partitions.ready(clock::mono());
-        if ready.is_any_busy {
-            self.wait(BUSY).await;
-            ready = self.partitions.ready(clock::mono());
-        }
-        self.hold_back(&mut ready);
-        if ready.positions.is_empty() {
-            let pause = ready.next.map(|next| next.since(clock::mono()));
-            let busy = ready.is_any_busy.then_some(BUSY);
-            return self
-                .wait(pause.into_iter().chain(busy).min().unwrap_or(PAUSE_MAX))
-                .await;
-        }
-        let Some(connection) = self.connected().await else {
-            return;
-        };
-        // A partition that is due soon must not wait behind a fetch that the leader parks.
-        let mut wait = self.settings.wait_max;
-        if ready.is_any_busy {
-            wait = wait.min(BUSY);
-        }
-        if let Some(next) = ready.next {
-            wait = wait.min(next.since(clock::mono()));
-        }
-        let asked = ready.positions.clone();
-        let ask = self.session.ask(ready.positions);
-        let settings = self.settings.clone();
-        let fetch = exchange::fetch(&settings, &connection, broker_epoch, &ask, wait);
-        match self.unless_interrupted(fetch).await {
-            Ok(frame) => {
-                if let Err(error) = self.answered(&connection, frame, &asked).await {
-                    self.failed(&error).await;
-                }
-            }
-            Err(Interrupted::NewOrder | Interrupted::Ended) => self.disconnect(),
-            Err(Interrupted::Failed(error)) => self.failed(&error).await,
-        }
-    }
-
-    /// Finds the replicas whose copies are held back, and leaves them out while nothing may pass.
-    fn hold_back(&mut self, ready: &mut Ready) {
-        self.throttled.clear();
-        let (throttle, me) = (&self.settings.throttle, self.settings.me);
-        if !throttle.is_set() {
-            self.caught_up.clear();
-            return;
-        }
-        let image = self.settings.metadata.load();
-        let throttled = ready.positions.keys().filter(|key| {
-            let side = (Side::Follower, me, me);
-            !self.caught_up.contains(key)
-                && throttle.covers(&image, (key.topic, key.partition), side)
-        });
-        self.throttled = throttled.copied().collect();
-        let now = clock::mono();
-        if let Some(wait) = throttle
-            .closed_for(now)
-            .filter(|_| !self.throttled.is_empty())
-        {
-            let opens = now.saturating_add(wait);
-            ready.next = Some(ready.next.map_or(opens, |next| next.min(opens)));
-            ready
-                .positions
-                .retain(|key, _| !self.throttled.contains(key));
-        }
-    }
-
-    /// Waits for an answer, unless something new is to be fetched meanwhile: a parked fetch would hold it up.
-    async fn unless_interrupted(
-        &mut self,
-        answer: impl Future<Output = Result<Bytes, ExchangeError>>,
-    ) -> Result<Bytes, Interrupted> {
-        tokio::pin!(answer);
-        loop {
-            tokio::select! {
-                biased;
-                answer = &mut answer => return answer.map_err(Interrupted::Failed),
-                order = self.orders.recv() => match order {
-                    None => return Err(Interrupted::Ended),
-                    Some(order) => if self.take(order) {
-                        return Err(Interrupted::NewOrder);
-                    },
-                },
-            }
+            None => (self.is_ended, self.is_deserted) = (true, true),
         }
     }
 
     /// Waits until a partition changes, an order comes, or time is up.
-    async fn wait(&mut self, at_most: Duration) {
-        let nudge = self.partitions.nudge.clone();
+    async fn wait_for_change(&mut self, until: Option<MonoMillis>) {
+        let is_up = async {
+            match until {
+                Some(until) => tokio::time::sleep(until.since(clock::mono())).await,
+                None => std::future::pending().await,
+            }
+        };
         tokio::select! {
             biased;
-            order = self.orders.recv() => if let Some(order) = order {
-                self.take(order);
-            },
-            () = nudge.nudged() => {}
-            () = tokio::time::sleep(at_most) => {}
+            order = self.orders.recv() => self.take(order),
+            () = poll_fn(|task| self.partitions.poll_news(task.waker())) => {}
+            () = is_up => {}
         }
     }
 
-    async fn connected(&mut self) -> Option<Arc<PeerConnection>> {
-        if let Some(connection) = self.connection.as_ref().filter(|open| !open.is_broken()) {
-            return Some(connection.clone());
+    /// Waits until an order comes, or time is up.
+    async fn rest(&mut self, pause: Duration) {
+        if let Ok(order) = tokio::time::timeout(pause, self.orders.recv()).await {
+            self.take(order);
+        }
+    }
+
+    /// Sends one fetch and takes in its answer. If there is something new to ask meanwhile, the leader is hurried.
+    async fn fetch(
+        &mut self,
+        connection: &PeerConnection,
+        broker_epoch: BrokerEpoch,
+    ) -> Result<(), ExchangeError> {
+        let (settings, ask) = (self.settings.clone(), self.partitions.ask());
+        let answer = exchange::fetch(&settings, connection, broker_epoch, &ask);
+        tokio::pin!(answer);
+        self.is_deserted = false;
+        let can_hurry = ask.purpose != Purpose::Begin;
+        let is_outdated = |partitions: &Partitions| can_hurry && partitions.has_new_position();
+        if let Some(frame) = self.await_unless(&mut answer, is_outdated).await {
+            return self.answered(connection, &ask, frame?, false).await;
+        }
+        // A leader that keeps no session loses nothing with the connection.
+        if let Some(hurry) = self.partitions.hurry() {
+            let hurried = exchange::fetch(&settings, connection, broker_epoch, &hurry);
+            let both = async { tokio::try_join!(biased; answer, hurried) };
+            if let Some(frames) = self.await_unless(both, |_| false).await {
+                let (first, second) = frames?;
+                self.answered(connection, &ask, first, true).await?;
+                return self.answered(connection, &hurry, second, false).await;
+            }
         }
         self.disconnect();
-        match exchange::connect(&self.settings, self.id).await {
-            Ok(connection) => {
-                self.connection = Some(connection.clone());
-                Some(connection)
-            }
-            Err(error) => {
-                self.failed(&error).await;
-                None
+        Ok(())
+    }
+
+    /// Waits for the leader, and takes orders and news meanwhile. Gives up if the leader is deserted, or `is_outdated` says so.
+    async fn await_unless<T>(
+        &mut self,
+        answer: impl Future<Output = T>,
+        is_outdated: impl Fn(&Partitions) -> bool,
+    ) -> Option<T> {
+        tokio::pin!(answer);
+        while !self.is_deserted && !is_outdated(&self.partitions) {
+            tokio::select! {
+                biased;
+                answer = &mut answer => return Some(answer),
+                () = self.wait_for_change(self.partitions.next_look()) => self.look(),
             }
         }
+        None
     }
 
     fn disconnect(&mut self) {
         self.connection = None;
-        self.session.reset();
+        self.partitions.reset();
     }
 
     async fn failed(&mut self, error: &ExchangeError) {
@@ -249,33 +200,28 @@ impl Leader {
         self.disconnect();
         let pause = self.pause;
         self.pause = (pause * 2).min(PAUSE_MAX);
-        self.wait(pause).await;
+        self.rest(pause).await;
     }
 
+    /// Takes in the answer to `ask`. A fetch that `was_hurried` is refused if it was still waiting, and the next answer tells all.
     async fn answered(
         &mut self,
         connection: &PeerConnection,
+        ask: &Ask,
         frame: Bytes,
-        asked: &BTreeMap<ReplicaKey, Position>,
+        was_hurried: bool,
     ) -> Result<(), ExchangeError> {
         self.pause = PAUSE_MIN;
         let mut reader = exchange::fetch_body(&frame)?;
         let response = FetchResponse::decode(&mut reader, ApiKey::Fetch.served().max)?;
         if response.error_code.is_error() {
-            // The leader lost the session, or this broker's registration is not known there yet.
-            self.session.reset();
-            let is_lost = matches!(
-                response.error_code,
-                ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch
-            );
-            if !is_lost {
-                tracing::debug!(leader = %self.id, code = ?response.error_code, "a fetch was refused");
-                self.wait(PAUSE_MIN).await;
+            if !was_hurried {
+                self.refused(response.error_code).await;
             }
             return Ok(());
         }
-        self.session.answered(response.session_id);
-        let mut omitted = std::mem::take(&mut self.unaligned);
+        self.partitions.begin_answer(ask, response.session_id);
+        let image = self.settings.metadata.image();
         for topic in &response.responses {
             let Some(id) = TopicId::from_wire(*topic.topic_id.as_bytes()) else {
                 continue;
@@ -288,199 +234,49 @@ impl Leader {
                     topic: id,
                     partition,
                 };
-                omitted.remove(&key);
-                let records = data.records.as_ref().and_then(Records::as_slice);
-                let records = records.unwrap_or_default();
-                if self.throttled.contains(&key) {
-                    let bytes = records.len() as u64;
-                    self.settings.throttle.passed(clock::mono(), bytes);
-                }
-                if let Some(asked) = asked.get(&key) {
-                    // Its leader may be about to let it in, and producers wait for it from then on.
-                    if self.settings.throttle.is_set()
-                        && end_after(asked.offset, records).get() >= data.high_watermark
-                    {
-                        self.caught_up.insert(key);
-                    } else {
-                        self.caught_up.remove(&key);
-                    }
-                    self.take_in(connection, &frame, key, *asked, data).await?;
-                }
+                let answer = self.understand(connection, &frame, key, data).await?;
+                let (now, limit) = (clock::mono(), self.settings.limit(&image));
+                self.partitions.hear(now, limit, (key, data), answer);
             }
         }
-        for (key, state) in omitted {
-            self.repeat(key, asked.get(&key), state);
-        }
+        self.partitions.end_answer();
         Ok(())
     }
 
-    /// Gives a replica the answer that the leader implied by leaving its partition out: the logs agree, and nothing has changed.
-    fn repeat(&mut self, key: ReplicaKey, asked: Option<&Position>, state: LeaderState) {
-        let Some(Followed { replica, .. }) = self.partitions.find(key) else {
-            return;
-        };
-        if let Some(asked) = asked {
-            let records = Bytes::new();
-            replica.leader_said(FromLeader {
-                leader_epoch: asked.leader_epoch,
-                offset: asked.offset,
-                answer: Answer::Records { records, state },
-            });
-        }
-        if !asked.is_some_and(|asked| replica.is_aligned_in(asked.leader_epoch)) {
-            self.unaligned.insert(key, state);
+    /// The leader has lost the session, or does not know this broker's registration yet.
+    async fn refused(&mut self, code: ErrorCode) {
+        self.partitions.reset();
+        let is_lost = matches!(
+            code,
+            ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch
+        );
+        if !is_lost {
+            tracing::debug!(leader = %self.id, ?code, "a fetch was refused");
+            self.rest(PAUSE_MIN).await;
         }
     }
 
-    /// Brings one partition's answer to its replica.
-    async fn take_in(
-        &mut self,
+    /// What one partition's answer means to its replica, if anything.
+    async fn understand(
+        &self,
         connection: &PeerConnection,
         frame: &Bytes,
         key: ReplicaKey,
-        asked: Position,
         data: &PartitionData<'_>,
-    ) -> Result<(), ExchangeError> {
-        let Some(followed) = self.partitions.find(key) else {
-            return Ok(());
-        };
-        let replica = followed.replica.clone();
-        let mut must_move = false;
-        let answer = match data.error_code {
-            ErrorCode::None => {
-                let answer = said(frame, data);
-                must_move =
-                    !matches!(&answer, Answer::Records { records, .. } if records.is_empty());
-                Some(answer)
-            }
-            ErrorCode::OffsetOutOfRange => {
-                must_move = true;
-                let bounds = exchange::bounds(&self.settings, connection, &replica, key, asked);
-                let bounds = bounds.await?;
-                bounds.map(|(start, end)| Answer::OutOfRange { start, end })
-            }
-            code => {
-                tracing::debug!(topic = %replica.topic(), partition = %key.partition, ?code, "not fetched");
-                None
-            }
-        };
-        let Some(answer) = answer else {
-            self.partitions.pause(clock::mono(), key);
-            return Ok(());
-        };
-        replica.leader_said(FromLeader {
-            leader_epoch: asked.leader_epoch,
-            offset: asked.offset,
-            answer,
-        });
-        if !data.error_code.is_error() && !replica.is_aligned_in(asked.leader_epoch) {
-            self.unaligned.insert(key, state_of(data));
+    ) -> Result<Option<Answer>, ExchangeError> {
+        if !data.error_code.is_error() {
+            return Ok(Some(said(frame, data)));
         }
-        let is_where_it_was = |position: Position| {
-            (position.offset, position.last_epoch) == (asked.offset, asked.last_epoch)
+        let (replica, asked) = (self.partitions.replica(key), self.partitions.asked(key));
+        let Some((replica, asked)) = replica.zip(asked) else {
+            return Ok(None);
         };
-        let now_at = self.partitions.find(key).and_then(position);
-        match now_at {
-            Some(Ok(position)) if must_move && is_where_it_was(position) => {
-                self.partitions.pause(clock::mono(), key);
-            }
-            _ => self.partitions.resume(key),
+        if data.error_code != ErrorCode::OffsetOutOfRange {
+            let code = data.error_code;
+            tracing::debug!(topic = %replica.topic(), partition = %key.partition, ?code, "not fetched");
+            return Ok(None);
         }
-        Ok(())
-    }
-}
-
-/// What the leader said of a partition without an error. Where the logs part it says how far its own is committed, too,
-/// and that is not true of this one (KAFKA-14704).
-pub fn said(frame: &Bytes, data: &PartitionData<'_>) -> Answer {
-    if let Some((epoch, end)) = diverging(data) {
-        return Answer::Diverged { epoch, end };
-    }
-    let records = data.records.as_ref().and_then(Records::as_slice);
-    Answer::Records {
-        records: frame.slice_ref(records.unwrap_or_default()),
-        state: state_of(data),
-    }
-}
-
-fn state_of(data: &PartitionData<'_>) -> LeaderState {
-    LeaderState {
-        high_watermark: offset(data.high_watermark),
-        log_start: offset(data.log_start_offset),
-    }
-}
-
-fn diverging(data: &PartitionData<'_>) -> Option<(LeaderEpoch, Offset)> {
-    let epoch = LeaderEpoch::from_wire(data.diverging_epoch.epoch)?;
-    Some((epoch, Offset::from_wire(data.diverging_epoch.end_offset)?))
-}
-
-fn offset(raw: i64) -> Offset {
-    Offset::from_wire(raw).unwrap_or_default()
-}
-
-/// Where a log ends once these records are in it.
-fn end_after(end: Offset, records: &[u8]) -> Offset {
-    let last = Batches::new(records).map_while(Result::ok).last();
-    last.map_or(end, |last| last.header().next_offset())
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_storage::batch::{BatchBuilder, NewRecord};
-    use ottla_storage::time::WallMillis;
-
-    use super::*;
-    use crate::wire::messages::fetch::EpochEndOffset;
-
-    /// KAFKA-14704: a former leader took the high watermark from the very answer that told it to truncate, and showed
-    /// records as committed that were about to go.
-    #[test]
-    fn an_answer_that_says_the_logs_part_brings_no_high_watermark() {
-        let data = PartitionData {
-            high_watermark: 20,
-            log_start_offset: 5,
-            diverging_epoch: EpochEndOffset {
-                epoch: 2,
-                end_offset: 12,
-            },
-            ..PartitionData::default()
-        };
-        let answer = said(&Bytes::new(), &data);
-        assert!(
-            matches!(answer, Answer::Diverged { epoch, end }
-                if (epoch.get(), end.get()) == (2, 12)),
-            "{answer:?}"
-        );
-        let together = PartitionData {
-            diverging_epoch: EpochEndOffset::default(),
-            ..data
-        };
-        let answer = said(&Bytes::new(), &together);
-        assert!(
-            matches!(answer, Answer::Records { state, .. }
-                if state.high_watermark.get() == 20),
-            "{answer:?}"
-        );
-    }
-
-    /// Producers waited for a replica that was held back although each answer brought all that its leader had.
-    #[test]
-    fn who_gets_the_rest_with_an_answer_has_caught_up() {
-        let mut batch = BatchBuilder::new();
-        for _ in 0..3 {
-            let record = NewRecord {
-                timestamp: WallMillis::ZERO,
-                key: None,
-                value: Some(b"v"),
-                headers: &[],
-            };
-            batch.append(&record).unwrap();
-        }
-        let mut records = batch.build().unwrap();
-        records[..8].copy_from_slice(&5_i64.to_be_bytes());
-        let five = Offset::from_wire(5).unwrap();
-        assert_eq!(end_after(five, &records).get(), 8);
-        assert_eq!(end_after(five, &[]), five);
+        let bounds = exchange::bounds(&self.settings, connection, replica, key, asked).await?;
+        Ok(bounds.map(|(start, end)| Answer::OutOfRange { start, end }))
     }
 }

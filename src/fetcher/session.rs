@@ -11,26 +11,41 @@ use crate::replica::ReplicaKey;
 
 /// Where a follower goes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Position {
+pub struct Position {
     /// The epoch under which the leader is asked: another one refuses the fetch.
-    pub(super) leader_epoch: LeaderEpoch,
+    pub leader_epoch: LeaderEpoch,
     /// The end of the follower's log.
-    pub(super) offset: Offset,
+    pub offset: Offset,
     /// The last leader epoch that the follower's log knows.
-    pub(super) last_epoch: Option<LeaderEpoch>,
+    pub last_epoch: Option<LeaderEpoch>,
     /// Where the follower's log starts.
-    pub(super) log_start: Offset,
+    pub log_start: Offset,
 }
 
 /// What the next fetch says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Ask {
-    pub(super) session_id: i32,
-    pub(super) session_epoch: i32,
+pub struct Ask {
+    /// The session, or 0.
+    pub session_id: i32,
+    /// The fetch's number in the session; 0 asks for a new one.
+    pub session_epoch: i32,
     /// New and different positions.
-    pub(super) named: Vec<(ReplicaKey, Position)>,
+    pub named: Vec<(ReplicaKey, Position)>,
     /// Partitions that are fetched no more.
-    pub(super) forgotten: Vec<ReplicaKey>,
+    pub forgotten: Vec<ReplicaKey>,
+    /// What the leader is to do.
+    pub purpose: Purpose,
+}
+
+/// What a fetch is sent for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// The leader answers when it has records.
+    Wait,
+    /// The leader answers at once with a session. Only a fetch that has one can be hurried.
+    Begin,
+    /// The leader ends the wait of the fetch before, and answers at once with as few records as it can.
+    Hurry,
 }
 
 /// The state of a session.
@@ -40,56 +55,98 @@ pub(super) struct Session {
     id: i32,
     /// Of the next fetch; 0 asks for a new session.
     epoch: i32,
-    known: BTreeMap<ReplicaKey, Position>,
+    /// Whether the leader has answered that it keeps no session.
+    is_declined: bool,
+    /// The positions of the last fetch.
+    asked: BTreeMap<ReplicaKey, Position>,
+    /// What the next fetch changes: a new position, or `None` for a partition of `asked` that is to be forgotten.
+    changes: BTreeMap<ReplicaKey, Option<Position>>,
 }
 
 impl Session {
     /// The next fetch is a full one.
     pub(super) fn reset(&mut self) {
-        *self = Self::default();
+        (self.id, self.epoch) = (0, 0);
     }
 
-    /// The fetch that asks for exactly these positions.
-    pub(super) fn ask(&mut self, positions: BTreeMap<ReplicaKey, Position>) -> Ask {
+    /// Says from where the next fetch asks for a partition, or that it does not. A partition that was left out in between is named
+    /// even at its old position, because it may have missed an answer.
+    pub(super) fn want(&mut self, key: ReplicaKey, position: Option<Position>) {
+        let asked = self.asked(key);
+        if asked.is_none() && position.is_none() {
+            self.changes.remove(&key);
+        } else if asked != position || self.changes.contains_key(&key) {
+            self.changes.insert(key, position);
+        }
+    }
+
+    pub(super) fn asked(&self, key: ReplicaKey) -> Option<Position> {
+        self.asked.get(&key).copied()
+    }
+
+    pub(super) fn has_new_position(&self) -> bool {
+        self.changes.values().any(Option::is_some)
+    }
+
+    /// Whether the next fetch would ask for nothing.
+    pub(super) fn is_empty(&self) -> bool {
+        self.changes.len() == self.asked.len() && !self.has_new_position()
+    }
+
+    /// The fetch that asks for what is wanted.
+    pub(super) fn ask(&mut self) -> Ask {
+        let (mut named, mut forgotten) = (Vec::new(), Vec::new());
+        for (key, change) in std::mem::take(&mut self.changes) {
+            if let Some(position) = change {
+                self.asked.insert(key, position);
+                named.push((key, position));
+            } else {
+                self.asked.remove(&key);
+                forgotten.push(key);
+            }
+        }
         let is_full = self.id == 0;
-        let is_news = |key: &ReplicaKey, position: &Position| {
-            is_full || self.known.get(key) != Some(position)
-        };
-        let named = positions
-            .iter()
-            .filter(|(key, position)| is_news(key, position))
-            .map(|(key, position)| (*key, *position))
-            .collect();
-        let gone = self.known.keys().filter(|key| !positions.contains_key(key));
-        let forgotten = if is_full {
-            Vec::new()
-        } else {
-            gone.copied().collect()
-        };
-        let ask = Ask {
+        if is_full {
+            named = self.asked.iter().map(|(key, at)| (*key, *at)).collect();
+            forgotten.clear();
+        }
+        Ask {
             session_id: self.id,
             session_epoch: self.epoch,
             named,
             forgotten,
-        };
-        self.known = positions;
-        ask
-    }
-
-    /// The leader has answered with this session; 0 means that it keeps none.
-    pub(super) fn answered(&mut self, id: i32) {
-        if id == 0 {
-            (self.id, self.epoch) = (0, 0);
-        } else if id == self.id {
-            self.epoch = if self.epoch == i32::MAX {
-                1
+            purpose: if is_full && !self.is_declined {
+                Purpose::Begin
             } else {
-                self.epoch + 1
-            };
-        } else {
-            (self.id, self.epoch) = (id, 1);
+                Purpose::Wait
+            },
         }
     }
+
+    /// The fetch that takes the place of the one that is out. It changes no position, so both answers are about the same ones.
+    pub(super) fn hurry(&self) -> Option<Ask> {
+        (self.id != 0).then(|| Ask {
+            session_id: self.id,
+            session_epoch: epoch_after(self.epoch),
+            named: Vec::new(),
+            forgotten: Vec::new(),
+            purpose: Purpose::Hurry,
+        })
+    }
+
+    /// The leader has answered `ask` with this session; 0 means that it keeps none.
+    pub(super) fn answered(&mut self, ask: &Ask, id: i32) {
+        self.is_declined = id == 0;
+        (self.id, self.epoch) = match id {
+            0 => (0, 0),
+            _ if id == ask.session_id => (id, epoch_after(ask.session_epoch)),
+            _ => (id, 1),
+        };
+    }
+}
+
+fn epoch_after(epoch: i32) -> i32 {
+    epoch.checked_add(1).unwrap_or(1)
 }
 
 #[cfg(test)]
@@ -113,34 +170,77 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_session_names_what_is_different() {
+    /// A session with the id 9 and the partitions 0 and 1.
+    fn begun() -> Session {
         let mut session = Session::default();
-        let first = BTreeMap::from([(key(0), at(0)), (key(1), at(5))]);
-        let ask = session.ask(first);
+        session.want(key(0), Some(at(0)));
+        session.want(key(1), Some(at(5)));
+        let ask = session.ask();
         assert_eq!((ask.session_id, ask.session_epoch), (0, 0));
-        assert_eq!((ask.named.len(), ask.forgotten.len()), (2, 0));
-        session.answered(9);
-        let ask = session.ask(BTreeMap::from([(key(1), at(6)), (key(2), at(0))]));
-        assert_eq!((ask.session_id, ask.session_epoch), (9, 1));
-        assert_eq!(ask.named, [(key(1), at(6)), (key(2), at(0))]);
-        assert_eq!(ask.forgotten, [key(0)]);
-        session.answered(9);
-        let ask = session.ask(BTreeMap::from([(key(1), at(6)), (key(2), at(0))]));
-        assert_eq!((ask.session_epoch, ask.named.len()), (2, 0));
-        session.reset();
-        let ask = session.ask(BTreeMap::from([(key(1), at(6))]));
-        assert_eq!((ask.session_id, ask.session_epoch), (0, 0));
-        assert_eq!(ask.named.len(), 1);
+        assert_eq!((ask.named.len(), ask.purpose), (2, Purpose::Begin));
+        session.answered(&ask, 9);
+        session
     }
 
     #[test]
-    fn without_a_session_every_fetch_is_full() {
+    fn a_session_names_what_is_different() {
+        let mut session = begun();
+        session.want(key(0), None);
+        session.want(key(1), Some(at(6)));
+        session.want(key(2), Some(at(0)));
+        session.want(key(3), None);
+        let ask = session.ask();
+        assert_eq!((ask.session_id, ask.session_epoch), (9, 1));
+        assert_eq!(ask.named, [(key(1), at(6)), (key(2), at(0))]);
+        assert_eq!(ask.forgotten, [key(0)]);
+        session.answered(&ask, 9);
+        session.want(key(1), Some(at(6)));
+        let ask = session.ask();
+        assert_eq!((ask.session_epoch, ask.named.len()), (2, 0));
+        session.reset();
+        session.want(key(2), None);
+        let ask = session.ask();
+        assert_eq!((ask.session_id, ask.session_epoch), (0, 0));
+        assert_eq!((ask.named, ask.forgotten), (vec![(key(1), at(6))], vec![]));
+    }
+
+    #[test]
+    fn a_partition_that_was_left_out_for_a_moment_is_named_again() {
+        let mut session = begun();
+        session.want(key(0), None);
+        assert!(!session.is_empty());
+        session.want(key(1), None);
+        assert!(session.is_empty());
+        session.want(key(1), Some(at(5)));
+        assert!(!session.is_empty());
+        assert_eq!(session.ask().named, [(key(1), at(5))]);
+    }
+
+    /// The follower used to give up its connection and its session for every new partition, and then named all partitions again.
+    #[test]
+    fn a_waiting_fetch_is_hurried_within_its_session() {
+        let mut session = begun();
+        let waiting = session.ask();
+        session.want(key(2), Some(at(0)));
+        assert!(session.has_new_position());
+        let hurry = session.hurry().unwrap();
+        assert_eq!((waiting.session_epoch, hurry.session_epoch), (1, 2));
+        assert_eq!((hurry.named.len(), session.asked(key(2))), (0, None));
+        session.answered(&hurry, 9);
+        let next = session.ask();
+        assert_eq!((next.session_id, next.session_epoch), (9, 3));
+        assert_eq!(next.named, [(key(2), at(0))]);
+    }
+
+    #[test]
+    fn without_a_session_every_fetch_is_full_and_waits() {
         let mut session = Session::default();
-        for _ in 0..2 {
-            let ask = session.ask(BTreeMap::from([(key(0), at(3))]));
+        session.want(key(0), Some(at(3)));
+        for purpose in [Purpose::Begin, Purpose::Wait, Purpose::Wait] {
+            let ask = session.ask();
             assert_eq!((ask.session_epoch, ask.named.len()), (0, 1));
-            session.answered(0);
+            assert_eq!((ask.purpose, session.hurry()), (purpose, None));
+            session.answered(&ask, 0);
         }
     }
 }

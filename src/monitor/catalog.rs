@@ -133,7 +133,7 @@ metrics! {
         FailedProduces: counter [] ottla_failed_produces_total kafka_server_brokertopicmetrics_failedproducerequests_total
             = "Writes to a partition that failed or timed out, excluding failures caused by a leader change.";
         Fetches: counter [] ottla_fetches_total kafka_server_brokertopicmetrics_totalfetchrequests_total
-            = "Fetch requests, counted once for each partition in the request that this node serves.";
+            = "Fetch requests, counted once for each partition that this node reads for them. It does not read idle partitions again.";
         FailedFetches: counter [] ottla_failed_fetches_total kafka_server_brokertopicmetrics_failedfetchrequests_total
             = "Reads from a partition that failed, excluding failures caused by a leader change or an out-of-range offset.";
         ReplicationIn: counter [] ottla_replication_in_bytes_total kafka_server_brokertopicmetrics_replicationbytesin_total
@@ -309,7 +309,7 @@ metrics! {
         TopicFailedProduces: counter [topic] ottla_topic_failed_produces_total kafka_server_brokertopicmetrics_failedproducerequests_total
             = "Writes to a partition that failed or timed out, excluding failures caused by a leader change.";
         TopicFetches: counter [topic] ottla_topic_fetches_total kafka_server_brokertopicmetrics_totalfetchrequests_total
-            = "Fetch requests, counted once for each partition in the request that this node serves.";
+            = "Fetch requests, counted once for each partition that this node reads for them. It does not read idle partitions again.";
         TopicFailedFetches: counter [topic] ottla_topic_failed_fetches_total kafka_server_brokertopicmetrics_failedfetchrequests_total
             = "Reads from a partition that failed, excluding failures caused by a leader change or an out-of-range offset.";
         TopicPartitions: gauge [topic] ottla_topic_partitions kafka_topic_partitions

@@ -158,6 +158,10 @@ fn check(broker: &Broker) -> Result<(), String> {
     if awaits_vote(broker, &image) {
         return Err("no vote in the quorum yet".to_owned());
     }
+    let load = image.topics().load(broker.id);
+    if load.in_sync == load.replicas {
+        return Ok(());
+    }
     let mut behind = image.topics().iter().flat_map(|topic| {
         let behind = topic
             .partitions()

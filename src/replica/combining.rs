@@ -89,6 +89,9 @@ impl<E> Queue<E> {
     }
 
     fn take_turn(&mut self, requests_too: bool, turn_bytes: usize, turn: &mut Vec<E>) {
+        if turn.capacity() == 0 {
+            turn.reserve_exact(self.completions.len());
+        }
         turn.extend(self.completions.drain(..));
         if !requests_too {
             return;
@@ -114,7 +117,8 @@ impl<E, W: Writer<E>> Combining<E, W> {
         Self {
             limits,
             queue: Mutex::new(Queue {
-                completions: VecDeque::new(),
+                // Most partitions are idle, and never hold more than one event.
+                completions: VecDeque::with_capacity(1),
                 requests: VecDeque::new(),
                 bytes: 0,
                 waiting: Vec::new(),

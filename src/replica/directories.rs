@@ -20,6 +20,7 @@ use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_storage::journal::{LogKey, LogState};
 use ottla_storage::log::{LogConfig, PartitionLog};
 use ottla_storage::log_dir::{Done, LogDir, LogStatus, RemoveError, Repair, Repaired};
+use ottla_storage::time::WallMillis;
 use ottla_storage::{DirectoryId, LeaderEpoch, LogView, OpenError};
 
 use super::placement::InDoubt;
@@ -415,12 +416,19 @@ impl Directories {
     }
 
     /// Takes from a closed log what its settings no longer keep; it is opened only if its leader has to say how much of
-    /// that is committed.
-    pub(crate) fn retain(&self, replica: Arc<Replica>, config: Arc<LogConfig>) {
+    /// that is committed. Returns when more will be due, if an earlier call has found that out.
+    pub(crate) fn retain(
+        &self,
+        replica: Arc<Replica>,
+        config: &Arc<LogConfig>,
+    ) -> Option<WallMillis> {
         let key = log_key(replica.key());
-        if let Some(dir) = replica.directory().and_then(|id| self.find(id)) {
-            dir.retain(key, config, Box::new(move || replica.ask_open()));
+        let dir = self.find(replica.directory()?)?;
+        let due = dir.retention_due(key, config);
+        if due.is_none() {
+            dir.retain(key, config.clone(), Box::new(move || replica.ask_open()));
         }
+        due
     }
 
     /// Closes a log in order.

@@ -15,6 +15,7 @@ use ottla_telemetry::counters::Counters;
 use ottla_telemetry::traffic::ReplicaTraffic;
 use tokio::sync::oneshot;
 
+use super::agenda::{Chore, Entries};
 use super::combining;
 use super::core::effect::{
     self, Effect, Effects, FollowerFetch, Following, Leadership, LogBounds, Outcome, Refusal,
@@ -24,6 +25,7 @@ use super::core::partition::{Partition, Standing};
 use super::directories::Directories;
 use super::following::FromLeader;
 use super::isr_change::{IsrAnswer, IsrProposal, IsrProposals};
+use super::last_fetches::LastFetches;
 use super::replicas::Outbound;
 use super::request::{AskedBy, Batch, DeleteRecords, Done, Produce, Request, RequestError, Writer};
 use super::settings::PartitionConfig;
@@ -31,6 +33,7 @@ use super::view::Published;
 use super::{OpenFailure, OpenedLog, Producers, Replica};
 
 mod append;
+mod chores;
 mod follow;
 mod log;
 mod publish;
@@ -73,18 +76,14 @@ pub(crate) enum Event {
     IsrAnswered(PartitionEpoch, IsrAnswer),
     /// The metadata lets this follower be in sync no more.
     FollowerGone(BrokerId, ImageVersion),
-    /// It is time to look for followers that lag.
-    CheckIsr,
+    /// It is time for periodic work.
+    Chore(Chore),
     /// Settings changed.
     Configure(Arc<PartitionConfig>),
     /// The log's I/O came further.
     Log(LogEvent),
     /// A deadline of a waiting request has passed.
     Tick,
-    /// It is time for retention.
-    Retain,
-    /// It is time to forget producers that are gone.
-    ExpireProducers,
     /// Someone wants to know the producers. There is no answer unless the log is open, or was never written.
     Producers(oneshot::Sender<Producers>),
     /// The directory is lost.
@@ -95,6 +94,17 @@ pub(crate) enum Event {
     Keep,
     /// The node stops: the log is closed in order, then the sender is dropped.
     Close(Closing),
+}
+
+impl Event {
+    /// Whether a follower's unchanged position may lead to another decision after this event, such as joining the ISR. A fetch
+    /// session reports the position again only after a new view.
+    fn outdates_reports(&self) -> bool {
+        matches!(
+            self,
+            Self::IsrAnswered(..) | Self::FollowerGone(..) | Self::Configure(_)
+        )
+    }
 }
 
 /// The part that the metadata gives to this broker.
@@ -143,6 +153,8 @@ pub(crate) struct Driver {
     /// The last view's last stable offset.
     shown_stable: Offset,
     damage: repair::Damage,
+    entries: Entries,
+    last_fetches: Arc<LastFetches>,
 }
 
 /// What a turn collects, kept for its allocations.
@@ -153,6 +165,7 @@ struct Turn {
     answers: Vec<(Ticket, Result<Outcome, RequestError>)>,
     appended_bytes: u64,
     is_changed: bool,
+    may_have_changed_log: bool,
 }
 
 impl combining::Writer<Event> for Driver {
@@ -166,6 +179,8 @@ impl combining::Writer<Event> for Driver {
             if !matches!(event, Event::Request(Request::Produce(_))) {
                 self.append_group(now);
             }
+            self.turn.may_have_changed_log |= event.may_change_log();
+            self.turn.is_changed |= event.outdates_reports();
             self.take_in(now, event);
         }
         self.append_group(now);
@@ -173,6 +188,7 @@ impl combining::Writer<Event> for Driver {
         self.publish();
         self.answer();
         self.resume_later();
+        self.plan_chores();
     }
 }
 
@@ -184,6 +200,7 @@ impl Driver {
         core: Partition,
         config: Arc<PartitionConfig>,
         traffic: Arc<ReplicaTraffic>,
+        (entries, last_fetches): (Entries, Arc<LastFetches>),
         outbound: &Outbound,
     ) -> Self {
         Self {
@@ -207,6 +224,8 @@ impl Driver {
             shown_bounds: (Offset::ZERO, Offset::ZERO),
             shown_stable: Offset::ZERO,
             damage: repair::Damage::default(),
+            entries,
+            last_fetches,
         }
     }
 
@@ -248,7 +267,12 @@ impl Driver {
                 }
                 Log::Doomed(_) | Log::Gone => {}
             },
-            Event::FollowerFetch(fetch) => self.decide(now, effect::Event::FollowerFetch(fetch)),
+            Event::FollowerFetch(fetch) => {
+                self.last_fetches.note(fetch.follower, now);
+                // If the fetch is a late one, the new view makes the follower's session report its true position again.
+                self.turn.is_changed |= self.core.is_set_back_by(&fetch);
+                self.decide(now, effect::Event::FollowerFetch(fetch));
+            }
             Event::FromLeader(answer) => self.hear_leader(now, *answer),
             Event::IsrAnswered(partition_epoch, answer) => self.decide(
                 now,
@@ -260,23 +284,12 @@ impl Driver {
             Event::FollowerGone(id, since) => {
                 self.decide(now, effect::Event::FollowerGone(id, since));
             }
-            Event::CheckIsr => self.decide(now, effect::Event::CheckIsr),
+            Event::Chore(chore) => self.attend(now, chore),
             Event::Configure(config) => self.configure(now, config),
             Event::Log(event) => self.log_event(now, event),
             Event::Tick => {
                 self.waiting.expire(now);
                 self.decide(now, effect::Event::Tick);
-            }
-            Event::Retain if matches!(self.log, Log::Closed | Log::Unavailable) => {
-                self.retain_closed(now);
-            }
-            Event::Retain => self.decide(now, effect::Event::Retain),
-            // No decision depends on it: what is forgotten was of no use any more.
-            Event::ExpireProducers => {
-                let wall = self.clock.wall();
-                self.with_log(|log| {
-                    log.expire_producers(wall);
-                });
             }
             Event::Producers(to) => {
                 let producers = match &mut self.log {
@@ -447,11 +460,15 @@ impl Driver {
                 self.moved(now);
             }
             Effect::Retain { high_watermark } => {
-                let wall = self.clock.wall();
-                self.with_log(|log| {
-                    log.apply_retention(wall, high_watermark);
-                });
-                self.moved(now);
+                let Log::Open(log) = &mut self.log else {
+                    return;
+                };
+                let before = log.view();
+                log.apply_retention(self.clock.wall(), high_watermark);
+                // A new view would be news for every fetch session that has the partition.
+                if !Arc::ptr_eq(&before, &log.view()) {
+                    self.moved(now);
+                }
             }
             Effect::Truncate { to, why } => self.truncate(now, to, why),
             Effect::Restart { at } => self.restart(now, at),
@@ -486,6 +503,8 @@ impl Driver {
         self.turn.is_changed = true;
         if let Log::Open(log) = &self.log {
             let bounds = bounds(log);
+            self.core
+                .before_growth(bounds.end, |follower| self.last_fetches.of(follower));
             self.decide(now, effect::Event::Moved(bounds));
         }
     }

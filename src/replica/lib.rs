@@ -6,6 +6,7 @@
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
+mod agenda;
 pub mod combining;
 pub(crate) mod core;
 mod directories;
@@ -13,6 +14,8 @@ pub mod directory_moves;
 mod driver;
 pub mod following;
 pub mod isr_change;
+mod last_fetches;
+pub mod news;
 pub mod placement;
 pub mod repair;
 pub mod replicas;
@@ -38,6 +41,7 @@ use ottla_storage::validate::Policy;
 use ottla_storage::{Clock, DirectoryId, LogEvent, Offset};
 use ottla_telemetry::traffic::ReplicaTraffic;
 
+use agenda::{Agenda, Entries};
 use combining::{Combining, Limits};
 use core::effect::FollowerFetch;
 use core::partition::Partition;
@@ -45,6 +49,7 @@ use directories::Directories;
 use driver::{Closing, Driver, Event, Part};
 use following::FromLeader;
 use isr_change::IsrAnswer;
+use last_fetches::LastFetches;
 use replicas::Outbound;
 use request::{Refusal, Submission};
 use settings::PartitionConfig;
@@ -52,6 +57,7 @@ use stats::FollowerEnds;
 use view::{Published, View, Watch};
 use worker::WorkQueue;
 
+pub use agenda::Chore;
 pub use replicas::{PartitionChange, ReplicaMap, Replicas};
 
 /// Names a partition whatever its topic is called.
@@ -121,6 +127,7 @@ impl Replica {
         config: Arc<PartitionConfig>,
         (directories, assigned_directory): (Arc<Directories>, DirectoryId),
         initial: Arc<View>,
+        (agenda, last_fetches): (Arc<Agenda>, Arc<LastFetches>),
         outbound: &Outbound,
     ) -> Arc<Self> {
         Arc::new_cyclic(|replica| {
@@ -134,6 +141,7 @@ impl Replica {
                 core,
                 config.clone(),
                 traffic.clone(),
+                (Entries::new(agenda, replica.clone()), last_fetches),
                 outbound,
             );
             Self {
@@ -315,10 +323,15 @@ impl Replica {
         }
     }
 
+    /// Does the periodic work for which [`Replicas::take_due`] has returned this replica.
+    pub fn attend(&self, chore: Chore) {
+        self.post(Event::Chore(chore));
+    }
+
     /// Looks for followers that lag, if this broker leads the partition.
     pub fn check_isr(&self) {
         if matches!(**self.view(), View::Led(_)) {
-            self.post(Event::CheckIsr);
+            self.attend(Chore::CheckIsr);
         }
     }
 
@@ -351,14 +364,14 @@ impl Replica {
             View::Refused(Refusal::Offline | Refusal::Gone)
         );
         if !is_over {
-            self.post(Event::Retain);
+            self.attend(Chore::Retain);
         }
     }
 
     /// It is time to forget producers that are gone. A log that is not open remembers none.
     pub fn expire_producers(&self) {
         if matches!(**self.view(), View::Led(_) | View::Followed(_)) {
-            self.post(Event::ExpireProducers);
+            self.attend(Chore::ExpireProducers);
         }
     }
 

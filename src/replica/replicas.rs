@@ -2,17 +2,16 @@
 //!
 //! A topic is its id here: a topic that was deleted and made again under its name is another one.
 
-use std::collections::{BTreeSet, HashMap};
-use std::hash::{BuildHasherDefault, DefaultHasher};
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, PoisonError, Weak, mpsc};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ottla_config::{StorageConfig, TopicConfig};
 use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
 use ottla_metadata::{
-    BrokerId, ImageVersion, PartitionImage, PartitionIndex, RecoveryState, TopicId,
+    BrokerId, CowMap, ImageVersion, PartitionImage, PartitionIndex, RecoveryState, TopicId,
 };
 use ottla_storage::journal::LogKey;
 use ottla_storage::log::LogConfig;
@@ -21,12 +20,14 @@ use ottla_storage::{Clock, DirectoryEvent, DirectoryId, LogEvent, LogEvents};
 use ottla_telemetry::counters::Counters;
 use tokio::sync::Notify;
 
+use super::agenda::{Agenda, Chore};
 use super::core::effect::{Following, Leadership};
 use super::directories::{Directories, log_key, replica_key};
 use super::directory_moves::DirectoryMoves;
 use super::driver::Part;
 use super::following::{FetchOrder, FetchOrders};
 use super::isr_change::{IsrAnswer, IsrProposal, IsrProposals};
+use super::last_fetches::LastFetches;
 use super::placement::InDoubt;
 use super::request::Refusal;
 use super::settings::PartitionConfig;
@@ -34,8 +35,8 @@ use super::view::View;
 use super::worker::WorkQueue;
 use super::{Replica, ReplicaKey};
 
-/// Hashed alike in every process, so that a history can be repeated. The keys are the cluster's own: nobody chooses them.
-type Map = HashMap<ReplicaKey, Arc<Replica>, BuildHasherDefault<DefaultHasher>>;
+/// A change copies only the chunks that it touches. The order is that of the keys, so that a history can be repeated.
+type Map = CowMap<ReplicaKey, Arc<Replica>>;
 
 /// The replicas by their key. It exists before the log directories do, because they tell it what
 /// happens to their logs.
@@ -47,7 +48,12 @@ pub struct ReplicaMap {
 
 impl ReplicaMap {
     fn find(&self, key: ReplicaKey) -> Option<Arc<Replica>> {
-        self.all.load().get(&key).cloned()
+        self.all.load().find(&key).cloned()
+    }
+
+    fn all(&self) -> Vec<Arc<Replica>> {
+        let all = self.all.load();
+        all.iter().map(|(_, replica)| replica.clone()).collect()
     }
 }
 
@@ -61,8 +67,8 @@ impl LogEvents for ReplicaMap {
     fn directory(&self, directory: DirectoryId, event: DirectoryEvent) {
         match event {
             DirectoryEvent::Offline => {
-                let all = self.all.load_full();
-                let lost = all.values().filter(|r| r.directory() == Some(directory));
+                let all = self.all();
+                let lost = all.iter().filter(|r| r.directory() == Some(directory));
                 // Each of them also comes into doubt: the controller may not know yet where it lies.
                 lost.for_each(|replica| replica.offline());
                 self.directory_lost.notify_one();
@@ -102,6 +108,10 @@ pub struct Replicas {
     outbound: Outbound,
     /// What every new replica shows, shared: an idle partition costs little.
     unassigned: Arc<View>,
+    /// The settings that were last given to a replica. The next one usually has the same, and shares them.
+    last_config: Mutex<Weak<PartitionConfig>>,
+    agenda: Arc<Agenda>,
+    last_fetches: Arc<LastFetches>,
 }
 
 impl Replicas {
@@ -123,6 +133,9 @@ impl Replicas {
             lag_max,
             outbound,
             unassigned: Arc::new(View::Refused(Refusal::NotLeader)),
+            last_config: Mutex::default(),
+            agenda: Arc::default(),
+            last_fetches: Arc::default(),
         }
     }
 
@@ -145,9 +158,22 @@ impl Replicas {
         self.map.find(ReplicaKey { topic, partition })
     }
 
-    /// All replicas, as of now.
+    /// All replicas as of now, in the order of their keys.
     pub fn all(&self) -> Vec<Arc<Replica>> {
-        self.map.all.load().values().cloned().collect()
+        self.map.all()
+    }
+
+    /// The replicas for which a chore is due. The caller must call [`Replica::attend`] on each, because only that puts a replica
+    /// on the agenda again.
+    #[must_use]
+    pub fn take_due(&self, chore: Chore) -> Vec<Arc<Replica>> {
+        self.agenda.take_due(chore, self.outbound.clock.wall())
+    }
+
+    /// Notes that a follower has sent a fetch. It then counts as caught up in every partition in which it is in sync and was last
+    /// seen with the whole log.
+    pub fn heard_from(&self, follower: BrokerId) {
+        self.last_fetches.note(follower, self.outbound.clock.mono());
     }
 
     /// The counters in which the replicas count their repairs, among other things.
@@ -220,12 +246,12 @@ impl Replicas {
     pub fn set_hanging(&self, hanging: BTreeSet<DirectoryId>) -> BTreeSet<DirectoryId> {
         let changed = self.directories.set_hanging(hanging);
         if !changed.is_empty() {
-            let all = self.map.all.load_full();
+            let all = self.all();
             let is_there = |replica: &&Arc<Replica>| {
                 let home = replica.directory();
                 home.is_some_and(|home| changed.contains(&home))
             };
-            let concerned = all.values().filter(is_there);
+            let concerned = all.iter().filter(is_there);
             let switching = self.directory_moves.switching().map(|(key, _)| key);
             self.in_doubt()
                 .note(concerned.map(|replica| replica.key()).chain(switching));
@@ -254,12 +280,16 @@ impl Replicas {
             let map = self.map.all.load();
             changes
                 .iter()
-                .filter(|c| !map.contains_key(&c.key))
+                .filter(|c| map.find(&c.key).is_none())
                 .map(|c| self.make(c))
                 .collect()
         };
         if !new.is_empty() {
-            self.change(|map| map.extend(new.into_iter().map(|replica| (replica.key(), replica))));
+            self.change(|map| {
+                for replica in new {
+                    map.insert(replica.key(), replica);
+                }
+            });
         }
         for change in changes {
             if let Some(replica) = self.map.find(change.key) {
@@ -331,8 +361,7 @@ impl Replicas {
 
     /// Brokers were fenced or stop, as of this version: no leader here waits for them.
     pub fn brokers_gone(&self, brokers: &[BrokerId], since: ImageVersion) {
-        let all = self.map.all.load_full();
-        for replica in all.values() {
+        for replica in self.all() {
             for id in brokers {
                 replica.follower_gone(*id, since);
             }
@@ -384,8 +413,7 @@ impl Replicas {
     /// Gives a replica other settings.
     pub fn configure(&self, key: ReplicaKey, config: &TopicConfig) {
         if let Some(replica) = self.map.find(key) {
-            let config = self.partition_config(config, key);
-            replica.configure(Arc::new(config));
+            replica.configure(self.partition_config(config, key));
         }
     }
 
@@ -407,25 +435,33 @@ impl Replicas {
 
     /// Lets all replicas go: the directories know the map, and the replicas the directories, so none is freed else.
     pub fn forget(&self) {
-        self.change(Map::clear);
+        self.change(|map| *map = Map::default());
     }
 
     fn make(&self, change: &PartitionChange<'_>) -> Arc<Replica> {
-        let config = self.partition_config(change.config, change.key);
         Replica::new(
             (change.key, change.topic.clone(), self.me),
-            Arc::new(config),
+            self.partition_config(change.config, change.key),
             (
                 self.directories.clone(),
                 directory_of(change.partition, self.me),
             ),
             self.unassigned.clone(),
+            (self.agenda.clone(), self.last_fetches.clone()),
             &self.outbound,
         )
     }
 
-    fn partition_config(&self, topic: &TopicConfig, key: ReplicaKey) -> PartitionConfig {
-        PartitionConfig::new(topic, &self.storage, self.lag_max, jitter_of(key))
+    fn partition_config(&self, topic: &TopicConfig, key: ReplicaKey) -> Arc<PartitionConfig> {
+        let config = PartitionConfig::new(topic, &self.storage, self.lag_max, jitter_of(key));
+        let mut last = self
+            .last_config
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let same = last.upgrade().filter(|last| **last == config);
+        let config = same.unwrap_or_else(|| Arc::new(config));
+        *last = Arc::downgrade(&config);
+        config
     }
 
     fn change(&self, change: impl FnOnce(&mut Map)) {

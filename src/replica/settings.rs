@@ -20,7 +20,7 @@ const CLEANED_RECORDS_BYTES_MAX: usize = 256 << 20;
 const CLEANED_SEGMENT_SIZE_MAX: u32 = i32::MAX.unsigned_abs() - (128 << 20);
 
 /// A topic's configuration, taken apart for one of its partitions.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct PartitionConfig {
     /// For the partition's decisions: commits and the in-sync set.
     pub(crate) settings: Settings,

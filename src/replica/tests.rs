@@ -4,6 +4,7 @@
 
 use std::path::PathBuf;
 use std::sync::Mutex;
+use std::sync::atomic::AtomicI64;
 use std::task::Waker;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use ottla_metadata::{PartitionEpoch, PartitionImage, RecoveryState};
 use ottla_sim_disk::SimDisk;
 use ottla_storage::batch::{BatchBuilder, BatchView, NewRecord};
 use ottla_storage::log_dir::{LogDir, LogDirOptions, Tuning};
+use ottla_storage::time::WallMillis;
 use ottla_storage::{LeaderEpoch, ReadLimits};
 use ottla_telemetry::clock;
 
@@ -24,6 +26,7 @@ use super::request::{
 use super::view::{Change, Led};
 use super::*;
 
+mod agenda;
 mod damage;
 mod directories;
 mod directory_moves;
@@ -59,8 +62,27 @@ impl Watch for Seen {
     }
 }
 
+/// The system's clocks, each ahead by so many milliseconds.
+#[derive(Debug, Default)]
+struct ShiftedClock {
+    mono: AtomicU64,
+    wall: AtomicI64,
+}
+
+impl Clock for ShiftedClock {
+    fn mono(&self) -> MonoMillis {
+        MonoMillis::from_millis(clock::mono().as_millis() + self.mono.load(Ordering::Relaxed))
+    }
+
+    fn wall(&self) -> WallMillis {
+        WallMillis::from_millis(clock::wall().as_millis() + self.wall.load(Ordering::Relaxed))
+    }
+}
+
 struct World {
     disk: SimDisk,
+    clock: Arc<ShiftedClock>,
+    proposals: Mutex<tokio::sync::mpsc::UnboundedReceiver<isr_change::IsrProposal>>,
     dir: Arc<LogDir>,
     replicas: Replicas,
     /// What was left over for a thread that has time.
@@ -114,10 +136,11 @@ impl World {
     /// The scans of an unclean stop have not begun yet.
     fn unrecovered_on(disk: SimDisk, flags: Vec<(String, String)>) -> Self {
         let map = Arc::new(ReplicaMap::default());
+        let clock = Arc::new(ShiftedClock::default());
         let mut options = LogDirOptions::new(
             PathBuf::from("/data"),
             Arc::new(disk.mount()),
-            Arc::new(clock::SystemClock),
+            clock.clone(),
             map.clone(),
             1,
         );
@@ -132,11 +155,15 @@ impl World {
             ..Sources::default()
         });
         let config = config.unwrap();
-        let (outbound, line) = outbound();
+        let (mut outbound, line) = outbound();
+        let (isr_proposals, proposals) = isr_change::queue();
+        (outbound.clock, outbound.isr_proposals) = (clock.clone(), isr_proposals);
         let settings = (config.storage, config.replica.lag_max);
         let replicas = Replicas::new(ME, map, vec![dir.clone()], settings, outbound);
         let world = Self {
             disk,
+            clock,
+            proposals: Mutex::new(proposals),
             dir,
             replicas,
             line: Mutex::new(line),
@@ -162,10 +189,19 @@ impl World {
     }
 
     fn follow_metadata(&self, key: ReplicaKey, leader: Option<BrokerId>) {
+        self.follow_metadata_of(key, leader, (&[ME], &[ME]));
+    }
+
+    fn follow_metadata_of(
+        &self,
+        key: ReplicaKey,
+        leader: Option<BrokerId>,
+        (replicas, isr): (&[BrokerId], &[BrokerId]),
+    ) {
         let partition = PartitionImage {
-            replicas: vec![ME],
-            directories: vec![self.dir.id()],
-            isr: vec![ME],
+            replicas: replicas.to_vec(),
+            directories: vec![self.dir.id(); replicas.len()],
+            isr: isr.to_vec(),
             elr: Vec::new(),
             last_known_elr: Vec::new(),
             adding_replicas: Vec::new(),

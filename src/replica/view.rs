@@ -14,6 +14,7 @@ use ottla_storage::{LeaderEpoch, LogView, Offset};
 
 use super::core::effect::Refusal;
 pub use super::core::partition::EpochState;
+use super::news::News;
 use ottla_metadata::BrokerId;
 
 /// One moment of a partition.
@@ -64,6 +65,13 @@ impl Followed {
     }
 }
 
+impl super::Replica {
+    /// Whether a follower acknowledges records only once they are flushed (`flush.on.ack`).
+    pub fn flushes_on_ack(&self) -> bool {
+        self.config.load().settings.flush_on_ack
+    }
+}
+
 impl Led {
     /// R7: consumers see what is below.
     pub fn high_watermark(&self) -> Offset {
@@ -79,18 +87,69 @@ impl Led {
 /// What changed between two views, for whoever waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// Bytes that consumers may now read and could not before.
+    /// Bytes that consumers may now read and could not before. It is `u64::MAX` if there are some and their number is not known.
     pub visible_bytes: u64,
     /// Bytes that were appended: followers may read them at once.
     pub appended_bytes: u64,
-    /// Something else changed, or the bytes are not known: look again.
+    /// Something else changed: look again.
     pub is_other: bool,
+}
+
+impl Change {
+    /// What the change counts towards the bytes that a consumer's fetch waits for.
+    pub fn for_consumers(self) -> u64 {
+        if self.is_other {
+            u64::MAX
+        } else {
+            self.visible_bytes
+        }
+    }
+
+    /// What the change counts towards the bytes that a follower's fetch waits for. A new high watermark alone is no reason to answer.
+    pub fn for_followers(self) -> u64 {
+        if self.is_other {
+            u64::MAX
+        } else {
+            self.appended_bytes
+        }
+    }
 }
 
 /// Someone who waits for a partition to change.
 pub trait Watch: fmt::Debug + Send + Sync {
     /// Called by the writer after each change; must not block, and must not submit to a partition.
     fn changed(&self, change: Change);
+
+    /// Tells of a change, and returns whether the watcher wants to hear of further ones.
+    fn stays_after(&self, change: Change) -> bool {
+        self.changed(change);
+        true
+    }
+}
+
+/// Watches one partition for a reader of many, and lists its changes in the reader's [`News`].
+#[derive(Debug)]
+pub struct Subscriber<K> {
+    news: Arc<News<K>>,
+    key: K,
+    weigh: fn(Change) -> u64,
+}
+
+impl<K> Subscriber<K> {
+    /// The reader knows the partition as `key`, and `weigh` says how much a change counts for it.
+    pub fn new(news: Arc<News<K>>, key: K, weigh: fn(Change) -> u64) -> Arc<Self> {
+        Arc::new(Self { news, key, weigh })
+    }
+}
+
+impl<K: Copy + Ord + fmt::Debug + Send + Sync> Watch for Subscriber<K> {
+    fn changed(&self, change: Change) {
+        self.stays_after(change);
+    }
+
+    fn stays_after(&self, change: Change) -> bool {
+        self.news.note(self.key, (self.weigh)(change)).is_ok()
+    }
 }
 
 /// The latest view of a partition, and who waits for the next.
@@ -122,9 +181,8 @@ impl Published {
     /// Shows the view to readers, then tells who waits.
     pub(crate) fn publish(&self, view: View, change: Change) {
         self.view.store(Arc::new(view));
-        for watcher in self.watchers().waiting.values() {
-            watcher.changed(change);
-        }
+        let waiting = &mut self.watchers().waiting;
+        waiting.retain(|_, watcher| watcher.stays_after(change));
     }
 
     /// Registers a watcher; it is forgotten by [`Published::forget`].

@@ -1,14 +1,17 @@
-//! Fetching: a follower asks from where its log ends, a leader answers by the node's own rules.
+//! Fetching: what a follower's request and a leader's response say, and how a leader reads one partition by the node's own rules.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Wake, Waker};
 
 use bytes::Bytes;
-use ottla::broker::fetch_session::PartitionAsk;
+use ottla::broker::fetch_session::{PartitionAsk, PartitionKey, SessionAsk, TopicKey};
 use ottla::broker::handler::fetch::read::{PartitionRead, Reader, progress_of, read_led};
 use ottla::broker::handler::fetch::{Follower, standing};
-use ottla::fetcher::said;
-use ottla::metadata::BrokerId;
-use ottla::replica::following::{Answer, FromLeader};
+use ottla::fetcher::{Ask, Position, said};
+use ottla::metadata::{ImageVersion, MetadataImage};
+use ottla::replica::following::Answer;
 use ottla::replica::view::View;
 use ottla::replica::{Replica, ReplicaKey};
 use ottla::wire::error_code::ErrorCode;
@@ -18,161 +21,199 @@ use ottla_storage::{LeaderEpoch, Offset};
 
 use super::node::Process;
 
-/// A partition that is fetched.
-pub(super) struct Followed {
-    pub(super) replica: Arc<Replica>,
-    pub(super) leader: BrokerId,
-    pub(super) leader_epoch: LeaderEpoch,
-    /// The fetch that is out: its number, and from where.
-    pub(super) out: Option<(u64, Position)>,
+/// A waker that the world looks at after each step, so that a wake-up which is lost shows.
+#[derive(Debug, Default)]
+pub(super) struct Alarm(AtomicBool);
+
+impl Alarm {
+    pub(super) fn waker(self: &Arc<Self>) -> Waker {
+        Waker::from(self.clone())
+    }
+
+    pub(super) fn ring(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether it has rung since this was last asked.
+    pub(super) fn has_rung(&self) -> bool {
+        self.0.swap(false, Ordering::Relaxed)
+    }
 }
 
-/// From where a follower goes on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Position {
-    pub(super) leader_epoch: LeaderEpoch,
-    pub(super) offset: Offset,
+impl Wake for Alarm {
+    fn wake(self: Arc<Self>) {
+        self.ring();
+    }
 }
 
-/// What a leader answers.
+/// A follower's fetch.
 #[derive(Clone, Debug)]
-pub(super) enum Fetched {
-    /// What a response says of the partition.
-    Answered(Box<PartitionData<'static>>),
-    OutOfRange {
-        start: Offset,
-        end: Offset,
-    },
-    Refused,
+pub(super) struct Request {
+    pub(super) boot: u64,
+    pub(super) number: u64,
+    pub(super) follower: Follower,
+    pub(super) ask: Ask,
+    /// For the checks only: every partition of the session, named or not.
+    pub(super) all: BTreeMap<ReplicaKey, Position>,
+}
+
+impl Request {
+    pub(super) fn session_ask(&self) -> SessionAsk {
+        let key = |key: &ReplicaKey| PartitionKey {
+            topic: TopicKey::Id(key.topic),
+            partition: key.partition.get(),
+        };
+        let named = self.ask.named.iter();
+        SessionAsk {
+            session_id: self.ask.session_id,
+            session_epoch: self.ask.session_epoch,
+            uses_topic_ids: true,
+            is_follower: true,
+            owner: None,
+            partitions: named.map(|(at, from)| (key(at), ask_from(from))).collect(),
+            forgotten: self.ask.forgotten.iter().map(key).collect(),
+        }
+    }
+}
+
+pub(super) fn ask_from(position: &Position) -> PartitionAsk {
+    PartitionAsk {
+        fetch_offset: position.offset.get(),
+        max_bytes: 1 << 20,
+        current_leader_epoch: position.leader_epoch.get(),
+        last_fetched_epoch: LeaderEpoch::to_wire(position.last_epoch),
+        log_start_offset: position.log_start.get(),
+    }
+}
+
+/// A leader's response, if it did not refuse the session.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Response {
+    pub(super) session_id: i32,
+    pub(super) named: Vec<(ReplicaKey, Fetched)>,
+    /// For the checks only: the high watermarks of the partitions that it leaves out.
+    pub(super) omitted: Vec<(ReplicaKey, i64)>,
+}
+
+/// What a leader answers about one partition.
+#[derive(Clone, Debug)]
+pub(super) struct Fetched {
+    pub(super) data: PartitionData<'static>,
+    /// Where the leader's log starts and ends, if the fetch was out of range. A node asks for these separately.
+    pub(super) bounds: Option<(Offset, Offset)>,
 }
 
 impl Fetched {
-    /// Bytes of its records.
-    pub(super) fn bytes(&self) -> u64 {
-        let Self::Answered(data) = self else { return 0 };
-        data.records
-            .as_ref()
-            .and_then(Records::as_slice)
-            .map_or(0, |records| records.len() as u64)
-    }
-
-    pub(super) fn is_worth_sending(&self) -> bool {
-        let is_empty = |data: &PartitionData<'_>| {
-            self.bytes() == 0 && data.diverging_epoch == EpochEndOffset::default()
+    /// What it means to the follower.
+    pub(super) fn answer(&self) -> Option<Answer> {
+        if self.data.error_code.is_error() {
+            let bounds = self.bounds;
+            return bounds.map(|(start, end)| Answer::OutOfRange { start, end });
+        }
+        let frame = match &self.data.records {
+            Some(Records::Shared(bytes)) => bytes.clone(),
+            _ => Bytes::new(),
         };
-        !matches!(self, Self::Answered(data) if is_empty(data))
+        Some(said(&frame, &self.data))
     }
 }
 
-/// What the follower asks now; `None` if it has to wait, or follows somebody else.
-pub(super) fn ask(followed: &Followed) -> Option<(Position, PartitionAsk)> {
-    match &**followed.replica.view() {
-        View::Followed(view) if view.leader_epoch == followed.leader_epoch && view.is_fetchable => {
-            let (offset, last_epoch) = view.goes_on_at();
-            let position = Position {
-                leader_epoch: view.leader_epoch,
-                offset,
-            };
-            let ask = PartitionAsk {
-                fetch_offset: offset.get(),
-                max_bytes: 1 << 20,
-                current_leader_epoch: view.leader_epoch.get(),
-                last_fetched_epoch: LeaderEpoch::to_wire(last_epoch),
-                log_start_offset: view.log.log_start().get(),
-            };
-            Some((position, ask))
-        }
-        View::Closed => {
-            followed.replica.ask_open();
-            None
-        }
-        _ => None,
-    }
+/// One partition of a fetch at its leader.
+#[derive(Debug)]
+pub(super) struct Target {
+    pub(super) key: ReplicaKey,
+    ask: PartitionAsk,
+    pub(super) replica: Option<Arc<Replica>>,
+    judgement: (bool, ImageVersion),
 }
 
-/// What a process answers to a follower's fetch. `is_first`: the fetch has just come, and shows how far the follower is.
-pub(super) fn serve(
-    process: &Process,
-    key: ReplicaKey,
-    ask: &PartitionAsk,
-    follower: Follower,
-    is_first: bool,
-) -> Fetched {
-    let image = process.publisher.image();
-    let Some(topic) = image.topics().by_id(key.topic) else {
-        return Fetched::Refused;
-    };
-    let Ok(is_eligible) = standing(&image, topic, key.partition.get(), follower, ask) else {
-        return Fetched::Refused;
-    };
-    let Some(replica) = process.replica(key) else {
-        return Fetched::Refused;
-    };
-    if is_first && let View::Led(led) = &**replica.view() {
-        let judgement = (is_eligible, image.version());
-        if let Some(fetched) = progress_of(led, ask, follower, judgement) {
+impl Target {
+    pub(super) fn find(
+        (process, image): (&Process, &MetadataImage),
+        key: ReplicaKey,
+        ask: PartitionAsk,
+        follower: Follower,
+    ) -> Self {
+        let topic = image.topics().by_id(key.topic);
+        let judge = |topic| standing(image, topic, key.partition.get(), follower, &ask).ok();
+        let is_eligible = topic.and_then(|topic| judge(topic));
+        Self {
+            key,
+            ask,
+            replica: is_eligible.and_then(|_| process.replica(key)),
+            judgement: (is_eligible == Some(true), image.version()),
+        }
+    }
+
+    /// Tells the replica how far the follower is.
+    pub(super) fn note_progress(&self, follower: Follower) {
+        if let Some(replica) = &self.replica
+            && let View::Led(led) = &**replica.view()
+            && let Some(fetched) = progress_of(led, &self.ask, follower, self.judgement)
+        {
             replica.follower_fetched(fetched);
         }
     }
-    match &**replica.view() {
-        View::Led(led) => {
-            let reader = Reader {
-                is_follower: true,
-                is_read_committed: false,
-                bytes_left: 1 << 20,
-                is_one_batch_due: true,
-            };
-            match read_led(led, ask, reader) {
-                Ok(read) => answer(read),
-                Err(ErrorCode::OffsetOutOfRange) => Fetched::OutOfRange {
-                    start: led.log.log_start(),
-                    end: led.log.log_end(),
-                },
-                Err(_) => Fetched::Refused,
+
+    /// Reads it for a response that has `bytes` already and may have `bytes_max`.
+    pub(super) fn read(&self, bytes: u64, bytes_max: u64) -> PartitionRead {
+        let Some(replica) = &self.replica else {
+            return PartitionRead::error(ErrorCode::NotLeaderOrFollower);
+        };
+        let reader = Reader {
+            is_follower: true,
+            is_read_committed: false,
+            bytes_left: bytes_max.saturating_sub(bytes),
+            is_one_batch_due: bytes == 0,
+        };
+        match &**replica.view() {
+            View::Led(led) => read_led(led, &self.ask, reader).unwrap_or_else(PartitionRead::error),
+            View::Closed => {
+                replica.ask_open();
+                PartitionRead::error(ErrorCode::OffsetNotAvailable)
+            }
+            View::Followed(_) | View::Refused(_) => {
+                PartitionRead::error(ErrorCode::NotLeaderOrFollower)
             }
         }
-        View::Closed => {
-            replica.ask_open();
-            Fetched::Refused
-        }
-        View::Followed(_) | View::Refused(_) => Fetched::Refused,
     }
-}
 
-fn answer(read: PartitionRead) -> Fetched {
-    let bytes = read
-        .range
-        .as_ref()
-        .map(ottla_storage::FileRange::read_to_vec);
-    match bytes.transpose() {
-        Ok(bytes) => Fetched::Answered(Box::new(PartitionData {
+    /// What the response says of it.
+    pub(super) fn fetched(&self, read: &PartitionRead) -> Fetched {
+        let records = read.range.as_ref();
+        let records = records.map(ottla_storage::FileRange::read_to_vec);
+        let (records, error_code) = match records.transpose() {
+            Ok(records) => (records.unwrap_or_default(), read.error_code),
+            Err(_) => (Vec::new(), ErrorCode::KafkaStorageError),
+        };
+        let view = self.replica.as_ref().map(|replica| replica.view_owned());
+        let bounds = match view.as_deref() {
+            Some(View::Led(led)) if error_code == ErrorCode::OffsetOutOfRange => {
+                Some((led.log.log_start(), led.log.log_end()))
+            }
+            _ => None,
+        };
+        let data = PartitionData {
+            error_code,
             high_watermark: read.high_watermark,
             last_stable_offset: read.last_stable_offset,
             log_start_offset: read.log_start_offset,
-            diverging_epoch: read.diverging_epoch,
-            records: Some(Records::Shared(Bytes::from(bytes.unwrap_or_default()))),
+            diverging_epoch: read.diverging_epoch.clone(),
+            records: Some(Records::Shared(Bytes::from(records))),
             ..PartitionData::default()
-        })),
-        Err(_) => Fetched::Refused,
+        };
+        Fetched { data, bounds }
     }
 }
 
-/// Brings an answer to the follower that asked from `position`.
-pub(super) fn hear(replica: &Replica, position: Position, fetched: Fetched) {
-    let answer = match fetched {
-        Fetched::Answered(data) => {
-            let frame = match &data.records {
-                Some(Records::Shared(bytes)) => bytes.clone(),
-                _ => Bytes::new(),
-            };
-            said(&frame, &data)
-        }
-        Fetched::OutOfRange { start, end } => Answer::OutOfRange { start, end },
-        Fetched::Refused => return,
-    };
-    replica.leader_said(FromLeader {
-        leader_epoch: position.leader_epoch,
-        offset: position.offset,
-        answer,
-    });
+/// The bytes of the records that were read.
+pub(super) fn bytes_of(read: &PartitionRead) -> u64 {
+    read.range.as_ref().map_or(0, ottla_storage::FileRange::len)
+}
+
+/// Whether a fetch that has read this does not wait.
+pub(super) fn is_worth_sending(read: &PartitionRead) -> bool {
+    bytes_of(read) > 0
+        || read.error_code.is_error()
+        || read.diverging_epoch != EpochEndOffset::default()
 }

@@ -2,12 +2,12 @@
 
 use ottla::broker::lifecycle;
 use ottla::controller::machine::Applied;
-use ottla::replica::following::FetchOrder;
 
 use super::call::{Asked, Caller, Outcome};
 use super::check::Violation;
-use super::fetch::Followed;
+
 use super::network::{Body, Message};
+use super::node::broker;
 use super::world::{Due, Event, World};
 
 impl World<'_> {
@@ -19,7 +19,7 @@ impl World<'_> {
                     self.act(planned.act)?;
                 }
             }
-            Event::Arrive(message) => self.arrive(message),
+            Event::Arrive(message) => self.arrive(message)?,
             Event::Produce { key, to_all } => self.produce_on(node, key, to_all),
             Event::Tick => self.tick(node),
             Event::Disk => {
@@ -48,19 +48,10 @@ impl World<'_> {
                 }
             }
             Event::SendIsr => self.send_isr(node),
-            Event::Fetch(key) => self.fetch(node, key),
-            Event::FetchTimedOut(key, number) => {
-                let followed = self
-                    .process(node)
-                    .and_then(|process| process.followed.get_mut(&key));
-                if let Some(followed) =
-                    followed.filter(|f| f.out.is_some_and(|(out, _)| out == number))
-                {
-                    followed.out = None;
-                    self.schedule_on(node, 5, Event::Fetch(key));
-                }
-            }
-            Event::Reread(message) => self.serve_fetch(node, *message, false),
+            Event::Fetch(leader) => self.fetch(node, leader)?,
+            Event::FetchTimedOut(leader, number) => self.fetch_timed_out(node, leader, number),
+            Event::Reread(number) => self.reread(node, number, false)?,
+            Event::WaitOver(number) => self.reread(node, number, true)?,
             Event::Lead(term) => self.lead(node, term)?,
             Event::Deposed(term) => self.deposed(node, term),
             Event::ProposalFailed(number) => {
@@ -107,7 +98,7 @@ impl World<'_> {
         self.nodes.get_mut(node)?.process.as_mut()
     }
 
-    pub(super) fn arrive(&mut self, message: Message) {
+    pub(super) fn arrive(&mut self, message: Message) -> Result<(), Violation> {
         self.touch(message.to);
         match message.body {
             Body::Ask(asked) => self.take_call(message.to, asked),
@@ -128,22 +119,22 @@ impl World<'_> {
             Body::Described(reports) => self.hear_reports(message.to, &reports),
             Body::Borrow(key, need) => self.lend(message.to, message.from, key, need),
             Body::Lent(key, need, lent) => self.patch(message.to, key, need, lent),
-            Body::Fetch { .. } => self.serve_fetch(message.to, message, true),
+            Body::Fetch(request) => self.serve_fetch(message.to, *request)?,
             Body::Fetched {
                 boot,
                 number,
-                key,
-                answer,
+                response,
             } => {
                 let is_same = self
                     .nodes
                     .get(message.to)
                     .is_some_and(|node| node.boot == boot);
                 if is_same {
-                    self.fetched(message.to, key, number, *answer);
+                    self.fetched((message.to, broker(message.from)), number, response);
                 }
             }
         }
+        Ok(())
     }
 
     /// A command arrives where somebody takes the controller for.
@@ -182,41 +173,15 @@ impl World<'_> {
     /// What a node's parts want of its glue.
     pub(super) fn tidy(&mut self, node: usize) {
         let delay = self.rng.below(self.plan.shape.disk_delay) + 1;
+        let now = self.mono();
         let Some(process) = self.process(node) else {
             return;
         };
         process.work();
-        let mut fetches = Vec::new();
         while let Ok(order) = process.orders.try_recv() {
-            match order {
-                FetchOrder::Follow {
-                    replica,
-                    leader,
-                    leader_epoch,
-                } => {
-                    let key = replica.key();
-                    let known = process.followed.get(&key);
-                    if known.is_some_and(|known| {
-                        known.leader_epoch == leader_epoch && known.leader == leader
-                    }) {
-                        continue;
-                    }
-                    process.followed.insert(
-                        key,
-                        Followed {
-                            replica,
-                            leader,
-                            leader_epoch,
-                            out: None,
-                        },
-                    );
-                    fetches.push(key);
-                }
-                FetchOrder::Stop(key) => {
-                    process.followed.remove(&key);
-                }
-            }
+            process.following.take(now, order);
         }
+        let fetches = process.following.woken();
         let mut has_proposals = false;
         while let Ok(proposal) = process.proposals.try_recv() {
             process.isr_waiting.insert(proposal.key, proposal);
@@ -227,9 +192,10 @@ impl World<'_> {
         if has_proposals {
             self.schedule_on(node, 1, Event::SendIsr);
         }
-        for key in fetches {
-            self.schedule_on(node, 1, Event::Fetch(key));
+        for leader in fetches {
+            self.schedule_on(node, 1, Event::Fetch(leader));
         }
+        self.wake_fetches(node);
         if is_disk_due {
             self.schedule_on(node, delay, Event::Disk);
         }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ottla::broker::lifecycle::{self, Effect, Standing, State};
 use ottla::controller::command::RegisterError;
+use ottla::replica::Chore;
 use ottla::replica::view::View;
 
 use super::call::{Asked, AssignReplicas, Caller, Command, Heartbeat, Outcome};
@@ -22,13 +23,16 @@ impl World<'_> {
         let settings = self.settings.clone();
         let balances = self.plan.shape.probes;
         if let Some(process) = self.process(node) {
+            // Every lag_max / 2, about.
+            if chance == 0 {
+                for chore in [Chore::CheckIsr, Chore::Retain] {
+                    for replica in process.replicas.take_due(chore) {
+                        replica.attend(chore);
+                    }
+                }
+            }
             for replica in process.all_replicas().values() {
                 replica.tick();
-                // Every lag_max / 2, about.
-                if chance == 0 {
-                    replica.check_isr();
-                    replica.retain();
-                }
                 if matches!(**replica.view(), View::Closed) {
                     replica.ask_open();
                 }

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use ottla::broker::fetch_session::PartitionAsk;
-use ottla::broker::handler::fetch::Follower;
 use ottla::controller::PartitionKey;
 use ottla::controller::command::LogReport;
 use ottla::replica::ReplicaKey;
 use ottla::replica::repair::{Lent, Need};
 
 use super::call::{Asked, Outcome};
-use super::fetch::Fetched;
+use super::fetch::{Request, Response};
 use super::plan::Shape;
 use crate::rng::Rng;
 
@@ -40,19 +38,12 @@ pub(super) enum Body {
     Borrow(ReplicaKey, Need),
     Lent(ReplicaKey, Need, Lent),
     /// A follower fetches.
-    Fetch {
-        boot: u64,
-        number: u64,
-        key: ReplicaKey,
-        ask: PartitionAsk,
-        follower: Follower,
-    },
-    /// The leader answers it.
+    Fetch(Box<Request>),
+    /// The leader answers it; `None` refuses the session.
     Fetched {
         boot: u64,
         number: u64,
-        key: ReplicaKey,
-        answer: Box<Fetched>,
+        response: Option<Box<Response>>,
     },
 }
 

@@ -30,7 +30,8 @@ use uuid::Uuid;
 use super::call::RegisterBroker;
 use super::controller::Controller;
 use super::damage::Injury;
-use super::fetch::Followed;
+use super::following::Following;
+use super::leading::Leading;
 use crate::disk::SimDisk;
 use crate::rng::Rng;
 
@@ -111,7 +112,8 @@ pub(super) struct Process {
     pub(super) isr_call: Option<(u64, Vec<IsrProposal>)>,
     /// Where replicas lie of which the metadata say something else.
     pub(super) reports: Reports,
-    pub(super) followed: BTreeMap<ReplicaKey, Followed>,
+    pub(super) following: Following,
+    pub(super) leading: Leading,
     pub(super) controller: Option<Controller>,
     pub(super) is_disk_due: bool,
     pub(super) is_publish_due: bool,
@@ -173,6 +175,9 @@ impl Node {
             tuning: Tuning {
                 threads: 0,
                 ballast_bytes: 0,
+                // Some processes have to close the files of idle logs, and some take their few logs for many.
+                open_files: if rng.chance(25) { 6 } else { 1000 },
+                crowded_from: if rng.chance(25) { 0 } else { 1000 },
                 ..Tuning::default()
             },
         };
@@ -237,7 +242,8 @@ impl Node {
             isr_waiting: BTreeMap::new(),
             isr_call: None,
             reports: Reports::default(),
-            followed: BTreeMap::new(),
+            following: Following::default(),
+            leading: Leading::new(usize::try_from(config.broker.fetch_sessions_max).unwrap_or(0)),
             controller: None,
             is_disk_due: false,
             is_publish_due: false,

@@ -17,6 +17,11 @@ pub(super) struct Plan {
 pub(super) struct Shape {
     pub(super) nodes: usize,
     pub(super) partitions: i32,
+    /// How many of them, the last ones, are seldom written to.
+    idle_count: i32,
+    /// How many fetch sessions a node keeps, and the bytes of records in a response.
+    pub(super) session_slots: &'static str,
+    pub(super) response_bytes: u64,
     pub(super) replicas: usize,
     pub(super) min_insync: u32,
     /// What is acknowledged is on stable storage.
@@ -211,13 +216,22 @@ fn undo(act: Act) -> Option<Act> {
 }
 
 impl Shape {
+    /// The partitions that are seldom written to.
+    pub(super) const fn idle(&self) -> std::ops::Range<i32> {
+        self.partitions - self.idle_count..self.partitions
+    }
+
     fn draw(rng: &mut Rng) -> Self {
         let nodes = 3 + rng.index(3) / 2 * 2;
         let flush_on_ack = rng.chance(20);
         let is_unclean_allowed = rng.chance(12);
+        let idle_count = 1 + i32::try_from(rng.below(2)).unwrap_or(0);
         Self {
             nodes,
-            partitions: 1 + i32::try_from(rng.below(3)).unwrap_or(0),
+            partitions: 1 + i32::try_from(rng.below(3)).unwrap_or(0) + idle_count,
+            idle_count,
+            session_slots: if rng.chance(8) { "2" } else { "1000" },
+            response_bytes: if rng.chance(25) { 200 } else { 1 << 20 },
             replicas: if rng.chance(15) { 2 } else { 3 },
             min_insync: if rng.chance(85) { 2 } else { 1 },
             flush_on_ack,
@@ -308,6 +322,13 @@ impl Weights {
         // One more than the topic has: that of the topic that comes and goes.
         let partitions = u64::from(shape.partitions.unsigned_abs()) + 1;
         let partition = i32::try_from(rng.below(partitions)).unwrap_or(0);
+        // Idle partitions move as often as the others, but most of their records go elsewhere.
+        let is_spared = shape.idle().contains(&partition) && rng.chance(93);
+        let written = if is_spared {
+            partition % shape.idle().start
+        } else {
+            partition
+        };
         let node = rng.index(shape.nodes);
         let other = (node + 1 + rng.index(shape.nodes - 1)) % shape.nodes;
         let to_all = rng.chance(80);
@@ -316,7 +337,13 @@ impl Weights {
         let is_soon = rng.chance(40);
         let is_by_producer = rng.chance(60);
         let choices = [
-            (self.produce, Act::Produce { partition, to_all }),
+            (
+                self.produce,
+                Act::Produce {
+                    partition: written,
+                    to_all,
+                },
+            ),
             (self.consume, Act::Consume { partition }),
             (self.delete, Act::DeleteRecords { partition }),
             (self.put, Act::Put { is_by_producer }),

@@ -7,7 +7,7 @@ use ottla::config::{NodeConfig, Sources};
 use ottla::controller::Settings;
 use ottla::controller::machine::Applied;
 use ottla::metadata::record::{Entry, Record};
-use ottla::metadata::{BrokerEpoch, BrokerId, PartitionIndex, TopicId};
+use ottla::metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionIndex, TopicId};
 use ottla::replica::ReplicaKey;
 use ottla_storage::Clock as _;
 use ottla_storage::time::MonoMillis;
@@ -53,10 +53,13 @@ pub(super) enum Event {
     CallTimedOut(u64),
     IsrTimedOut(u64),
     SendIsr,
-    Fetch(ReplicaKey),
-    FetchTimedOut(ReplicaKey, u64),
-    /// A parked fetch looks again.
-    Reread(Box<Message>),
+    /// The task that fetches from this leader runs.
+    Fetch(BrokerId),
+    FetchTimedOut(BrokerId, u64),
+    /// A parked fetch that was woken looks again.
+    Reread(u64),
+    /// A parked fetch has waited as long as it may.
+    WaitOver(u64),
     /// This node is told that it leads the quorum.
     Lead(u64),
     Deposed(u64),
@@ -137,6 +140,10 @@ impl<'p> World<'p> {
                 flag("broker.session.timeout.ms", "300"),
                 flag("replica.lag.time.max.ms", "150"),
                 flag("log.flush.dirty.ms", "400"),
+                flag(
+                    "max.incremental.fetch.session.cache.slots",
+                    plan.shape.session_slots,
+                ),
             ],
             ..Sources::default()
         };
@@ -584,6 +591,7 @@ impl<'p> World<'p> {
             is_anybody_allowed,
             &mut self.counts,
         )?;
+        self.count_idle_changes(&before, &after);
         self.forget_degraded();
         for node in 0..self.nodes.len() {
             let slowness = self.nodes.get(node).map_or(0, |node| node.slowness);
@@ -591,6 +599,26 @@ impl<'p> World<'p> {
             self.schedule_on(node, delay, Event::Follow);
         }
         Ok(applied)
+    }
+
+    /// Counts what an entry has done to the partitions that are mostly idle.
+    fn count_idle_changes(&mut self, before: &MetadataImage, after: &MetadataImage) {
+        for partition in self.plan.shape.idle() {
+            let find = |image: &MetadataImage| {
+                let key = self.key(partition)?;
+                let topic = image.topics().by_id(key.topic)?;
+                topic.partition(key.partition).cloned()
+            };
+            let Some((before, after)) = find(before).zip(find(after)) else {
+                continue;
+            };
+            if after.leader.is_some() && after.leader != before.leader {
+                self.counts.add("idle partition with a new leader");
+            }
+            if after.replicas != before.replicas && !after.is_reassigning() {
+                self.counts.add("idle partition moved");
+            }
+        }
     }
 
     /// Who is in every in-sync set again has everything again.
@@ -785,5 +813,6 @@ fn kind(event: &Event) -> u64 {
         Event::Commit(_) => 19,
         Event::Restart => 20,
         Event::Produce { .. } => 21,
+        Event::WaitOver(_) => 22,
     }
 }

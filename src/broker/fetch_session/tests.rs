@@ -1,5 +1,7 @@
 //! Fetch sessions (KIP-227): epochs, modes, what an answer names, eviction.
 
+use std::task::Waker;
+
 use proptest::prelude::*;
 use uuid::Uuid;
 
@@ -9,14 +11,14 @@ fn at(seconds: u64) -> MonoMillis {
     MonoMillis::from_millis(seconds * 1000)
 }
 
-fn key(partition: i32) -> PartitionKey {
+pub(super) fn key(partition: i32) -> PartitionKey {
     PartitionKey {
         topic: TopicKey::Id(TopicId::new(Uuid::from_u128(7))),
         partition,
     }
 }
 
-fn partition(fetch_offset: i64) -> PartitionAsk {
+pub(super) fn partition(fetch_offset: i64) -> PartitionAsk {
     PartitionAsk {
         fetch_offset,
         max_bytes: 100,
@@ -26,7 +28,7 @@ fn partition(fetch_offset: i64) -> PartitionAsk {
     }
 }
 
-fn ask(session_id: i32, session_epoch: i32, partitions: &[i32]) -> SessionAsk {
+pub(super) fn ask(session_id: i32, session_epoch: i32, partitions: &[i32]) -> SessionAsk {
     SessionAsk {
         session_id,
         session_epoch,
@@ -38,13 +40,21 @@ fn ask(session_id: i32, session_epoch: i32, partitions: &[i32]) -> SessionAsk {
     }
 }
 
-fn quiet() -> PartitionAnswer {
+pub(super) fn quiet() -> PartitionAnswer {
     PartitionAnswer {
-        high_watermark: 5,
-        log_start_offset: 0,
+        offsets: offsets(0, 5),
+        is_at_end: true,
         has_records: false,
         has_error: false,
         must_be_named: false,
+    }
+}
+
+fn offsets(log_start_offset: i64, high_watermark: i64) -> Offsets {
+    Offsets {
+        high_watermark,
+        last_stable_offset: high_watermark,
+        log_start_offset,
     }
 }
 
@@ -56,29 +66,54 @@ fn ids() -> impl FnMut() -> u32 {
     }
 }
 
-/// A cache with one session over `partitions`, all of which were answered with `quiet`.
+fn create(
+    cache: &mut SessionCache,
+    now: MonoMillis,
+    ask: &SessionAsk,
+    candidate: impl FnMut() -> u32,
+) -> i32 {
+    cache.create(now, ask, &Visit::first(ask), candidate)
+}
+
+/// A cache with one session over `partitions`, all of which were answered with `quiet` and are awake.
 fn with_session(partitions: &[i32]) -> (SessionCache, i32) {
     let mut cache = SessionCache::new(10);
     let first = ask(0, 0, partitions);
     assert!(matches!(cache.admit(at(0), &first), Ok(Admission::Full)));
-    let keys: Vec<_> = partitions.iter().map(|p| key(*p)).collect();
-    let id = cache.create(at(0), &first, keys.iter().map(|k| (k, quiet())), ids());
+    let visit = Visit::first(&first);
+    for partition in partitions {
+        learn(&visit, *partition, &quiet());
+    }
+    let id = cache.create(at(0), &first, &visit, ids());
     assert!(id > 0);
     (cache, id)
 }
 
-fn admitted(result: Result<Admission, SessionError>) -> Arc<Mutex<Session>> {
+fn admitted(result: Result<Admission, SessionError>) -> Visit {
     match result {
-        Ok(Admission::Incremental { session, .. }) => session,
+        Ok(Admission::Incremental(visit)) => visit,
         other => panic!("not admitted as incremental: {other:?}"),
     }
 }
 
-fn order(session: &Mutex<Session>) -> Vec<i32> {
-    lock(session)
-        .partitions()
-        .map(|(key, _)| key.partition)
-        .collect()
+/// The partitions that are awake, with their places and fetch offsets. None rests here, because no fetch begins.
+fn awake(visit: &Visit) -> Vec<(Place, i32, i64)> {
+    let find =
+        |place, key: &PartitionKey, ask: &PartitionAsk| (place, key.partition, ask.fetch_offset);
+    let mut session = visit.open().unwrap();
+    session
+        .partitions
+        .find(&Viewpoint::default(), find, |_| None)
+}
+
+fn order(visit: &Visit) -> Vec<i32> {
+    awake(visit).into_iter().map(|(_, at, _)| at).collect()
+}
+
+/// Whether the answer names the partition.
+fn learn(visit: &Visit, partition: i32, answer: &PartitionAnswer) -> bool {
+    let found = awake(visit).into_iter().find(|(_, at, _)| *at == partition);
+    found.is_some_and(|(place, ..)| visit.open().unwrap().partitions.learn(place, answer))
 }
 
 #[test]
@@ -166,10 +201,7 @@ fn an_incremental_request_adds_changes_and_forgets_partitions() {
     change.forgotten.push(key(0));
     let session = admitted(cache.admit(at(1), &change));
     assert_eq!(order(&session), [1, 2]);
-    let offsets: Vec<_> = lock(&session)
-        .partitions()
-        .map(|(_, ask)| ask.fetch_offset)
-        .collect();
+    let offsets: Vec<_> = awake(&session).into_iter().map(|(.., at)| at).collect();
     assert_eq!(offsets, [42, 0]);
 }
 
@@ -194,52 +226,61 @@ fn a_session_that_becomes_empty_is_closed() {
 fn only_what_changed_is_named() {
     let (mut cache, id) = with_session(&[0]);
     let session = admitted(cache.admit(at(1), &ask(id, 1, &[])));
-    let mut session = lock(&session);
-    assert!(!session.learn(&key(0), &quiet()));
+    assert!(!learn(&session, 0, &quiet()));
     let moved = PartitionAnswer {
-        high_watermark: 6,
+        offsets: offsets(0, 6),
         ..quiet()
     };
-    assert!(session.learn(&key(0), &moved));
-    assert!(!session.learn(&key(0), &moved));
+    assert!(learn(&session, 0, &moved));
+    assert!(!learn(&session, 0, &moved));
     let started = PartitionAnswer {
-        log_start_offset: 3,
+        offsets: offsets(3, 6),
         ..moved
     };
-    assert!(session.learn(&key(0), &started));
-    assert!(session.learn(
-        &key(0),
+    assert!(learn(&session, 0, &started));
+    assert!(learn(
+        &session,
+        0,
         &PartitionAnswer {
             must_be_named: true,
             ..started
         }
     ));
-    assert!(!session.learn(&key(0), &started));
+    assert!(!learn(&session, 0, &started));
+}
+
+/// A follower drops an answer that comes while its log is busy, and would not hear of that high watermark again.
+#[test]
+fn a_partition_that_the_request_names_is_named_in_the_answer() {
+    let (mut cache, id) = with_session(&[0, 1]);
+    let session = admitted(cache.admit(at(1), &ask(id, 1, &[1])));
+    assert!(!learn(&session, 0, &quiet()));
+    assert!(learn(&session, 1, &quiet()));
 }
 
 #[test]
 fn the_recovery_from_an_error_is_named() {
     let (mut cache, id) = with_session(&[0]);
     let session = admitted(cache.admit(at(1), &ask(id, 1, &[])));
-    let mut session = lock(&session);
     let error = PartitionAnswer {
         has_error: true,
         ..quiet()
     };
-    assert!(session.learn(&key(0), &error));
+    assert!(learn(&session, 0, &error));
     assert!(
-        session.learn(&key(0), &quiet()),
+        learn(&session, 0, &quiet()),
         "same watermark as before the error"
     );
-    assert!(!session.learn(&key(0), &quiet()));
+    assert!(!learn(&session, 0, &quiet()));
 }
 
 #[test]
 fn partitions_that_returned_records_go_to_the_tail() {
     let (mut cache, id) = with_session(&[0, 1, 2]);
     let session = admitted(cache.admit(at(1), &ask(id, 1, &[])));
-    lock(&session).learn(
-        &key(0),
+    learn(
+        &session,
+        0,
         &PartitionAnswer {
             has_records: true,
             ..quiet()
@@ -252,9 +293,9 @@ fn partitions_that_returned_records_go_to_the_tail() {
 fn a_duplicate_in_between_makes_the_first_answer_stale() {
     let (mut cache, id) = with_session(&[0]);
     let session = admitted(cache.admit(at(1), &ask(id, 1, &[])));
-    assert!(lock(&session).is_current(1));
+    assert!(session.open().is_some());
     admitted(cache.admit(at(1), &ask(id, 2, &[])));
-    assert!(!lock(&session).is_current(1));
+    assert!(session.open().is_none());
 }
 
 #[derive(Debug, Default)]
@@ -275,14 +316,15 @@ fn one_fetch_of_a_session_waits() {
     let count = || woken.0.load(std::sync::atomic::Ordering::Relaxed);
     let (mut cache, id) = with_session(&[0]);
     let session = admitted(cache.admit(at(1), &ask(id, 1, &[])));
-    assert!(lock(&session).may_wait(1, &waker));
-    admitted(cache.admit(at(1), &ask(id, 2, &[])));
+    let wait = |visit: &Visit| visit.open().unwrap().partitions.poll_news(1, &waker);
+    assert!(wait(&session).is_pending());
+    let next = admitted(cache.admit(at(1), &ask(id, 2, &[])));
     assert_eq!(count(), 1, "the next one has come");
-    assert!(!lock(&session).may_wait(1, &waker));
-    assert!(lock(&session).may_wait(2, &waker));
+    assert!(session.open().is_none());
+    assert!(wait(&next).is_pending());
     cache.admit(at(1), &ask(id, -1, &[])).unwrap();
     assert_eq!(count(), 2, "the session is closed");
-    assert!(!lock(&session).may_wait(2, &waker));
+    assert!(next.open().unwrap().is_closed());
 }
 
 fn fill(cache: &mut SessionCache, count: i32, partitions: &[i32], is_follower: bool) {
@@ -292,7 +334,7 @@ fn fill(cache: &mut SessionCache, count: i32, partitions: &[i32], is_follower: b
             ..ask(0, 0, partitions)
         };
         let candidate = u32::try_from(start + 1000).unwrap() * 2;
-        assert!(cache.create(at(0), &first, [], || candidate) > 0);
+        assert!(create(cache, at(0), &first, || candidate) > 0);
     }
 }
 
@@ -300,9 +342,9 @@ fn fill(cache: &mut SessionCache, count: i32, partitions: &[i32], is_follower: b
 fn a_full_cache_creates_no_session_for_an_equal() {
     let mut cache = SessionCache::new(3);
     fill(&mut cache, 3, &[0], false);
-    assert_eq!(cache.create(at(60), &ask(0, 0, &[0]), [], ids()), 0);
+    assert_eq!(create(&mut cache, at(60), &ask(0, 0, &[0]), ids()), 0);
     assert_eq!(
-        cache.create(at(60), &ask(0, 0, &[0, 1]), [], ids()),
+        create(&mut cache, at(60), &ask(0, 0, &[0, 1]), ids()),
         0,
         "none is old yet"
     );
@@ -312,7 +354,7 @@ fn a_full_cache_creates_no_session_for_an_equal() {
 fn an_idle_session_yields_first() {
     let mut cache = SessionCache::new(3);
     fill(&mut cache, 3, &[0, 1, 2], true);
-    assert!(cache.create(at(121), &ask(0, 0, &[0]), [], ids()) > 0);
+    assert!(create(&mut cache, at(121), &ask(0, 0, &[0]), ids()) > 0);
     assert_eq!(cache.slots.len(), 3);
 }
 
@@ -324,14 +366,17 @@ fn a_follower_takes_the_place_of_a_consumer_and_not_the_reverse() {
         is_follower: true,
         ..ask(0, 0, &[0])
     };
-    assert!(cache.create(at(1), &follower, [], ids()) > 0);
-    assert_eq!(cache.create(at(1), &ask(0, 0, &[0, 1, 2, 3]), [], ids()), 0);
+    assert!(create(&mut cache, at(1), &follower, ids()) > 0);
+    assert_eq!(
+        create(&mut cache, at(1), &ask(0, 0, &[0, 1, 2, 3]), ids()),
+        0
+    );
 }
 
 #[test]
 fn without_slots_no_session_is_created() {
     let mut cache = SessionCache::new(0);
-    assert_eq!(cache.create(at(0), &ask(0, 0, &[0]), [], ids()), 0);
+    assert_eq!(create(&mut cache, at(0), &ask(0, 0, &[0]), ids()), 0);
 }
 
 /// A cache for `session` partitions in one session and `cache` in all.
@@ -348,8 +393,8 @@ fn small(session: usize, cache: usize) -> SessionCache {
 #[test]
 fn a_session_that_would_be_too_large_is_not_created() {
     let mut cache = small(2, 9);
-    assert_eq!(cache.create(at(0), &ask(0, 0, &[0, 1, 2]), [], ids()), 0);
-    assert!(cache.create(at(0), &ask(0, 0, &[0, 1]), [], ids()) > 0);
+    assert_eq!(create(&mut cache, at(0), &ask(0, 0, &[0, 1, 2]), ids()), 0);
+    assert!(create(&mut cache, at(0), &ask(0, 0, &[0, 1]), ids()) > 0);
     let mut named = ask(0, 0, &[]);
     let topic = TopicKey::Name("n".repeat(2 * PARTITION_BYTES).into());
     let partition_0 = PartitionKey {
@@ -358,7 +403,7 @@ fn a_session_that_would_be_too_large_is_not_created() {
     };
     named.partitions.push((partition_0, partition(0)));
     assert_eq!(
-        cache.create(at(0), &named, [], ids()),
+        create(&mut cache, at(0), &named, ids()),
         0,
         "long names count"
     );
@@ -367,7 +412,7 @@ fn a_session_that_would_be_too_large_is_not_created() {
 #[test]
 fn a_session_that_grows_too_large_is_gone() {
     let mut cache = small(2, 9);
-    let id = cache.create(at(0), &ask(0, 0, &[0]), [], ids());
+    let id = create(&mut cache, at(0), &ask(0, 0, &[0]), ids());
     admitted(cache.admit(at(0), &ask(id, 1, &[0, 1])));
     admitted(cache.admit(at(0), &ask(id, 2, &[0, 1])));
     for epoch in [3, 4] {
@@ -380,7 +425,7 @@ fn a_session_that_grows_too_large_is_gone() {
 #[test]
 fn what_a_session_forgets_makes_room() {
     let mut cache = small(2, 9);
-    let id = cache.create(at(0), &ask(0, 0, &[0, 1]), [], ids());
+    let id = create(&mut cache, at(0), &ask(0, 0, &[0, 1]), ids());
     let mut forget = ask(id, 1, &[]);
     forget.forgotten.push(key(0));
     admitted(cache.admit(at(0), &forget));
@@ -391,20 +436,39 @@ fn what_a_session_forgets_makes_room() {
 #[test]
 fn all_sessions_share_their_room() {
     let mut cache = small(9, 4);
-    let first = cache.create(at(0), &ask(0, 0, &[0, 1, 2]), [], ids());
-    assert_eq!(cache.create(at(60), &ask(0, 0, &[0, 1]), [], ids()), 0);
+    let first = create(&mut cache, at(0), &ask(0, 0, &[0, 1, 2]), ids());
+    assert_eq!(create(&mut cache, at(60), &ask(0, 0, &[0, 1]), ids()), 0);
     assert_eq!(
         cache.admit(at(60), &ask(first, 1, &[3, 4])).unwrap_err(),
         SessionError::IdNotFound,
         "nor may one that is there take more"
     );
-    assert!(cache.create(at(60), &ask(0, 0, &[0, 1, 2]), [], ids()) > 0);
-    let after_two_minutes = cache.create(at(181), &ask(0, 0, &[0, 1]), [], ids());
+    assert!(create(&mut cache, at(60), &ask(0, 0, &[0, 1, 2]), ids()) > 0);
+    let after_two_minutes = create(&mut cache, at(181), &ask(0, 0, &[0, 1]), ids());
     assert!(after_two_minutes > 0, "an idle one yields");
 }
 
+/// A session that had been large kept its memory and counted as small.
+#[test]
+fn a_session_counts_with_the_memory_that_it_keeps() {
+    let mut cache = small(9, 4);
+    let id = create(&mut cache, at(0), &ask(0, 0, &[0, 1, 2]), ids());
+    let mut forget = ask(id, 1, &[]);
+    forget.forgotten = vec![key(0), key(1)];
+    admitted(cache.admit(at(0), &forget));
+    assert_eq!(create(&mut cache, at(0), &ask(0, 0, &[0, 1]), ids()), 0);
+}
+
+#[test]
+fn a_broker_with_very_many_replicas_has_room_for_its_followers() {
+    let mut cache = SessionCache::new(3);
+    cache.fit(1_000_000);
+    assert!(cache.limits.session_bytes >= 1_000_000 * PARTITION_BYTES);
+    assert!(cache.limits.cache_bytes >= 2 * cache.limits.session_bytes);
+}
+
 proptest! {
-    /// Whatever is asked, the cache keeps to its limit and a session's two maps agree.
+    /// Whatever is asked, the cache keeps to its limit and knows its size.
     #[test]
     fn any_history_keeps_the_cache_bounded_and_whole(
         steps in prop::collection::vec(
@@ -422,25 +486,22 @@ proptest! {
             let answer = PartitionAnswer { has_records: records, ..quiet() };
             match cache.admit(at(now), &asked) {
                 Ok(Admission::Full) => {
-                    let keys: Vec<_> = partitions.iter().map(|p| key(*p)).collect();
-                    let answers = keys.iter().map(|k| (k, answer));
-                    cache.create(at(now), &asked, answers, || { raw = (raw + 2) % 14; raw });
+                    create(&mut cache, at(now), &asked, || { raw = (raw + 2) % 14; raw });
                 }
-                Ok(Admission::Incremental { session, .. }) => {
+                Ok(Admission::Incremental(session)) => {
                     for partition in partitions {
-                        lock(&session).learn(&key(partition), &answer);
+                        learn(&session, partition, &answer);
                     }
                 }
                 Ok(Admission::Sessionless) | Err(_) => {}
             }
             prop_assert!(cache.slots.len() <= 3);
-            prop_assert!(cache.size() <= 5 * PARTITION_BYTES);
+            prop_assert!(cache.size <= 5 * PARTITION_BYTES);
+            prop_assert_eq!(cache.size, cache.slots.values().map(|slot| slot.size).sum::<usize>());
             for slot in cache.slots.values() {
                 let session = lock(&slot.session);
-                prop_assert_eq!(session.order.len(), session.places.len());
-                prop_assert!(session.order.len() <= 3);
-                prop_assert_eq!(slot.size, session.order.len() * PARTITION_BYTES);
-                prop_assert!(session.order.iter().all(|(place, c)| session.places[&c.key] == *place));
+                prop_assert!(session.partitions.count() <= 3);
+                prop_assert_eq!(slot.size, session.partitions.size());
             }
         }
     }

@@ -61,8 +61,8 @@ pub(crate) struct Leader {
     epoch: LeaderEpoch,
     partition_epoch: PartitionEpoch,
     isr: Isr,
-    /// Every other replica.
-    followers: BTreeMap<BrokerId, Progress>,
+    /// Every other replica. The values are boxed because a node of the map has room for eleven.
+    followers: BTreeMap<BrokerId, Box<Progress>>,
     epoch_start: Offset,
     bounds: LogBounds,
     high_watermark: HighWatermark,
@@ -83,7 +83,12 @@ impl Leader {
     ) -> Self {
         let others = leadership.replicas.iter().filter(|id| **id != me);
         let followers = others
-            .map(|id| (*id, Progress::at_start(now, leadership.isr.contains(id))))
+            .map(|id| {
+                (
+                    *id,
+                    Box::new(Progress::at_start(now, leadership.isr.contains(id))),
+                )
+            })
             .collect();
         Self {
             me,
@@ -116,7 +121,7 @@ impl Leader {
         for (id, progress) in &mut next.followers {
             if let Some(known) = self.followers.get(id).filter(|_| is_next) {
                 let is_in_sync = next.isr.committed().contains(id);
-                *progress = known.carried_over(now, is_in_sync, bounds.end);
+                **progress = known.carried_over(now, is_in_sync, bounds.end);
             }
         }
         next
@@ -150,7 +155,7 @@ impl Leader {
         for id in leadership.replicas.iter().filter(|id| **id != self.me) {
             let is_in_sync = leadership.isr.contains(id);
             let progress = self.followers.entry(*id);
-            progress.or_insert_with(|| Progress::at_start(now, is_in_sync));
+            progress.or_insert_with(|| Box::new(Progress::at_start(now, is_in_sync)));
         }
         self.isr = Isr::new(leadership.isr, leadership.settled_count);
     }
@@ -172,6 +177,48 @@ impl Leader {
         progress.fetched(now, fetch);
         self.advance(now, settings, effects);
         self.expand(fetch.follower, effects);
+    }
+
+    /// See [`Progress::is_set_back_by`].
+    pub(crate) fn is_set_back_by(&self, fetch: &FollowerFetch) -> bool {
+        let progress = self.followers.get(&fetch.follower);
+        progress.is_some_and(|progress| progress.is_set_back_by(fetch))
+    }
+
+    /// The log is about to end at `end`. A member of the ISR that had everything was caught up until its last fetch, even though
+    /// its session did not report this partition again. Other followers get no such credit, so that they hold up no commit.
+    pub(crate) fn before_growth(
+        &mut self,
+        end: Offset,
+        last_fetch_of: impl Fn(BrokerId) -> Option<MonoMillis>,
+    ) {
+        if end <= self.bounds.end {
+            return;
+        }
+        for (id, progress) in &mut self.followers {
+            if progress.log_end() == Some(self.bounds.end) && self.isr.may_contain(*id) {
+                progress.confirm(last_fetch_of(*id));
+            }
+        }
+    }
+
+    /// Whether time alone can change something: a member of the ISR lags, a commit is held up, or a request waits.
+    pub(crate) fn depends_on_time(&self) -> bool {
+        let lags = |id: &BrokerId| {
+            let end = self
+                .followers
+                .get(id)
+                .and_then(|progress| progress.log_end());
+            *id != self.me && end != Some(self.bounds.end)
+        };
+        let waiting = [
+            &self.for_high_watermark,
+            &self.for_flush,
+            &self.for_log_start,
+        ];
+        self.high_watermark() < self.bounds.end
+            || waiting.iter().any(|waiting| !waiting.0.is_empty())
+            || self.isr.committed().iter().any(lags)
     }
 
     /// A follower was fenced or stops: commits don't wait for it any more, unless it is in the in-sync set.
@@ -285,7 +332,7 @@ impl Leader {
         let members = self.isr.committed().iter().filter(|id| **id != self.me);
         let starts = members.map(|id| {
             let heard = self.followers.get(id).filter(|one| one.log_end().is_some());
-            heard.map_or(Offset::MAX, Progress::log_start)
+            heard.map_or(Offset::MAX, |one| one.log_start())
         });
         starts.max().unwrap_or(Offset::ZERO)
     }

@@ -12,7 +12,8 @@ use ottla_storage::ids::{LeaderEpoch, Offset};
 use ottla_storage::time::MonoMillis;
 
 use super::effect::{
-    Effect, Effects, Event, Following, Leadership, LogBounds, Outcome, Refusal, Settings, Ticket,
+    Effect, Effects, Event, FollowerFetch, Following, Leadership, LogBounds, Outcome, Refusal,
+    Settings, Ticket,
 };
 use super::follower::Follower;
 use super::leader::Leader;
@@ -98,6 +99,25 @@ impl Partition {
             Role::Follower(follower) => Some(follower.high_watermark()),
             Role::Unassigned | Role::Ended(_) => None,
         }
+    }
+
+    /// Whether [`Event::CheckIsr`] could change anything, now or later, if no other event came before it.
+    pub(crate) fn depends_on_time(&self) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.depends_on_time())
+    }
+
+    /// Whether a fetch shows its follower to have less than this leader knows of.
+    pub(crate) fn is_set_back_by(&self, fetch: &FollowerFetch) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.is_set_back_by(fetch))
+    }
+
+    /// Precedes [`Event::Moved`], and tells a leader when each follower last sent a fetch for any partition.
+    pub(crate) fn before_growth(
+        &mut self,
+        end: Offset,
+        last_fetch_of: impl Fn(BrokerId) -> Option<MonoMillis>,
+    ) {
+        self.with_leader(|leader| leader.before_growth(end, last_fetch_of));
     }
 
     pub(crate) fn handle(&mut self, now: MonoMillis, event: Event, effects: &mut Effects) {

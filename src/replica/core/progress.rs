@@ -63,7 +63,23 @@ impl Progress {
         self.log_end = Some(fetch.offset);
         self.log_start = fetch.log_start;
         self.broker_epoch = fetch.broker_epoch;
-        self.is_eligible = fetch.is_eligible && fetch.judged_by >= self.gone_since;
+        self.is_eligible = self.admits(fetch);
+    }
+
+    /// Whether a fetch shows less than is known, as one does that arrives late from an abandoned connection.
+    pub(crate) fn is_set_back_by(&self, fetch: &FollowerFetch) -> bool {
+        Some(fetch.offset) < self.log_end
+            || fetch.log_start < self.log_start
+            || (self.is_eligible && !self.admits(fetch))
+    }
+
+    fn admits(&self, fetch: &FollowerFetch) -> bool {
+        fetch.is_eligible && fetch.judged_by >= self.gone_since
+    }
+
+    /// The follower still had all that the leader had at this moment.
+    pub(crate) fn confirm(&mut self, at: Option<MonoMillis>) {
+        self.caught_up_at = self.caught_up_at.max(at);
     }
 
     /// From this version on the metadata do not let it be in sync.

@@ -226,16 +226,23 @@ impl Driver {
         let Some(replica) = self.replica.upgrade() else {
             return;
         };
+        // The directory warns of a shortage of descriptors, once for all its logs.
+        let is_told = matches!(
+            error,
+            FollowerAppendError::Write(WriteError::OutOfResources)
+        );
         let is_passing = matches!(
             error,
             FollowerAppendError::NotWritable(
                 PrepareError::Truncating | PrepareError::DiskFull | PrepareError::Backlogged
-            ) | FollowerAppendError::Write(WriteError::DiskFull | WriteError::OutOfResources)
+            ) | FollowerAppendError::Write(WriteError::DiskFull)
                 | FollowerAppendError::Restart(TruncateError::Truncating | TruncateError::Shortage)
         );
         let (topic, partition) = (replica.topic(), replica.key().partition.get());
         let error = error as &dyn std::error::Error;
-        if is_passing {
+        if is_told {
+            tracing::debug!(%topic, partition, error, "could not append what the leader sent yet");
+        } else if is_passing {
             tracing::warn!(%topic, partition, error, "could not append what the leader sent yet");
         } else {
             tracing::error!(%topic, partition, error, "could not append what the leader sent");

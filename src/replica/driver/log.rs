@@ -9,7 +9,7 @@
 use std::sync::{Arc, mpsc};
 
 use ottla_storage::log::PartitionLog;
-use ottla_storage::time::MonoMillis;
+use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::{LogEvent, LogView};
 
 use super::super::core::effect::{self, LogBounds};
@@ -79,18 +79,19 @@ impl Driver {
     }
 
     /// Sees to the retention of a log that is not open. The cleaner takes only from open ones.
-    pub(super) fn retain_closed(&mut self, now: MonoMillis) {
-        let Some(replica) = self.replica.upgrade() else {
-            return;
-        };
+    ///
+    /// Returns when retention is due again, or `None` if that is not known yet.
+    pub(super) fn retain_closed(&mut self, now: MonoMillis) -> Option<WallMillis> {
+        let replica = self.replica.upgrade()?;
         let compaction = &self.config.log.compaction;
         let rolls_by_itself = compaction.is_enabled && compaction.lag_max.is_some();
         if (compaction.is_enabled && self.directories.holds_inactive_segments(&replica))
             || (rolls_by_itself && self.directories.holds_records(&replica))
         {
             self.open(now);
+            None
         } else {
-            self.directories.retain(replica, self.config.log.clone());
+            self.directories.retain(replica, &self.config.log)
         }
     }
 
@@ -163,6 +164,8 @@ impl Driver {
         match result {
             Ok(OpenedLog { log, .. }) => {
                 self.take_log(log);
+                // A hole may have been filled, so the fetches that wait at it have to look again.
+                self.shown = None;
                 let bounds = self.bounds();
                 self.moved(now);
                 self.play_waiting(now, bounds);

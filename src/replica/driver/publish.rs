@@ -120,29 +120,28 @@ impl Driver {
         let (Some(Standing::Leads(before)), after) = (self.shown, led.state) else {
             return other;
         };
-        // The end of a transaction shows `read_committed` consumers more than its marker's bytes.
-        if was_stable < before.high_watermark && was_stable != self.shown_stable {
+        if before.leader_epoch != after.leader_epoch || was.0 != bounds.0 {
             return other;
         }
+        // The end of a transaction shows `read_committed` consumers more than its marker's bytes.
+        let ends_transaction =
+            was_stable < before.high_watermark && was_stable != self.shown_stable;
         // With the high watermark at the log's end, before and after, all that was appended became
         // visible and nothing else did.
-        let was_level = before.high_watermark == was.1;
-        let is_level = after.high_watermark == bounds.1;
-        let is_same_epoch_and_start =
-            before.leader_epoch == after.leader_epoch && was.0 == bounds.0;
-        if before.high_watermark == after.high_watermark {
-            Change {
-                is_other: !is_same_epoch_and_start,
-                ..other
-            }
-        } else if was_level && is_level && is_same_epoch_and_start {
-            Change {
-                visible_bytes: appended_bytes,
-                is_other: false,
-                ..other
-            }
+        let is_level = before.high_watermark == was.1 && after.high_watermark == bounds.1;
+        let visible_bytes = if ends_transaction {
+            u64::MAX
+        } else if before.high_watermark == after.high_watermark {
+            0
+        } else if is_level {
+            appended_bytes
         } else {
-            other
+            u64::MAX
+        };
+        Change {
+            visible_bytes,
+            appended_bytes,
+            is_other: false,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Every interleaving of a few threads at the combining lock of one partition.
+//! Every interleaving of a few threads at the combining lock of one partition, and at a reader's list of news (`news_tests`).
 //!
 //! Promises: each event is handled exactly once, each submitter's events in its order, one writer at
 //! a time, and nothing is left behind when everyone has returned. Run with `tests/loom/run`.
@@ -6,6 +6,11 @@
 
 #[path = "../../../src/replica/combining.rs"]
 pub mod combining;
+#[path = "../../../src/replica/news.rs"]
+pub mod news;
+
+#[cfg(test)]
+mod news_tests;
 
 #[cfg(test)]
 mod tests {

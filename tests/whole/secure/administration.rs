@@ -4,6 +4,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::delete_topics::DeleteTopicsRequest;
+use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use serde_json::{Value, json};
 
 use super::sasl::{create_user, logged_in};
@@ -192,6 +193,52 @@ fn restoring_and_purging_need_permissions_on_the_old_name() {
         allow(topic, operation);
     }
     run("bob", restore).succeeded();
+}
+
+/// A1: a fetch does not look at an idle partition again, unless the ACLs have changed.
+#[test]
+fn a_revoked_right_counts_for_idle_partitions_too() {
+    let lab = secured("SASL_PLAINTEXT", &[AUTHORIZER]);
+    let as_admin = |line: &str| {
+        lab.run(
+            &format!("{line} --user admin --password-file admin.txt"),
+            "",
+        )
+    };
+    as_admin("user create bob --new-password-file admin.txt");
+    as_admin("topic create t");
+    for session_epoch in [0, -1] {
+        as_admin("acl add --allow bob --topic t --operation read");
+        let mut bob = logged_in(lab.connect(1), "bob");
+        let mut request = FetchRequest {
+            session_epoch,
+            topics: vec![FetchTopic {
+                topic: "t".into(),
+                partitions: vec![FetchPartition::default()],
+                ..FetchTopic::default()
+            }],
+            ..FetchRequest::default()
+        };
+        let mut fetch = || {
+            let (session_id, code) = bob.call(12, &request, |response| {
+                let mut partitions = response
+                    .responses
+                    .iter()
+                    .flat_map(|topic| &topic.partitions);
+                let code = partitions.next().map(|data| data.error_code);
+                (response.session_id, code.unwrap_or(ErrorCode::None))
+            });
+            if session_id != 0 {
+                request.topics.clear();
+                request.session_id = session_id;
+                request.session_epoch += 1;
+            }
+            code
+        };
+        assert_eq!([(); 4].map(|()| fetch()), [ErrorCode::None; 4]);
+        as_admin("acl remove --principal bob --topic t --yes");
+        assert_eq!(fetch(), ErrorCode::TopicAuthorizationFailed);
+    }
 }
 
 /// A user without any ACL could write gigabytes to the audit log with one request.

@@ -11,7 +11,7 @@ use ottla_wire::messages::fetch::EpochEndOffset;
 
 use super::{Admitted, Fetch, Follower, Target};
 use crate::ToErrorCode as _;
-use crate::fetch_session::{PartitionAnswer, PartitionAsk};
+use crate::fetch_session::{Offsets, PartitionAnswer, PartitionAsk};
 use crate::partitions::check_epoch;
 
 /// What a partition has for the reader, in the wire's terms (-1: none).
@@ -29,6 +29,8 @@ pub struct PartitionRead {
     pub nearby: Option<BrokerId>,
     /// The follower has to hear of the log start, also if its fetch session has told it before.
     must_tell_start: bool,
+    /// The reader has everything that it may read.
+    is_at_end: bool,
 }
 
 /// What a partition shows to readers, whether this broker leads it or follows.
@@ -75,7 +77,7 @@ pub struct Reader {
     pub is_one_batch_due: bool,
 }
 
-/// What all partitions have.
+/// What the partitions have that are awake.
 #[derive(Debug)]
 pub(super) struct Reading {
     pub(super) partitions: Vec<PartitionRead>,
@@ -112,15 +114,20 @@ impl Reading {
     ///
     /// Never a follower's: its next fetch acknowledges its other partitions, so `acks=all` waits there.
     pub(super) fn waits_to_open(&self, fetch: &Fetch) -> bool {
-        self.is_opening && self.bytes == 0 && fetch.follower.is_none()
+        self.is_opening && self.bytes == 0 && fetch.viewpoint.follower.is_none()
     }
 }
 
 impl PartitionRead {
-    pub(super) fn answer(&self) -> PartitionAnswer {
+    /// What the reader's session needs to know of it.
+    pub fn answer(&self) -> PartitionAnswer {
         PartitionAnswer {
-            high_watermark: self.high_watermark,
-            log_start_offset: self.log_start_offset,
+            offsets: Offsets {
+                high_watermark: self.high_watermark,
+                last_stable_offset: self.last_stable_offset,
+                log_start_offset: self.log_start_offset,
+            },
+            is_at_end: self.is_at_end,
             has_records: self.range.as_ref().is_some_and(|range| !range.is_empty()),
             has_error: self.error_code.is_error(),
             must_be_named: self.diverging_epoch != EpochEndOffset::default()
@@ -129,31 +136,34 @@ impl PartitionRead {
         }
     }
 
-    fn error(error_code: ErrorCode) -> Self {
+    /// The answer for a partition that can't be read.
+    pub fn error(error_code: ErrorCode) -> Self {
         Self {
             error_code,
-            high_watermark: -1,
-            last_stable_offset: -1,
-            log_start_offset: -1,
-            diverging_epoch: EpochEndOffset::default(),
-            range: None,
-            aborted: Vec::new(),
-            nearby: None,
-            must_tell_start: false,
+            ..Self::without_records(Offsets::NONE)
         }
     }
 
     fn of(moment: &Moment<'_>) -> Self {
-        Self {
-            error_code: ErrorCode::None,
+        Self::without_records(Offsets {
             high_watermark: moment.high_watermark.get(),
             last_stable_offset: moment.last_stable_offset.get(),
             log_start_offset: moment.log.log_start().get(),
+        })
+    }
+
+    pub(super) fn without_records(offsets: Offsets) -> Self {
+        Self {
+            error_code: ErrorCode::None,
+            high_watermark: offsets.high_watermark,
+            last_stable_offset: offsets.last_stable_offset,
+            log_start_offset: offsets.log_start_offset,
             diverging_epoch: EpochEndOffset::default(),
             range: None,
             aborted: Vec::new(),
             nearby: None,
             must_tell_start: false,
+            is_at_end: false,
         }
     }
 }
@@ -161,7 +171,7 @@ impl PartitionRead {
 /// How far a look at a log goes: [`LogView::read`] or [`LogView::locate`].
 type Look = fn(&LogView, Offset, ReadLimits) -> Result<FileRange, ReadError>;
 
-/// Reads every partition as it is now, within the request's bytes.
+/// Reads every partition that is awake as it is now, within the request's bytes.
 pub(super) fn read(admitted: &Admitted) -> Reading {
     look_at(admitted, LogView::read)
 }
@@ -175,7 +185,7 @@ fn look_at(admitted: &Admitted, look: Look) -> Reading {
     let mut reading = Reading {
         partitions: Vec::with_capacity(admitted.targets.len()),
         bytes: 0,
-        awaited_count: 0,
+        awaited_count: admitted.resting_count,
         is_urgent: false,
         is_opening: false,
     };
@@ -208,8 +218,8 @@ fn read_target(target: &Target, fetch: &Fetch, reading: &mut Reading, look: Look
         Err(code) => return PartitionRead::error(*code),
     };
     let reader = Reader {
-        is_follower: fetch.follower.is_some(),
-        is_read_committed: fetch.is_read_committed,
+        is_follower: fetch.viewpoint.follower.is_some(),
+        is_read_committed: fetch.viewpoint.is_read_committed,
         bytes_left: fetch.max_bytes.saturating_sub(reading.bytes),
         // The first records of a response come whole, however long their batch is.
         is_one_batch_due: reading.bytes == 0,
@@ -289,6 +299,7 @@ fn read_moment(
         },
         is_one_batch_due: reader.is_one_batch_due,
     };
+    read.is_at_end = offset >= limits.upper_bound;
     let found = look(log, offset, limits).and_then(|range| {
         if reader.is_read_committed && !reader.is_follower {
             read.aborted = log.aborted_in(offset, &range)?;
@@ -314,11 +325,12 @@ fn read_moment(
     Ok(read)
 }
 
-/// Tells the leaders how far the follower is, by where it goes on: once per fetch, before it is read.
+/// Tells the leaders how far the follower is, by where it goes on: once per fetch, before it is read. The
+/// leaders of the partitions that rest know it already.
 ///
 /// A fetch that asks for what the leader does not have, or whose log parts from the leader's, shows nothing.
 pub(super) fn note_progress(admitted: &Admitted) {
-    let Some(follower) = admitted.fetch.follower else {
+    let Some(follower) = admitted.fetch.viewpoint.follower else {
         return;
     };
     for target in &admitted.targets {

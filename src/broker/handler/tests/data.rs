@@ -4,6 +4,7 @@ mod fetch;
 mod groups;
 mod offsets;
 mod produce;
+mod resting;
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -113,9 +113,23 @@ impl World {
         let now = MonoMillis::from_millis(self.now);
         self.partition.handle(now, event, &mut effects);
         self.check(before);
+        self.check_that_time_changes_nothing();
         for effect in effects {
             self.execute(effect);
         }
+    }
+
+    /// A partition that does not ask for checks of its ISR gets none, so it must not need any.
+    fn check_that_time_changes_nothing(&self) {
+        if self.partition.depends_on_time() {
+            return;
+        }
+        let (mut later, mut effects) = (self.partition.clone(), Effects::new());
+        later.handle(MonoMillis::MAX, Event::CheckIsr, &mut effects);
+        assert_eq!(
+            (later.standing(), effects),
+            (self.partition.standing(), Effects::new())
+        );
     }
 
     fn execute(&mut self, effect: Effect) {

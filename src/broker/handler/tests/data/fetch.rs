@@ -12,7 +12,7 @@ use ottla_wire::records::Records;
 use super::produce::produce;
 use super::*;
 
-fn partition(partition: i32, fetch_offset: i64) -> FetchPartition {
+pub(super) fn partition(partition: i32, fetch_offset: i64) -> FetchPartition {
     FetchPartition {
         partition,
         fetch_offset,
@@ -22,7 +22,7 @@ fn partition(partition: i32, fetch_offset: i64) -> FetchPartition {
 }
 
 /// A request that does not wait and wants no session.
-fn request(world: &World, partitions: Vec<FetchPartition>) -> FetchRequest<'static> {
+pub(super) fn request(world: &World, partitions: Vec<FetchPartition>) -> FetchRequest<'static> {
     FetchRequest {
         max_bytes: 1 << 20,
         min_bytes: 1,
@@ -139,7 +139,10 @@ fn limits_count_from_the_second_batch_on() {
         for _ in 0..3 {
             produce(&world, &client, 9, &batch).await;
         }
-        let mut ask = request(&world, vec![partition(0, 0), partition(0, 1)]);
+        let mut second = produce::request("t", world.topic_id("t"), -1, &batch);
+        second.topic_data[0].partition_data[0].index = 1;
+        client.call(&second, 9).await;
+        let mut ask = request(&world, vec![partition(0, 0), partition(1, 0)]);
         ask.max_bytes = 10;
         let bytes = client.call(&ask, 11).await;
         let response = decoded::<FetchRequest<'_>>(&bytes, 11);
@@ -273,7 +276,7 @@ fn a_follower_hears_at_once_that_a_topic_is_unknown() {
 }
 
 /// Polls a waiting request for a while; it must not end.
-async fn is_waiting(waiting: &mut (impl Future<Output = Ended> + Unpin)) {
+pub(super) async fn is_waiting(waiting: &mut (impl Future<Output = Ended> + Unpin)) {
     let some_time = Duration::from_millis(30);
     assert!(
         tokio::time::timeout(some_time, waiting).await.is_err(),
@@ -379,7 +382,7 @@ fn a_deleted_topic_ends_the_wait() {
 }
 
 /// The partitions that an answer names, as (partition, bytes).
-fn named(response: &FetchResponse<'_>) -> Vec<(i32, usize)> {
+pub(super) fn named(response: &FetchResponse<'_>) -> Vec<(i32, usize)> {
     let partitions = response
         .responses
         .iter()

@@ -1,0 +1,107 @@
+//! What a connection remembers of its last fetch, for clients that have no session.
+//!
+//! Such a client, like librdkafka, names all its partitions in every request. Those that it asks for as before can rest all the same,
+//! if the connection keeps them. The memory for that is bounded for all connections together; a fetch that gets none is served
+//! like a first one.
+
+use std::cell::RefCell;
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::{PARTITION_BYTES, Session, SessionAsk, Visit};
+
+/// What all connections may keep together.
+const BYTES_MAX: usize = 64 << 20;
+/// What one of them may keep: some 50 000 partitions.
+const SHARE_MAX: usize = BYTES_MAX / 4;
+
+/// The memory that the connections of a node have left for their last fetches.
+#[derive(Debug)]
+pub(crate) struct Room(Arc<Semaphore>);
+
+impl Default for Room {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(BYTES_MAX)))
+    }
+}
+
+/// The partitions of a connection's last full fetch, and their share of the [`Room`].
+#[derive(Debug, Default)]
+pub(crate) struct LastFetch(RefCell<Option<(Arc<Mutex<Session>>, OwnedSemaphorePermit)>>);
+
+/// A connection's context is copied for the threads that answer its long requests, and those are never fetches.
+impl Clone for LastFetch {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
+}
+
+impl LastFetch {
+    /// Takes in a full request. If the last fetch is still being served, this one starts from nothing.
+    pub(crate) fn visit(&self, room: &Room, ask: &SessionAsk) -> Visit {
+        let mut last = self.0.borrow_mut();
+        // Partitions keep the memory that they had at their largest, so a client that has shrunk starts from nothing, too.
+        let fitting = (ask.partitions.len() * PARTITION_BYTES).saturating_mul(4);
+        let unused = last.take().filter(|(session, share)| {
+            Arc::strong_count(session) == 1 && share.num_permits() <= fitting
+        });
+        let (session, share) = unused.unzip();
+        let (visit, size) = Visit::replacing(session.unwrap_or_default(), ask);
+        let share = share.filter(|share| share.num_permits() == size);
+        let share = share.or_else(|| {
+            let size = u32::try_from(size).ok().filter(|_| size <= SHARE_MAX)?;
+            room.0.clone().try_acquire_many_owned(size).ok()
+        });
+        *last = share.map(|share| (visit.session.clone(), share));
+        visit
+    }
+
+    /// Gives the partitions up, because they have become those of a session.
+    pub(crate) fn forget(&self, visit: &Visit) {
+        let mut last = self.0.borrow_mut();
+        last.take_if(|(session, _)| Arc::ptr_eq(session, &visit.session));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::super::tests::ask;
+    use super::*;
+
+    fn session_of(visit: Visit) -> std::sync::Weak<Mutex<Session>> {
+        let Visit { session, .. } = visit;
+        Arc::downgrade(&session)
+    }
+
+    #[test]
+    fn connections_keep_their_last_fetches_as_far_as_there_is_room() {
+        let room = Room(Arc::new(Semaphore::new(3 * PARTITION_BYTES)));
+        let (first, second) = (LastFetch::default(), LastFetch::default());
+        let request = ask(0, -1, &[0, 1]);
+        let kept = session_of(first.visit(&room, &request));
+        assert!(kept.ptr_eq(&session_of(first.visit(&room, &request))));
+        let refused = session_of(second.visit(&room, &request));
+        assert_eq!((kept.strong_count(), refused.strong_count()), (1, 0));
+        drop(first);
+        assert_eq!(session_of(second.visit(&room, &request)).strong_count(), 1);
+    }
+
+    #[test]
+    fn a_client_that_has_shrunk_gives_its_room_back() {
+        let (room, last) = (Room::default(), LastFetch::default());
+        last.visit(&room, &ask(0, -1, &[0, 1, 2, 3, 4]));
+        last.visit(&room, &ask(0, -1, &[0]));
+        assert_eq!(room.0.available_permits(), BYTES_MAX - PARTITION_BYTES);
+    }
+
+    #[test]
+    fn two_fetches_that_wait_on_one_connection_leave_each_other_alone() {
+        let (room, last) = (Room::default(), LastFetch::default());
+        let first = last.visit(&room, &ask(0, -1, &[0, 1]));
+        let second = last.visit(&room, &ask(0, -1, &[2]));
+        let count = |visit: &Visit| visit.open().unwrap().partitions.count();
+        assert_eq!((count(&first), count(&second)), (2, 1));
+    }
+}

@@ -1,0 +1,391 @@
+//! The partitions of one reader, and which of them a fetch has to look at.
+//!
+//! A partition is *awake* or it *rests*. A fetch looks only at those that are awake, so a resting one costs it nothing. A partition
+//! rests only if another look would find the same as the last one:
+//!
+//! - The reader has everything that it may read, and there is no error to tell.
+//! - The replica has been watched since before that fetch began, and has not changed since then. So what a follower's fetch
+//!   reported at its beginning still holds, too.
+//! - It wakes when its replica changes, when the client asks something else of it, or when the [`Viewpoint`] changes. A change of
+//!   the partition's metadata reaches its replica, which then publishes a view.
+//!
+//! A partition stays awake until an answer lets it rest, so a fetch that is dropped or superseded loses nothing.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+
+use ottla_metadata::ImageVersion;
+use ottla_replica::news::News;
+use ottla_replica::view::{Change, Subscriber};
+use ottla_replica::{Replica, Watching};
+
+use super::{PARTITION_BYTES, PartitionAnswer, PartitionAsk, PartitionKey};
+use crate::handler::fetch::Follower;
+
+/// How many changes the writers note for a reader that does not come back: so many, and so many more for each of its partitions.
+/// By then the notes have cost about as much as watching all partitions again would.
+const PATIENCE: usize = 256;
+const PATIENCE_PER_PARTITION: usize = 16;
+
+/// Everything besides a partition's replica that the answer about it depends on.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Viewpoint {
+    /// The version of the brokers' registrations and of the ACLs.
+    pub rules: ImageVersion,
+    /// The broker that fetches as a replica, if it may.
+    pub follower: Option<Follower>,
+    /// Whether the client asks as a follower and may not.
+    pub is_refused: bool,
+    /// Whether it is a consumer that waits for transactions to end.
+    pub is_read_committed: bool,
+    /// Whether it is a consumer that may read from a replica that does not lead.
+    pub reads_anywhere: bool,
+    /// The consumer's rack, or nothing.
+    pub rack: String,
+    /// The listener and the client's address. A session may go on over another connection.
+    pub origin: Option<(Arc<str>, IpAddr)>,
+}
+
+/// Where a partition is kept. It stays the same until the partition is forgotten.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place(usize);
+
+/// The offsets that the client was last told, in the wire's terms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Offsets {
+    /// The high watermark, or -1.
+    pub high_watermark: i64,
+    /// The last stable offset, or -1.
+    pub last_stable_offset: i64,
+    /// The log start offset, or -1.
+    pub log_start_offset: i64,
+}
+
+impl Offsets {
+    pub(crate) const NONE: Self = Self {
+        high_watermark: -1,
+        last_stable_offset: -1,
+        log_start_offset: -1,
+    };
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Resting,
+    /// It is awake, and may rest after the answer to this fetch.
+    Awake,
+    /// It has changed since this fetch began, so the next one has to look at it again.
+    Stirred,
+}
+
+#[derive(Debug)]
+struct Entry {
+    key: PartitionKey,
+    ask: PartitionAsk,
+    told: Offsets,
+    /// Partitions are served in the order of their turns.
+    turn: u64,
+    state: State,
+    /// The partition that followed this one in the last full request. It saves a hash lookup in the next one.
+    successor: Place,
+    watched: Option<(Arc<Replica>, Watching)>,
+}
+
+/// One reader's partitions.
+#[derive(Debug)]
+pub struct Partitions {
+    entries: Vec<Option<Entry>>,
+    places: HashMap<PartitionKey, Place>,
+    free: Vec<Place>,
+    /// Every partition that is awake. Until the next fetch begins, it may name some twice, and some that rest or are forgotten.
+    awake: Vec<Place>,
+    /// The partitions of the last full request, in its order.
+    named: Vec<Place>,
+    next_turn: u64,
+    name_bytes: usize,
+    news: Arc<News<Place>>,
+    viewpoint: Viewpoint,
+}
+
+impl Default for Partitions {
+    fn default() -> Self {
+        Self {
+            entries: Vec::new(),
+            places: HashMap::new(),
+            free: Vec::new(),
+            awake: Vec::new(),
+            named: Vec::new(),
+            next_turn: 0,
+            name_bytes: 0,
+            news: Arc::new(News::new(PATIENCE)),
+            viewpoint: Viewpoint::default(),
+        }
+    }
+}
+
+impl Partitions {
+    /// How many partitions there are, awake or not.
+    pub fn count(&self) -> usize {
+        self.places.len()
+    }
+
+    /// The memory that they take, about. A place that has become free still counts.
+    pub(crate) fn size(&self) -> usize {
+        self.entries.len() * PARTITION_BYTES + self.name_bytes
+    }
+
+    /// The memory that these partitions would add.
+    pub(super) fn growth<'k>(&self, keys: impl Iterator<Item = &'k PartitionKey>) -> usize {
+        let new = keys.filter(|key| !self.places.contains_key(*key));
+        let (count, names) = new.fold((0_usize, 0), |(count, names), key| {
+            (count + 1, names + key.name_bytes())
+        });
+        count.saturating_sub(self.free.len()) * PARTITION_BYTES + names
+    }
+
+    /// Takes in a partition that an incremental request names. The answer names it too, because the client may have had no use for
+    /// the last one.
+    pub(super) fn set(&mut self, key: &PartitionKey, ask: PartitionAsk) {
+        let place = self.place_for(key, ask);
+        if let Some(entry) = self.entry(place) {
+            (entry.ask, entry.told) = (ask, Offsets::NONE);
+        }
+        self.stir(place);
+    }
+
+    pub(super) fn forget(&mut self, key: &PartitionKey) {
+        if let Some(place) = self.places.remove(key)
+            && let Some(entry) = self.entries.get_mut(place.0)
+        {
+            *entry = None;
+            self.name_bytes -= key.name_bytes();
+            self.free.push(place);
+        }
+    }
+
+    /// Takes in a full request, whose partitions replace all others. One that it asks for as before goes on resting.
+    pub(super) fn replace(&mut self, asks: &[(PartitionKey, PartitionAsk)]) {
+        let first_turn = self.next_turn;
+        self.named.clear();
+        let mut previous = Place::default();
+        for (key, ask) in asks {
+            let guess = self.entry(previous).map(|entry| entry.successor);
+            let guess = guess.filter(|guess| self.entry(*guess).is_some_and(|it| it.key == *key));
+            let count = self.count();
+            let place = guess.unwrap_or_else(|| self.place_for(key, *ask));
+            let is_new = self.count() > count;
+            if let Some(entry) = self.entry(previous).filter(|_| guess.is_none()) {
+                entry.successor = place;
+            }
+            previous = place;
+            let turn = self.next_turn;
+            self.next_turn += 1;
+            let Some(entry) = self.entry(place) else {
+                continue;
+            };
+            let is_other = std::mem::replace(&mut entry.ask, *ask) != *ask;
+            // As in Kafka, a partition that is named twice keeps its first position and its last request.
+            if is_new || entry.turn < first_turn {
+                entry.turn = turn;
+                self.named.push(place);
+            }
+            if is_new || is_other {
+                self.stir(place);
+            }
+        }
+        if self.named.len() < self.count() {
+            let entries = self.entries.iter().flatten();
+            let unnamed = entries.filter(|entry| entry.turn < first_turn);
+            let unnamed: Vec<_> = unnamed.map(|entry| entry.key.clone()).collect();
+            for key in &unnamed {
+                self.forget(key);
+            }
+        }
+    }
+
+    /// The place of a partition, which is added if it is new.
+    fn place_for(&mut self, key: &PartitionKey, ask: PartitionAsk) -> Place {
+        if let Some(place) = self.places.get(key) {
+            return *place;
+        }
+        let place = self.free.pop().unwrap_or_else(|| {
+            self.entries.push(None);
+            Place(self.entries.len() - 1)
+        });
+        if let Some(entry) = self.entries.get_mut(place.0) {
+            *entry = Some(Entry {
+                key: key.clone(),
+                ask,
+                told: Offsets::NONE,
+                turn: self.next_turn,
+                state: State::Resting,
+                successor: place,
+                watched: None,
+            });
+        }
+        self.next_turn += 1;
+        self.name_bytes += key.name_bytes();
+        self.places.insert(key.clone(), place);
+        place
+    }
+
+    /// Begins a fetch. Load the metadata for [`Partitions::find`] only after this, so that they are no older than the news.
+    pub fn begin(&mut self) {
+        self.gather();
+        for place in &self.awake {
+            if let Some(Some(entry)) = self.entries.get_mut(place.0)
+                && entry.state == State::Stirred
+            {
+                entry.state = State::Awake;
+            }
+        }
+    }
+
+    /// Takes in the news. Returns whether the fetch has to [`Partitions::find`] its partitions again, because others have woken.
+    pub fn gather(&mut self) -> bool {
+        let before = self.awake.len();
+        let Ok(changed) = self.news.take(self.patience()) else {
+            self.watch_anew();
+            return true;
+        };
+        for place in changed {
+            self.stir(place);
+        }
+        self.awake.len() > before
+    }
+
+    /// Finds the partitions that are awake, in the order of service. `find` says what the fetch needs to know of one, and
+    /// `replica` picks the replica from that, which is watched from then on. Look at the views only after this.
+    pub fn find<T>(
+        &mut self,
+        viewpoint: &Viewpoint,
+        mut find: impl FnMut(Place, &PartitionKey, &PartitionAsk) -> T,
+        replica: impl Fn(&T) -> Option<&Arc<Replica>>,
+    ) -> Vec<T> {
+        self.look_from(viewpoint);
+        self.sort_awake();
+        let weigh = if viewpoint.follower.is_some() {
+            Change::for_followers
+        } else {
+            Change::for_consumers
+        };
+        let mut found = Vec::with_capacity(self.awake.len());
+        for place in &self.awake {
+            let Some(Some(entry)) = self.entries.get_mut(place.0) else {
+                continue;
+            };
+            let target = find(*place, &entry.key, &entry.ask);
+            let (now, before) = (replica(&target), entry.watched.as_ref());
+            if now.map(Arc::as_ptr) != before.map(|(before, _)| Arc::as_ptr(before)) {
+                // The metadata may have changed after they were loaded and before the watch begins.
+                entry.state = State::Stirred;
+                entry.watched = now.map(|replica| {
+                    let subscriber = Subscriber::new(self.news.clone(), *place, weigh);
+                    (replica.clone(), replica.watch(subscriber))
+                });
+            }
+            found.push(target);
+        }
+        found
+    }
+
+    /// Is ready once `bytes` more have come for this reader since the news were taken, or something else has happened.
+    pub fn poll_news(&self, bytes: u64, waker: &Waker) -> Poll<()> {
+        self.news.poll_weight(bytes.max(1), waker)
+    }
+
+    pub(super) fn end_wait(&self) {
+        self.news.interrupt();
+    }
+
+    /// Remembers what the client is told of a partition that was found. Returns whether an incremental response names it.
+    pub fn learn(&mut self, place: Place, answer: &PartitionAnswer) -> bool {
+        let turn = self.next_turn;
+        self.next_turn += 1;
+        let Some(entry) = self.entry(place) else {
+            return answer.has_records;
+        };
+        let before = std::mem::replace(&mut entry.told, answer.offsets);
+        let has_moved = before.high_watermark != answer.offsets.high_watermark
+            || before.log_start_offset != answer.offsets.log_start_offset;
+        if answer.has_error {
+            // The recovery is then named too, even if nothing else has changed by then.
+            entry.told = Offsets::NONE;
+        }
+        if answer.has_records {
+            entry.turn = turn;
+        }
+        let has_more_to_tell = answer.has_records || answer.has_error || answer.must_be_named;
+        if answer.is_at_end && !has_more_to_tell && entry.state == State::Awake {
+            entry.state = State::Resting;
+        }
+        has_more_to_tell || has_moved
+    }
+
+    /// The partitions of the last full request, in its order, with what the client was last told of each.
+    pub(crate) fn named(&self) -> impl Iterator<Item = (Place, &PartitionKey, Offsets)> {
+        self.named.iter().filter_map(|place| {
+            let entry = self.entries.get(place.0)?.as_ref()?;
+            Some((*place, &entry.key, entry.told))
+        })
+    }
+
+    fn entry(&mut self, place: Place) -> Option<&mut Entry> {
+        self.entries.get_mut(place.0)?.as_mut()
+    }
+
+    fn stir(&mut self, place: Place) {
+        let Some(entry) = self.entry(place) else {
+            return;
+        };
+        if std::mem::replace(&mut entry.state, State::Stirred) == State::Resting {
+            self.awake.push(place);
+        }
+    }
+
+    fn stir_all(&mut self) {
+        (0..self.entries.len()).for_each(|at| self.stir(Place(at)));
+    }
+
+    fn watch_anew(&mut self) {
+        self.news = Arc::new(News::new(self.patience()));
+        for entry in self.entries.iter_mut().flatten() {
+            entry.watched = None;
+        }
+        self.stir_all();
+    }
+
+    fn patience(&self) -> usize {
+        PATIENCE + PATIENCE_PER_PARTITION * self.count()
+    }
+
+    fn look_from(&mut self, viewpoint: &Viewpoint) {
+        if self.viewpoint == *viewpoint {
+            return;
+        }
+        // Followers and consumers wait for different changes.
+        if self.viewpoint.follower.is_some() == viewpoint.follower.is_some() {
+            self.stir_all();
+        } else {
+            self.watch_anew();
+        }
+        self.viewpoint = viewpoint.clone();
+    }
+
+    /// Leaves exactly the partitions that are awake in their list, in the order of their turns.
+    pub(super) fn sort_awake(&mut self) {
+        let entries = &self.entries;
+        let turn = |place: &Place| {
+            let entry = entries.get(place.0)?.as_ref()?;
+            (entry.state != State::Resting).then_some(entry.turn)
+        };
+        self.awake.retain(|place| turn(place).is_some());
+        self.awake.sort_unstable_by_key(turn);
+        self.awake.dedup();
+    }
+}
+
+#[cfg(test)]
+mod tests;

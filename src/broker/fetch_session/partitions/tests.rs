@@ -1,0 +1,146 @@
+//! Which partitions a fetch looks at. The handler's tests cover those that wake because their replica has changed.
+
+use proptest::prelude::*;
+
+use super::super::tests::{key, partition, quiet};
+use super::*;
+
+const NONE: [i32; 0] = [];
+
+/// Serves a fetch to which every partition answers `answer`, and returns those that it has looked at.
+fn serve(partitions: &mut Partitions, viewpoint: &Viewpoint, answer: &PartitionAnswer) -> Vec<i32> {
+    partitions.begin();
+    let found = partitions.find(viewpoint, |place, key, _| (place, key.partition), |_| None);
+    for (place, _) in &found {
+        partitions.learn(*place, answer);
+    }
+    found.into_iter().map(|(_, partition)| partition).collect()
+}
+
+fn looked_at(partitions: &mut Partitions) -> Vec<i32> {
+    serve(partitions, &Viewpoint::default(), &quiet())
+}
+
+fn asks(named: &[(i32, i64)]) -> Vec<(PartitionKey, PartitionAsk)> {
+    let ask = |(index, offset): &(i32, i64)| (key(*index), partition(*offset));
+    named.iter().map(ask).collect()
+}
+
+/// The partitions 0, 1 and 2, which all rest.
+fn resting() -> Partitions {
+    let mut partitions = Partitions::default();
+    partitions.replace(&asks(&[(0, 5), (1, 5), (2, 5)]));
+    assert_eq!(looked_at(&mut partitions), [0, 1, 2]);
+    assert_eq!(looked_at(&mut partitions), NONE);
+    partitions
+}
+
+#[test]
+fn a_full_request_wakes_only_what_it_asks_differently_in_whatever_order() {
+    let mut partitions = resting();
+    partitions.replace(&asks(&[(2, 5), (3, 5), (0, 6), (2, 5)]));
+    assert_eq!(looked_at(&mut partitions), [3, 0]);
+    let named = partitions
+        .named()
+        .map(|(_, key, told)| (key.partition, told));
+    let told = quiet().offsets;
+    assert_eq!(named.collect::<Vec<_>>(), [(2, told), (3, told), (0, told)]);
+    assert_eq!(partitions.count(), 3);
+}
+
+#[test]
+fn a_partition_stays_awake_while_there_is_more_to_tell() {
+    let more = [
+        PartitionAnswer {
+            has_records: true,
+            ..quiet()
+        },
+        PartitionAnswer {
+            has_error: true,
+            ..quiet()
+        },
+        PartitionAnswer {
+            must_be_named: true,
+            ..quiet()
+        },
+        // The other partitions have used up the response's bytes.
+        PartitionAnswer {
+            is_at_end: false,
+            ..quiet()
+        },
+    ];
+    for answer in more {
+        let mut partitions = resting();
+        partitions.set(&key(1), partition(4));
+        assert_eq!(serve(&mut partitions, &Viewpoint::default(), &answer), [1]);
+        assert_eq!(looked_at(&mut partitions), [1], "{answer:?}");
+        assert_eq!(looked_at(&mut partitions), NONE);
+    }
+}
+
+#[test]
+fn a_change_during_a_fetch_keeps_its_partition_awake_for_the_next_one() {
+    let mut partitions = resting();
+    partitions.begin();
+    partitions.news.note(Place(2), 0).unwrap();
+    assert!(partitions.gather());
+    let found = partitions.find(&Viewpoint::default(), |place, _, _| place, |_| None);
+    assert_eq!(found, [Place(2)]);
+    partitions.learn(Place(2), &quiet());
+    assert_eq!(looked_at(&mut partitions), [2]);
+    assert_eq!(looked_at(&mut partitions), NONE);
+}
+
+#[test]
+fn a_fetch_that_is_never_answered_loses_no_change() {
+    let mut partitions = resting();
+    partitions.news.note(Place(0), 1).unwrap();
+    partitions.begin();
+    partitions.find(&Viewpoint::default(), |_, _, _| (), |()| None);
+    assert_eq!(looked_at(&mut partitions), [0]);
+}
+
+#[test]
+fn another_viewpoint_wakes_every_partition() {
+    let mut partitions = resting();
+    let viewpoint = Viewpoint {
+        rules: ImageVersion(7),
+        ..Viewpoint::default()
+    };
+    assert_eq!(serve(&mut partitions, &viewpoint, &quiet()), [0, 1, 2]);
+}
+
+#[test]
+fn a_reader_that_comes_back_after_its_news_were_abandoned_looks_at_everything() {
+    let mut partitions = resting();
+    while partitions.news.note(Place(0), 1).is_ok() {}
+    assert_eq!(looked_at(&mut partitions), [0, 1, 2]);
+    assert!(partitions.news.note(Place(1), 1).is_ok());
+    assert_eq!(looked_at(&mut partitions), [1]);
+}
+
+proptest! {
+    /// After any full requests, exactly the partitions of the last one are there, and a fetch looks at those that it changed.
+    #[test]
+    fn full_requests_agree_with_a_map(
+        requests in prop::collection::vec(prop::collection::vec((0_i32..6, 0_i64..2), 0..8), 1..12),
+    ) {
+        let mut partitions = Partitions::default();
+        let mut before = HashMap::new();
+        for request in requests {
+            partitions.replace(&asks(&request));
+            let mut order = Vec::new();
+            for (index, _) in &request {
+                if !order.contains(index) {
+                    order.push(*index);
+                }
+            }
+            let named: Vec<_> = partitions.named().map(|(_, key, _)| key.partition).collect();
+            prop_assert_eq!(&named, &order);
+            prop_assert_eq!(partitions.count(), order.len());
+            order.retain(|index| request.iter().any(|(at, offset)| at == index && before.get(at) != Some(offset)));
+            prop_assert_eq!(looked_at(&mut partitions), order);
+            before = request.into_iter().collect();
+        }
+    }
+}

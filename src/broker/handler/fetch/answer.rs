@@ -1,0 +1,236 @@
+//! Turns what a fetch has read into its response.
+//!
+//! An incremental response names what has changed. A full one names every partition of the request, and repeats what the client
+//! was last told of those that rest.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_metadata::{BrokerId, TopicId};
+use ottla_storage::FileRange;
+use ottla_telemetry::clock;
+use ottla_wire::Uuid;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::fetch::{
+    AbortedTransaction, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
+    PartitionData,
+};
+use ottla_wire::records::{ExternalRange, Records};
+
+use super::read::{PartitionRead, Reading};
+use super::{Admitted, Mode, Target, sessions};
+use crate::context::Context;
+use crate::fetch_session::{PartitionKey, TopicKey};
+use crate::partitions;
+use crate::reply::{FileSlice, Reply};
+
+pub(super) fn refuse(cx: &Context, error_code: ErrorCode) -> Reply {
+    let response = FetchResponse {
+        error_code,
+        ..FetchResponse::default()
+    };
+    cx.respond(|writer| response.encode(writer, cx.version))
+}
+
+/// Encodes what was read, and remembers in the session what the client now knows.
+pub(super) fn answer(cx: &Context, admitted: &Admitted, reading: Reading) -> Reply {
+    let session_id = match admitted.mode {
+        Mode::Sessionless => 0,
+        Mode::WantsSession => create_session(cx, admitted),
+        Mode::Incremental => admitted.fetch.session.session_id,
+    };
+    let Some(mut session) = admitted.visit.open() else {
+        return refuse(cx, ErrorCode::InvalidFetchSessionEpoch);
+    };
+    let viewpoint = &admitted.fetch.viewpoint;
+    for (target, read) in admitted.targets.iter().zip(&reading.partitions) {
+        count(target, read, viewpoint.follower.is_some());
+    }
+    let mut parts = Parts::default();
+    let mut add = |key, topic, read| parts.add(cx, (key, topic), read, viewpoint.is_read_committed);
+    let partitions = &mut session.partitions;
+    if admitted.mode == Mode::Incremental {
+        for (target, read) in admitted.targets.iter().zip(reading.partitions) {
+            if partitions.learn(target.place, &read.answer()) {
+                add(&target.key, target.topic, read);
+            }
+        }
+    } else {
+        for (target, read) in admitted.targets.iter().zip(&reading.partitions) {
+            partitions.learn(target.place, &read.answer());
+        }
+        // The targets are in the order of the request, too.
+        let mut awake = admitted.targets.iter().zip(reading.partitions).peekable();
+        for (place, key, told) in partitions.named() {
+            match awake.next_if(|(target, _)| target.place == place) {
+                Some((target, read)) => add(key, target.topic, read),
+                None => add(key, None, PartitionRead::without_records(told)),
+            }
+        }
+    }
+    let response = FetchResponse {
+        session_id,
+        responses: parts.responses,
+        node_endpoints: parts.leaders.into_values().collect(),
+        ..FetchResponse::default()
+    };
+    if viewpoint.follower.is_none() {
+        cx.charge_fetch(parts.files.iter().map(|slice| u64::from(slice.len)).sum());
+    }
+    cx.respond_with(parts.files, |writer| response.encode(writer, cx.version))
+}
+
+/// A response in the making.
+#[derive(Default)]
+struct Parts<'a> {
+    responses: Vec<FetchableTopicResponse<'a>>,
+    last_topic: Option<&'a TopicKey>,
+    files: Vec<FileSlice>,
+    leaders: BTreeMap<i32, NodeEndpoint<'static>>,
+}
+
+impl<'a> Parts<'a> {
+    /// Names a partition. `id` is its topic's, if that is known.
+    fn add(
+        &mut self,
+        cx: &Context,
+        (key, id): (&'a PartitionKey, Option<TopicId>),
+        read: PartitionRead,
+        is_read_committed: bool,
+    ) {
+        if self.last_topic != Some(&key.topic) {
+            self.last_topic = Some(&key.topic);
+            self.responses.push(topic_response(&key.topic));
+        }
+        let mut data = partition_data(key.partition, read, &mut self.files, is_read_committed);
+        if let Some(id) = id.filter(|_| is_about_the_leader(data.error_code)) {
+            data.current_leader = current_leader(cx, (id, key.partition), &mut self.leaders);
+        }
+        if let Some(topic) = self.responses.last_mut() {
+            topic.partitions.push(data);
+        }
+    }
+}
+
+/// Counts what leaves of a partition, for its throttle and for the metrics.
+fn count(target: &Target, read: &PartitionRead, is_follower: bool) {
+    let bytes = read.range.as_ref().map_or(0, FileRange::len);
+    if let Some(throttle) = &target.throttle {
+        throttle.passed(clock::mono(), bytes);
+    }
+    let Ok(replica) = &target.replica else { return };
+    let traffic = replica.traffic();
+    traffic.add(|flows| &flows.fetches, 1);
+    traffic.add(
+        |flows| &flows.failed_fetches,
+        is_failure(read.error_code).into(),
+    );
+    if is_follower {
+        traffic.add(|flows| &flows.replication_bytes_out, bytes);
+    } else {
+        traffic.consumed(bytes);
+    }
+}
+
+fn create_session(cx: &Context, admitted: &Admitted) -> i32 {
+    let (ask, visit) = (&admitted.fetch.session, &admitted.visit);
+    let id = sessions(cx).create(clock::mono(), ask, visit, rand::random::<u32>);
+    if id != 0 {
+        cx.connection.learned.last_fetch.forget(visit);
+    }
+    id
+}
+
+fn topic_response(topic: &TopicKey) -> FetchableTopicResponse<'_> {
+    match topic {
+        TopicKey::Name(name) => FetchableTopicResponse {
+            topic: Cow::Borrowed(name),
+            ..FetchableTopicResponse::default()
+        },
+        TopicKey::Id(id) => FetchableTopicResponse {
+            topic_id: Uuid::from_bytes(id.to_bytes()),
+            ..FetchableTopicResponse::default()
+        },
+    }
+}
+
+fn partition_data(
+    partition_index: i32,
+    read: PartitionRead,
+    files: &mut Vec<FileSlice>,
+    is_read_committed: bool,
+) -> PartitionData<'static> {
+    let records = match read.range.filter(|range| !range.is_empty()) {
+        None => Records::Slice(&[]),
+        Some(range) => {
+            let token = u64::try_from(files.len()).unwrap_or(u64::MAX);
+            let len = u32::try_from(range.len()).unwrap_or(u32::MAX);
+            files.push(FileSlice {
+                position: range.position(),
+                len,
+                file: Arc::new(range),
+            });
+            Records::External(ExternalRange { token, len })
+        }
+    };
+    let aborted = read.aborted.iter().map(|txn| AbortedTransaction {
+        producer_id: txn.producer_id.get(),
+        first_offset: txn.first_offset.get(),
+    });
+    PartitionData {
+        partition_index,
+        error_code: read.error_code,
+        high_watermark: read.high_watermark,
+        last_stable_offset: read.last_stable_offset,
+        log_start_offset: read.log_start_offset,
+        diverging_epoch: read.diverging_epoch,
+        preferred_read_replica: read.nearby.map_or(-1, BrokerId::get),
+        aborted_transactions: is_read_committed.then(|| aborted.collect()),
+        records: Some(records),
+        ..PartitionData::default()
+    }
+}
+
+/// Whether it is more than what clients meet in a healthy cluster.
+fn is_failure(code: ErrorCode) -> bool {
+    use ErrorCode::{OffsetNotAvailable, OffsetOutOfRange, UnknownLeaderEpoch};
+    let is_usual = matches!(
+        code,
+        OffsetNotAvailable | OffsetOutOfRange | UnknownLeaderEpoch
+    );
+    code.is_error() && !is_usual && !is_about_the_leader(code)
+}
+
+fn is_about_the_leader(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch
+    )
+}
+
+fn current_leader(
+    cx: &Context,
+    (topic, partition): (TopicId, i32),
+    leaders: &mut BTreeMap<i32, NodeEndpoint<'static>>,
+) -> LeaderIdAndEpoch {
+    let image = &**cx.broker.metadata.load();
+    let Some((leader, leader_epoch)) = partitions::leader_hint(image, topic, partition) else {
+        return LeaderIdAndEpoch::default();
+    };
+    let leader_id = leader.get();
+    if let Some((host, port, rack)) = partitions::endpoint(cx, image, leader) {
+        let rack = rack.map(Cow::Owned);
+        let endpoint = NodeEndpoint {
+            node_id: leader_id,
+            host: Cow::Owned(host),
+            port,
+            rack,
+        };
+        leaders.insert(leader_id, endpoint);
+    }
+    LeaderIdAndEpoch {
+        leader_id,
+        leader_epoch,
+    }
+}

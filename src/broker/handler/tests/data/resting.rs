@@ -1,0 +1,128 @@
+//! Partitions that rest between fetches: they cost nothing, and no change of theirs is missed.
+
+use std::pin::pin;
+
+use ottla_controller::command::{DeleteTopics, TopicRef};
+use ottla_wire::messages::fetch::FetchRequest;
+
+use super::fetch::{is_waiting, named, partition, request};
+use super::produce::produce;
+use super::*;
+
+/// Enough for the logs to be opened, for the partitions to be watched, and for them to rest.
+const SETTLING_COUNT: usize = 4;
+
+/// A consumer of the three partitions of `t`, with or without a session.
+struct Consumer {
+    client: Client,
+    ask: FetchRequest<'static>,
+}
+
+impl Consumer {
+    async fn resting(world: &World, has_session: bool) -> Self {
+        world.create("t", 3).await;
+        let mut ask = request(world, (0..3).map(|index| partition(index, 0)).collect());
+        ask.session_epoch = if has_session { 0 } else { -1 };
+        let client = world.client();
+        let mut consumer = Self { client, ask };
+        for _ in 0..SETTLING_COUNT {
+            consumer.fetch().await;
+        }
+        consumer
+    }
+
+    async fn fetch(&mut self) -> Bytes {
+        let bytes = self.client.call(&self.ask, 17).await;
+        let session_id = decoded::<FetchRequest<'_>>(&bytes, 17).session_id;
+        if session_id != 0 {
+            self.ask.topics.clear();
+            self.ask.session_id = session_id;
+            self.ask.session_epoch += 1;
+        }
+        bytes
+    }
+}
+
+fn named_in(bytes: &Bytes) -> Vec<(i32, usize)> {
+    named(&decoded::<FetchRequest<'_>>(bytes, 17))
+}
+
+/// How often a fetch has looked at a partition.
+fn look_count(world: &World) -> u64 {
+    world.broker.replicas.counters().traffic.total.fetches.get()
+}
+
+#[test]
+fn a_fetch_looks_only_at_the_partitions_that_have_changed() {
+    for has_session in [true, false] {
+        with_world(&[], |world| async move {
+            let mut consumer = Consumer::resting(&world, has_session).await;
+            let others: &[_] = if has_session { &[] } else { &[(1, 0), (2, 0)] };
+            let before = look_count(&world);
+            consumer.fetch().await;
+            assert_eq!(look_count(&world), before);
+            let batch = batch_of(1, 10);
+            produce(&world, &world.client(), 9, &batch).await;
+            let expected = [&[(0, batch.len())], others].concat();
+            assert_eq!(named_in(&consumer.fetch().await), expected);
+            assert_eq!(look_count(&world), before + 1);
+        });
+    }
+}
+
+#[test]
+fn a_resting_partition_wakes_a_fetch_that_waits() {
+    for has_session in [true, false] {
+        with_world(&[], |world| async move {
+            let mut consumer = Consumer::resting(&world, has_session).await;
+            let batch = batch_of(1, 100);
+            consumer.ask.max_wait_ms = 600_000;
+            consumer.ask.min_bytes = i32::try_from(batch.len() + 1).unwrap();
+            let mut waiting = pin!(ended(consumer.client.start(&consumer.ask, 17)));
+            for _ in 0..2 {
+                is_waiting(&mut waiting).await;
+                produce(&world, &world.client(), 9, &batch).await;
+            }
+            let bytes = waiting.await.unwrap().unwrap();
+            assert_eq!(named_in(&bytes)[0], (0, 2 * batch.len()));
+        });
+    }
+}
+
+#[test]
+fn a_full_answer_repeats_the_offsets_of_a_resting_partition() {
+    with_world(&[], |world| async move {
+        let mut consumer = Consumer::resting(&world, false).await;
+        produce(&world, &world.client(), 9, &batch_of(2, 10)).await;
+        consumer.ask.topics[0].partitions[0].fetch_offset = 2;
+        let looked_at = consumer.fetch().await;
+        let before = look_count(&world);
+        let repeated = consumer.fetch().await;
+        assert_eq!(look_count(&world), before);
+        let [looked_at, repeated] =
+            [&looked_at, &repeated].map(|bytes| decoded::<FetchRequest<'_>>(bytes, 17));
+        assert_eq!(repeated, looked_at);
+        assert_eq!(repeated.responses[0].partitions[0].last_stable_offset, 2);
+    });
+}
+
+#[test]
+fn a_fetch_that_waits_hears_that_its_resting_partitions_are_deleted() {
+    for has_session in [true, false] {
+        with_world(&[], |world| async move {
+            let mut consumer = Consumer::resting(&world, has_session).await;
+            consumer.ask.max_wait_ms = 600_000;
+            let mut waiting = pin!(ended(consumer.client.start(&consumer.ask, 17)));
+            is_waiting(&mut waiting).await;
+            let topics = vec![TopicRef::Name("t".to_owned())];
+            let controller = &world.broker.admin.controller;
+            let deleted = controller.delete_topics(DeleteTopics { topics }).await;
+            assert!(deleted.unwrap()[0].is_ok());
+            let bytes = waiting.await.unwrap().unwrap();
+            let response = decoded::<FetchRequest<'_>>(&bytes, 17);
+            let partitions = response.responses[0].partitions.iter();
+            let codes: Vec<_> = partitions.map(|data| data.error_code).collect();
+            assert_eq!(codes, [ErrorCode::UnknownTopicId; 3]);
+        });
+    }
+}

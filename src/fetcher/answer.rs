@@ -1,0 +1,108 @@
+//! What a leader's answer about one partition means to the follower.
+
+use bytes::Bytes;
+use ottla_storage::batch::Batches;
+use ottla_storage::{LeaderEpoch, Offset};
+
+use crate::replica::following::{Answer, LeaderState};
+use crate::wire::messages::fetch::PartitionData;
+use crate::wire::records::Records;
+
+/// What the leader said of a partition without an error. Where the logs part it says how far its own is committed, too,
+/// and that is not true of this one (KAFKA-14704).
+pub fn said(frame: &Bytes, data: &PartitionData<'_>) -> Answer {
+    if let Some((epoch, end)) = diverging(data) {
+        return Answer::Diverged { epoch, end };
+    }
+    Answer::Records {
+        records: frame.slice_ref(records_of(data)),
+        state: state_of(data),
+    }
+}
+
+pub(super) fn records_of<'d>(data: &'d PartitionData<'_>) -> &'d [u8] {
+    let records = data.records.as_ref().and_then(Records::as_slice);
+    records.unwrap_or_default()
+}
+
+pub(super) fn state_of(data: &PartitionData<'_>) -> LeaderState {
+    LeaderState {
+        high_watermark: offset(data.high_watermark),
+        log_start: offset(data.log_start_offset),
+    }
+}
+
+fn diverging(data: &PartitionData<'_>) -> Option<(LeaderEpoch, Offset)> {
+    let epoch = LeaderEpoch::from_wire(data.diverging_epoch.epoch)?;
+    Some((epoch, Offset::from_wire(data.diverging_epoch.end_offset)?))
+}
+
+fn offset(raw: i64) -> Offset {
+    Offset::from_wire(raw).unwrap_or_default()
+}
+
+/// Where a log ends once these records are in it.
+pub(super) fn end_after(end: Offset, records: &[u8]) -> Offset {
+    let last = Batches::new(records).map_while(Result::ok).last();
+    last.map_or(end, |last| last.header().next_offset())
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_storage::batch::{BatchBuilder, NewRecord};
+    use ottla_storage::time::WallMillis;
+
+    use super::*;
+    use crate::wire::messages::fetch::EpochEndOffset;
+
+    /// KAFKA-14704: a former leader took the high watermark from the very answer that told it to truncate, and showed
+    /// records as committed that were about to go.
+    #[test]
+    fn an_answer_that_says_the_logs_part_brings_no_high_watermark() {
+        let data = PartitionData {
+            high_watermark: 20,
+            log_start_offset: 5,
+            diverging_epoch: EpochEndOffset {
+                epoch: 2,
+                end_offset: 12,
+            },
+            ..PartitionData::default()
+        };
+        let answer = said(&Bytes::new(), &data);
+        assert!(
+            matches!(answer, Answer::Diverged { epoch, end }
+                if (epoch.get(), end.get()) == (2, 12)),
+            "{answer:?}"
+        );
+        let together = PartitionData {
+            diverging_epoch: EpochEndOffset::default(),
+            ..data
+        };
+        let answer = said(&Bytes::new(), &together);
+        assert!(
+            matches!(answer, Answer::Records { state, .. }
+                if state.high_watermark.get() == 20),
+            "{answer:?}"
+        );
+    }
+
+    /// Producers waited for a replica that was held back although each answer brought all that its leader had.
+    #[test]
+    fn who_gets_the_rest_with_an_answer_has_caught_up() {
+        let mut batch = BatchBuilder::new();
+        for _ in 0..3 {
+            let record = NewRecord {
+                timestamp: WallMillis::ZERO,
+                key: None,
+                value: Some(b"v"),
+                headers: &[],
+            };
+            batch.append(&record).unwrap();
+        }
+        let mut records = batch.build().unwrap();
+        records[..8].copy_from_slice(&5_i64.to_be_bytes());
+        let five = Offset::from_wire(5).unwrap();
+        assert_eq!(end_after(five, &records).get(), 8);
+        assert_eq!(end_after(five, &[]), five);
+    }
+}

@@ -1,0 +1,104 @@
+//! The replicas that have periodic work to do, so that a round of housekeeping does not visit the idle ones.
+//!
+//! - A replica lists itself, either for the next round or for the moment at which its records or producers expire. After each
+//!   visit it lists itself again if anything is left to do. A visit too many is harmless.
+//! - Records expire by the wall clock, so the moments are wall-clock times, and each round compares them with the clock as it is
+//!   then. A jump of the clock therefore loses no entry and delays none.
+//! - The agenda is bounded by the replicas: each has at most one entry for each chore.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use ottla_storage::time::WallMillis;
+
+use super::Replica;
+
+/// Earlier than any reading of the clock.
+pub(crate) const NEXT_ROUND: WallMillis = WallMillis::from_millis(i64::MIN);
+/// The moment of a replica that is not listed.
+pub(crate) const NEVER: WallMillis = WallMillis::MAX;
+
+/// A kind of periodic work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Chore {
+    /// Removes lagging followers from the ISR, times out requests, and retries the salvage of a damaged log.
+    CheckIsr,
+    /// Applies retention, and rolls a segment that is overdue for compaction.
+    Retain,
+    /// Forgets producers that have been idle for too long.
+    ExpireProducers,
+}
+
+impl Chore {
+    pub(crate) const ALL: [Self; 3] = [Self::CheckIsr, Self::Retain, Self::ExpireProducers];
+}
+
+/// The replicas by their moment and their number. A key would not do, because a replica can be deleted and created again.
+type List = BTreeMap<(WallMillis, u64), Weak<Replica>>;
+
+/// The agenda of one broker.
+#[derive(Debug, Default)]
+pub(crate) struct Agenda {
+    lists: [Mutex<List>; Chore::ALL.len()],
+    next_number: AtomicU64,
+}
+
+impl Agenda {
+    /// Removes and returns the replicas that are due. Each of them must be visited, or it may never list itself again.
+    pub(crate) fn take_due(&self, chore: Chore, now: WallMillis) -> Vec<Arc<Replica>> {
+        let due = {
+            let mut list = self.list(chore);
+            let later = list.split_off(&(now, u64::MAX));
+            std::mem::replace(&mut *list, later)
+        };
+        due.values().filter_map(Weak::upgrade).collect()
+    }
+
+    fn list(&self, chore: Chore) -> MutexGuard<'_, List> {
+        let list = self.lists[chore as usize].lock();
+        list.unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One replica's entries in the agenda.
+#[derive(Debug)]
+pub(crate) struct Entries {
+    agenda: Arc<Agenda>,
+    replica: Weak<Replica>,
+    number: u64,
+    /// The moment for which it is listed. If a round has taken the entry, the visit is on its way.
+    moments: [WallMillis; Chore::ALL.len()],
+}
+
+impl Entries {
+    pub(crate) fn new(agenda: Arc<Agenda>, replica: Weak<Replica>) -> Self {
+        Self {
+            number: agenda.next_number.fetch_add(1, Ordering::Relaxed),
+            agenda,
+            replica,
+            moments: [NEVER; Chore::ALL.len()],
+        }
+    }
+
+    pub(crate) fn is_in_next_round(&self, chore: Chore) -> bool {
+        self.moments[chore as usize] == NEXT_ROUND
+    }
+
+    /// Lists the replica for the next round. A busy replica takes the agenda's lock only once per round.
+    pub(crate) fn join_next_round(&mut self, chore: Chore) {
+        if !self.is_in_next_round(chore) {
+            self.set(chore, NEXT_ROUND);
+        }
+    }
+
+    /// Replaces the replica's entry, whether or not a round has taken it.
+    pub(crate) fn set(&mut self, chore: Chore, moment: WallMillis) {
+        let before = std::mem::replace(&mut self.moments[chore as usize], moment);
+        let mut list = self.agenda.list(chore);
+        list.remove(&(before, self.number));
+        if moment != NEVER {
+            list.insert((moment, self.number), self.replica.clone());
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! When each follower last sent this broker a fetch, for whichever partitions.
+//!
+//! A fetch session does not report an idle partition again. Each fetch still confirms that the follower is where it last said, so
+//! the leader looks the time up here when the partition's log grows.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ottla_metadata::BrokerId;
+use ottla_storage::time::MonoMillis;
+
+/// The ids come from the network. Beyond this many, the follower that has been silent for longest is forgotten.
+const FOLLOWERS_MAX: usize = 4096;
+
+#[derive(Debug, Default)]
+pub(crate) struct LastFetches(Mutex<BTreeMap<BrokerId, MonoMillis>>);
+
+impl LastFetches {
+    pub(crate) fn note(&self, follower: BrokerId, now: MonoMillis) {
+        let mut all = self.lock();
+        let last = all.entry(follower).or_insert(now);
+        *last = now.max(*last);
+        if all.len() > FOLLOWERS_MAX
+            && let Some((&oldest, _)) = all.iter().min_by_key(|(_, at)| **at)
+        {
+            all.remove(&oldest);
+        }
+    }
+
+    pub(crate) fn of(&self, follower: BrokerId) -> Option<MonoMillis> {
+        self.lock().get(&follower).copied()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<BrokerId, MonoMillis>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invented_ids_displace_only_the_followers_that_are_silent() {
+        let (id, at) = (
+            |id| BrokerId::from_wire(id).unwrap(),
+            MonoMillis::from_millis,
+        );
+        let fetches = LastFetches::default();
+        fetches.note(id(1), at(9));
+        fetches.note(id(1), at(8));
+        fetches.note(id(2), at(1));
+        for invented in (3..).take(FOLLOWERS_MAX) {
+            fetches.note(id(invented), at(5));
+        }
+        assert_eq!(fetches.lock().len(), FOLLOWERS_MAX);
+        assert_eq!((fetches.of(id(1)), fetches.of(id(2))), (Some(at(9)), None));
+    }
+}

@@ -1,0 +1,154 @@
+//! Tells one reader which of its many partitions have changed, so that it never has to look at the others.
+//!
+//! - A change is listed until the reader takes it. A reader that takes the list and then looks at the views misses nothing: a view
+//!   is published before its change is noted.
+//! - A reader that waits is woken once the changes since it last took the list weigh enough.
+//! - A reader may go away without a word, as the client of a fetch session does. After a number of changes that nobody has waited
+//!   for or taken, the list is *abandoned*: writers stop noting changes, and a reader that comes back must look at everything.
+//!
+//! This file imports nothing of the crate, because the loom tests compile it by itself.
+
+use std::collections::BTreeSet;
+use std::sync::PoisonError;
+use std::task::{Poll, Waker};
+
+#[cfg(loom)]
+use loom::sync::{Mutex, MutexGuard};
+#[cfg(not(loom))]
+use std::sync::{Mutex, MutexGuard};
+
+/// The changes that one reader has not taken yet. `K` is the reader's name for a partition.
+#[derive(Debug)]
+pub struct News<K>(Mutex<State<K>>);
+
+#[derive(Debug)]
+struct State<K> {
+    changed: BTreeSet<K>,
+    weight: u64,
+    /// The reader, and the weight that it waits for.
+    waiting: Option<(Waker, u64)>,
+    /// How many more changes may be noted while nobody waits. `None` once the list is abandoned.
+    patience: Option<usize>,
+}
+
+/// The list was abandoned, so changes may be missing from it. The reader has to start a new one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Abandoned;
+
+impl<K: Ord> News<K> {
+    /// An empty list that is abandoned after `patience` changes, unless the reader takes them or waits for more.
+    pub fn new(patience: usize) -> Self {
+        Self(Mutex::new(State {
+            changed: BTreeSet::new(),
+            weight: 0,
+            waiting: None,
+            patience: Some(patience),
+        }))
+    }
+
+    /// Lists a change, and wakes the reader if it has waited for this much.
+    ///
+    /// # Errors
+    /// The list is abandoned, and the writer need not call again.
+    pub fn note(&self, key: K, weight: u64) -> Result<(), Abandoned> {
+        let mut state = self.state();
+        if state.waiting.is_none() {
+            state.patience = state.patience.and_then(|left| left.checked_sub(1));
+        }
+        state.patience.ok_or(Abandoned)?;
+        state.changed.insert(key);
+        state.weight = state.weight.saturating_add(weight);
+        let total = state.weight;
+        let woken = state.waiting.take_if(|(_, wanted)| total >= *wanted);
+        drop(state);
+        if let Some((waker, _)) = woken {
+            waker.wake();
+        }
+        Ok(())
+    }
+
+    /// Takes the partitions that have changed, ends a wait, and renews the list's patience.
+    ///
+    /// # Errors
+    /// The list is abandoned, and stays so.
+    pub fn take(&self, patience: usize) -> Result<BTreeSet<K>, Abandoned> {
+        let mut state = self.state();
+        *state.patience.as_mut().ok_or(Abandoned)? = patience;
+        (state.weight, state.waiting) = (0, None);
+        Ok(std::mem::take(&mut state.changed))
+    }
+
+    /// Is ready once the changes since the last [`News::take`] weigh `wanted` together, or the list is abandoned.
+    pub fn poll_weight(&self, wanted: u64, waker: &Waker) -> Poll<()> {
+        let mut state = self.state();
+        if state.weight >= wanted || state.patience.is_none() {
+            return Poll::Ready(());
+        }
+        state.waiting = Some((waker.clone(), wanted));
+        Poll::Pending
+    }
+
+    /// Wakes the reader although nothing has changed.
+    pub fn interrupt(&self) {
+        let waiting = self.state().waiting.take();
+        if let Some((waker, _)) = waiting {
+            waker.wake();
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State<K>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(not(loom))]
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::task::Wake;
+
+    use super::*;
+
+    #[derive(Default)]
+    struct Woken(AtomicUsize);
+
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    #[test]
+    fn the_reader_is_woken_once_when_the_changes_weigh_enough() {
+        let woken = Arc::new(Woken::default());
+        let waker = Waker::from(woken.clone());
+        let news = News::new(9);
+        news.note('a', 3).unwrap();
+        assert!(news.poll_weight(10, &waker).is_pending());
+        news.note('b', 6).unwrap();
+        news.note('c', 0).unwrap();
+        assert_eq!(woken.0.load(Ordering::Relaxed), 0);
+        news.note('a', 1).unwrap();
+        news.note('a', 1).unwrap();
+        assert_eq!(woken.0.load(Ordering::Relaxed), 1);
+        assert!(news.poll_weight(10, &waker).is_ready());
+        assert_eq!(news.take(9), Ok(BTreeSet::from(['a', 'b', 'c'])));
+        assert!(news.poll_weight(1, &waker).is_pending());
+    }
+
+    #[test]
+    fn a_list_is_abandoned_only_while_nobody_waits_for_it() {
+        let news = News::new(2);
+        assert!(news.poll_weight(1, Waker::noop()).is_pending());
+        for _ in 0..5 {
+            news.note('a', 0).unwrap();
+        }
+        news.take(2).unwrap();
+        news.note('a', 0).unwrap();
+        news.note('a', 0).unwrap();
+        assert_eq!(news.note('b', 0), Err(Abandoned));
+        assert!(news.poll_weight(1, Waker::noop()).is_ready());
+        assert_eq!(news.take(2), Err(Abandoned));
+    }
+}

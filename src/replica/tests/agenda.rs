@@ -1,0 +1,294 @@
+//! Periodic work reaches every replica that needs it, and no idle one.
+
+use ottla_storage::batch::ProducerStamp;
+use ottla_storage::{ProducerEpoch, Sequence};
+
+use super::*;
+
+const OTHER: BrokerId = BrokerId::from_wire(2).unwrap();
+const HOUR: i64 = 3_600_000;
+const LAG_MAX: u64 = 600_000;
+
+impl World {
+    /// Runs one round of a chore, and returns how many replicas it visited.
+    fn round(&self, chore: Chore) -> usize {
+        let due = self.replicas.take_due(chore);
+        for replica in &due {
+            replica.attend(chore);
+        }
+        self.run_io();
+        due.len()
+    }
+
+    /// Runs rounds until one of them visits nobody.
+    fn come_to_rest(&self) {
+        for chore in Chore::ALL {
+            assert!((0..4).any(|_| self.round(chore) == 0), "{chore:?}");
+        }
+    }
+
+    fn set_wall(&self, ahead: i64) {
+        self.clock.wall.store(ahead, Ordering::Relaxed);
+    }
+
+    fn pass(&self, millis: u64) {
+        self.clock.mono.fetch_add(millis, Ordering::Relaxed);
+    }
+
+    /// Appends a batch, whatever the clocks say.
+    fn append(&self, batch: &[u8]) {
+        let part = self.produce_bytes(Acks::Leader, Duration::from_hours(9), batch);
+        self.run_io();
+        assert!(self.heard(part).unwrap().starts_with("at"));
+    }
+
+    /// The leader of an empty log with one follower, which has not fetched yet.
+    fn replicated(isr: &[BrokerId], flags: &[(&str, &str)]) -> Self {
+        let mut world = Self::opened(&[flags, &[("replica.lag.time.max.ms", "600000")]].concat());
+        world.leader_epoch = 1;
+        world.follow_metadata_of(key(), Some(ME), (&[ME, OTHER], isr));
+        world
+    }
+
+    fn follower_catches_up(&self) {
+        self.replica().follower_fetched(self.fetch_at_end());
+    }
+
+    fn fetch_at_end(&self) -> FollowerFetch {
+        let led = self.led();
+        FollowerFetch {
+            follower: OTHER,
+            broker_epoch: None,
+            is_eligible: true,
+            judged_by: ImageVersion(1),
+            leader_epoch: led.state.leader_epoch,
+            offset: led.log.log_end(),
+            log_start: led.log.log_start(),
+            leader_end: led.log.log_end(),
+        }
+    }
+
+    fn drops_the_follower(&self) -> bool {
+        self.round(Chore::CheckIsr);
+        let proposal = self.proposals.lock().unwrap().try_recv();
+        proposal.is_ok_and(|proposal| proposal.isr == [(ME, None)])
+    }
+
+    fn log_start(&self) -> i64 {
+        self.dir
+            .log(Replicas::log_key(key()))
+            .unwrap()
+            .log_start
+            .get()
+    }
+}
+
+#[test]
+fn an_idle_partition_is_not_visited_and_has_no_news() {
+    let world = World::replicated(&[ME, OTHER], &[]);
+    world.append(&batch(1, 10));
+    world.follower_catches_up();
+    // The record is flushed in the meantime.
+    world.pass(LAG_MAX);
+    world.run_io();
+    let seen = Arc::new(Seen::default());
+    let _watching = world.replica().watch(seen.clone());
+    world.come_to_rest();
+    world.follower_catches_up();
+    world.pass(9 * LAG_MAX);
+    assert_eq!(Chore::ALL.map(|chore| world.round(chore)), [0; 3]);
+    assert_eq!(*seen.0.lock().unwrap(), []);
+}
+
+/// A session at rest reports a partition again only after a new view.
+#[test]
+fn whatever_outdates_a_report_publishes_a_view() {
+    let world = World::replicated(&[ME, OTHER], &[]);
+    world.append(&batch(2, 10));
+    world.follower_catches_up();
+    world.delete_before(Some(Offset::from(1_u32)));
+    let (replica, true_one) = (world.replica(), world.fetch_at_end());
+    let late = [
+        FollowerFetch {
+            offset: Offset::from(1_u32),
+            ..true_one
+        },
+        FollowerFetch {
+            log_start: Offset::ZERO,
+            ..true_one
+        },
+        FollowerFetch {
+            is_eligible: false,
+            ..true_one
+        },
+    ];
+    let events = late.map(Event::FollowerFetch).into_iter().chain([
+        Event::IsrAnswered(PartitionEpoch::ZERO, IsrAnswer::NotApplied),
+        Event::Configure(replica.config.load_full()),
+        Event::FollowerGone(OTHER, ImageVersion(1)),
+    ]);
+    for (number, event) in events.enumerate() {
+        replica.follower_fetched(true_one);
+        let before = replica.view_owned();
+        replica.post(event);
+        assert!(!Arc::ptr_eq(&before, &replica.view()), "event {number}");
+    }
+}
+
+#[test]
+fn a_follower_of_an_idle_partition_lags_from_its_last_fetch_of_any() {
+    let world = World::replicated(&[ME, OTHER], &[]);
+    world.follower_catches_up();
+    world.come_to_rest();
+    world.pass(9 * LAG_MAX);
+    world.replicas.heard_from(OTHER);
+    world.pass(LAG_MAX / 2);
+    world.append(&batch(1, 10));
+    assert!(!world.drops_the_follower());
+    // Fetches of other partitions do not help a follower that is behind.
+    world.pass(LAG_MAX / 2 + 1);
+    world.replicas.heard_from(OTHER);
+    world.append(&batch(1, 10));
+    assert!(world.drops_the_follower());
+}
+
+#[test]
+fn a_silent_follower_is_dropped_as_soon_as_it_lacks_a_record() {
+    let world = World::replicated(&[ME, OTHER], &[]);
+    world.follower_catches_up();
+    world.pass(LAG_MAX + 1);
+    assert!(!world.drops_the_follower());
+    world.append(&batch(1, 10));
+    assert!(world.drops_the_follower());
+}
+
+#[test]
+fn a_follower_that_never_fetches_is_dropped_from_an_idle_partition() {
+    let world = World::replicated(&[ME, OTHER], &[]);
+    assert!(!world.drops_the_follower());
+    world.pass(LAG_MAX + 1);
+    assert!(world.drops_the_follower());
+}
+
+#[test]
+fn a_follower_outside_the_isr_gets_no_credit_for_other_partitions() {
+    let world = World::replicated(&[ME], &[("min.insync.replicas", "1")]);
+    world.follower_catches_up();
+    let proposal = world.proposals.lock().unwrap().try_recv().unwrap();
+    world.replicas.isr_answered(
+        &proposal,
+        IsrAnswer::Accepted {
+            leader_epoch: proposal.leader_epoch,
+            partition_epoch: proposal.partition_epoch,
+            isr: vec![ME],
+        },
+    );
+    world.run_io();
+    world.pass(LAG_MAX + 1);
+    world.replicas.heard_from(OTHER);
+    world.append(&batch(1, 10));
+    assert_eq!(world.led().high_watermark().get(), 1);
+}
+
+#[test]
+fn records_expire_by_the_wall_clock_however_it_jumps() {
+    for is_closed in [false, true] {
+        let mut world = World::opened(&[("log.retention.hours", "2")]);
+        world.append(&batch(1, 10));
+        if is_closed {
+            world = world.stopped_and_started();
+        }
+        world.come_to_rest();
+        for ahead in [-9 * HOUR, HOUR] {
+            world.set_wall(ahead);
+            assert_eq!(world.round(Chore::Retain), 0);
+        }
+        world.set_wall(3 * HOUR);
+        assert_eq!((world.round(Chore::Retain), world.log_start()), (1, 1));
+        world.come_to_rest();
+        assert_eq!(matches!(**world.replica().view(), View::Closed), is_closed);
+    }
+}
+
+#[test]
+fn a_shorter_retention_reaches_a_log_at_rest() {
+    for is_closed in [false, true] {
+        let mut world = World::opened(&[]);
+        world.append(&batch(1, 10));
+        if is_closed {
+            world = world.stopped_and_started();
+        }
+        world.come_to_rest();
+        world.flags = vec![("log.retention.bytes".to_owned(), "0".to_owned())];
+        world.replicas.configure(key(), &world.topic_config());
+        world.set_wall(-HOUR);
+        assert_eq!((world.round(Chore::Retain), world.log_start()), (1, 1));
+    }
+}
+
+#[test]
+fn retention_that_waits_for_a_commit_is_tried_again() {
+    let world = World::replicated(&[ME, OTHER], &[("log.retention.bytes", "0")]);
+    world.append(&batch(1, 10));
+    assert_eq!((world.round(Chore::Retain), world.log_start()), (1, 0));
+    world.follower_catches_up();
+    assert_eq!((world.round(Chore::Retain), world.log_start()), (1, 1));
+}
+
+#[test]
+fn an_idle_compacted_log_rolls_when_its_segment_is_overdue() {
+    let world = World::opened(&[
+        ("log.cleanup.policy", "compact"),
+        ("log.cleaner.max.compaction.lag.ms", "3600000"),
+    ]);
+    world.append(&keyed(BatchBuilder::new()));
+    world.come_to_rest();
+    world.set_wall(2 * HOUR);
+    assert_eq!(world.round(Chore::Retain), 1);
+    assert!(world.dir.compacted()[0].has_sealed_segments());
+    world.come_to_rest();
+}
+
+#[test]
+fn a_producer_of_an_idle_partition_expires() {
+    let world = World::opened(&[("producer.id.expiration.ms", "7200000")]);
+    world.append(&keyed(BatchBuilder::new().producer(ProducerStamp {
+        id: ProducerId::from_wire(7).unwrap(),
+        epoch: ProducerEpoch::ZERO,
+        base_sequence: Some(Sequence::ZERO),
+    })));
+    world.come_to_rest();
+    let producers_at = |ahead| {
+        world.set_wall(ahead);
+        let visited = world.round(Chore::ExpireProducers);
+        let (to, mut producers) = tokio::sync::oneshot::channel();
+        world.replica().post(Event::Producers(to));
+        (visited, producers.try_recv().unwrap().len())
+    };
+    assert_eq!(
+        [HOUR, 3 * HOUR, 9 * HOUR].map(producers_at),
+        [(0, 1), (1, 0), (0, 0)]
+    );
+}
+
+#[test]
+fn a_deleted_replica_leaves_the_agenda() {
+    let world = World::opened(&[]);
+    world.append(&batch(1, 10));
+    world.come_to_rest();
+    let _still_held = world.replica();
+    world.replicas.delete(&[key()], Refusal::Gone);
+    world.set_wall(9000 * HOUR);
+    assert_eq!(Chore::ALL.map(|chore| world.round(chore)), [0; 3]);
+}
+
+fn keyed(mut builder: BatchBuilder) -> Vec<u8> {
+    let record = NewRecord {
+        timestamp: clock::wall(),
+        key: Some(b"k"),
+        value: Some(b"v"),
+        ..NewRecord::default()
+    };
+    builder.append(&record).unwrap();
+    builder.build().unwrap()
+}
