@@ -12,6 +12,7 @@ pub(crate) mod client;
 mod cluster;
 mod damage;
 pub mod guard;
+mod idle;
 mod keyed;
 mod leaders;
 pub(crate) mod link;

@@ -116,6 +116,9 @@ struct RunArguments {
     /// Partitions of the topic
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=1000))]
     partitions: u32,
+    /// Further replicated partitions that are mostly idle: a few of them get a record now and then
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=100_000))]
+    idle_partitions: u32,
     /// Client threads [default: 100 for w1, 20 for w3, 10 for w4]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     workers: Option<u64>,
@@ -242,6 +245,7 @@ impl RunArguments {
             seed,
             out: self.out.unwrap_or_else(out),
             partitions: self.partitions,
+            idle_partitions: self.idle_partitions,
             workers: self.workers.unwrap_or(match self.workload {
                 Workload::W1 => 100,
                 Workload::W3 => 20,

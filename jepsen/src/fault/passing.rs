@@ -18,7 +18,7 @@ use super::client::CallError;
 use super::outcome::Trouble;
 use super::shared::Shared;
 use super::topic::Place;
-use super::worker::{batch, read_records};
+use super::worker::batch;
 use crate::rng::Rng;
 
 /// What a client does to its topic.
@@ -367,7 +367,8 @@ impl Passing {
         let Some(place) = self.find().await else {
             return Shown::NotDone;
         };
-        let read = self.values(&place).await;
+        let read = self.shared.read_all(&self.name, &place).await.ok();
+        let read = read.map(|found| found.into_values().collect::<BTreeSet<_>>());
         let (name, life) = (&self.name, self.life.as_ref());
         let Some((life, found)) = life.zip(read) else {
             return Shown::NotDone;
@@ -389,23 +390,6 @@ impl Passing {
             Shown::Done
         } else {
             Shown::NotDone
-        }
-    }
-
-    /// All that can be read. One answer holds no more than one segment.
-    async fn values(&self, place: &Place) -> Option<BTreeSet<i64>> {
-        let start = self.shared.start_of(&self.name, place).await.ok()?;
-        let mut position = u64::try_from(start).ok()?;
-        let mut found = BTreeSet::new();
-        loop {
-            let from = i64::try_from(position).ok()?;
-            let bytes = self.shared.read_from(&self.name, place, from).await.ok()?;
-            let (records, next) = read_records(&bytes, position).ok()?;
-            if next == position {
-                return Some(found);
-            }
-            found.extend(records.iter().map(|record| record.value.0));
-            position = next;
         }
     }
 

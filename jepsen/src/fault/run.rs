@@ -17,6 +17,7 @@ use tokio::time::sleep;
 
 use super::audit::Audit;
 use super::cluster::{Cluster, ClusterOptions, make_dir};
+use super::idle::Idle;
 use super::keyed::Keyed;
 use super::nemesis::{Nemesis, look_after, stop};
 use super::network::NetworkKind;
@@ -94,6 +95,8 @@ pub struct Options {
     pub out: PathBuf,
     /// Partitions of the topic.
     pub partitions: u32,
+    /// Further replicated partitions, of which a few get a record now and then.
+    pub idle_partitions: u32,
     /// Client threads.
     pub workers: u64,
     /// How links are cut; none: as is needed and allowed.
@@ -169,12 +172,20 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
             if flushes_on_ack { "true" } else { "false" },
         ),
     ];
-    tokio::select! {
-        created = shared.create_topic(copies, &configs, START_WITHIN) => {
-            created.with_context(|| format!("node-N.log in {} may tell", options.out.display()))?;
+    let create = async {
+        let topic = (TOPIC, i32::try_from(options.partitions)?, copies);
+        shared.create_topic(topic, &configs, START_WITHIN).await?;
+        // With a generator of its own, a seed draws the same faults with and without idle partitions.
+        let client = (Rc::clone(&shared), Rng::new(!options.seed));
+        let size = (options.idle_partitions, copies);
+        Idle::create(client, size, &configs, START_WITHIN).await
+    };
+    let idle = tokio::select! {
+        created = create => {
+            created.with_context(|| format!("node-N.log in {} may tell", options.out.display()))?
         }
         ended = a_node_ends(&mut cluster) => bail!("{}", ended?),
-    }
+    };
     let keyed = Keyed::new((Rc::clone(&shared), rng.fork()), copies, &configs);
     let habits = HABITS.iter();
     let habits = habits.flat_map(|(habit, count)| std::iter::repeat_n(*habit, *count));
@@ -184,6 +195,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     });
     let mut beside = Beside {
         keyed,
+        idle,
         passing: passing.collect(),
     };
     let mut followers = JoinSet::new();
@@ -239,7 +251,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
         if setup.lossy.is_some() && !options.is_secure {
             check_quiet(&shared, &cluster).await?;
         }
-        compare_replicas(&shared, &cluster, replication, &beside.keyed).await?;
+        compare_replicas(&shared, &cluster, replication, &beside).await?;
     } else if shared.problems.borrow().is_empty() {
         shared.problem(not_whole());
     }
@@ -390,7 +402,7 @@ async fn compare_replicas(
     shared: &Shared,
     cluster: &RefCell<Cluster>,
     replication: usize,
-    keyed: &Keyed,
+    beside: &Beside,
 ) -> Result<()> {
     let ids = cluster.borrow().ids();
     if !stop(shared, cluster, &ids).await? {
@@ -400,13 +412,15 @@ async fn compare_replicas(
     for difference in replicas::differences(&data, TOPIC, &shared.keys, replication)? {
         shared.problem(difference);
     }
-    keyed.check(&data)
+    beside.idle.check(&data)?;
+    beside.keyed.check(&data)
 }
 
 /// The topics beside that of the log workload, and their clients.
 #[derive(Debug)]
 struct Beside {
     keyed: Keyed,
+    idle: Idle,
     passing: Vec<Passing>,
 }
 
@@ -419,7 +433,7 @@ impl Beside {
                 topic
             });
         }
-        self.keyed.run().await;
+        tokio::join!(self.keyed.run(), self.idle.run());
         self.passing = running.join_all().await;
     }
 
@@ -429,7 +443,7 @@ impl Beside {
         for mut topic in self.passing.drain(..) {
             running.spawn_local(async move { topic.finish(until).await });
         }
-        self.keyed.finish(until).await;
+        tokio::join!(self.keyed.finish(until), self.idle.finish(until));
         running.join_all().await;
     }
 }

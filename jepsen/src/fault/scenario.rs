@@ -71,6 +71,10 @@ pub mod met {
     pub const ENTRY_CHECKED: &str = "metadata entries checked";
     /// A replica that may lead showed that it has all that is committed.
     pub const REPLICA_CHECKED: &str = "log ends checked";
+    /// An idle partition acknowledged a record while the faults went on.
+    pub(crate) const IDLE_RECORD: &str = "records for idle partitions";
+    /// An idle partition had a leader and all its replicas in sync after the faults.
+    pub(crate) const IDLE_IN_SYNC: &str = "idle partitions in sync";
 }
 
 /// A scenario: steps that are drawn anew until the run is over.

@@ -92,6 +92,7 @@ impl Setup {
             must_meet.push(txn::COORDINATOR_MOVE);
         }
         must_meet.extend([met::ENTRY_CHECKED, met::REPLICA_CHECKED, met::EPOCH_CHECKED]);
+        must_meet.extend((options.idle_partitions > 0).then_some(met::IDLE_RECORD));
         Ok(Self {
             scenarios,
             must_meet,

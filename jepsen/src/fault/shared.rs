@@ -71,8 +71,8 @@ pub(super) struct Shared {
     pub(super) avoided: RefCell<Vec<i32>>,
     /// Whether clients ask the avoided nodes after all, if their own topic was created or deleted since.
     pub(super) are_avoided_asked: Cell<bool>,
-    /// The latest leader epoch that was told of each topic with one partition.
-    pub(super) leader_epochs: RefCell<BTreeMap<Uuid, i32>>,
+    /// The latest leader epoch that was told of each partition outside the log workload.
+    pub(super) leader_epochs: RefCell<BTreeMap<(Uuid, i32), i32>>,
     /// Whether all replicas of all topics are in sync and the quorum has its voters, by the node that said so, and when.
     whole: RefCell<BTreeMap<SocketAddr, (Duration, bool)>>,
     ends: RefCell<BTreeMap<Key, u64>>,
@@ -212,14 +212,13 @@ impl Shared {
         nodes.find(|node| !avoided.contains(node))
     }
 
-    /// Creates the topic; tried again until a node does it or `within` is over.
+    /// Creates a topic; tried again until a node does it or `within` is over.
     pub(super) async fn create_topic(
         &self,
-        replication: i16,
+        topic: (&str, i32, i16),
         configs: &[(&str, &str)],
         within: Duration,
     ) -> Result<()> {
-        let topic = (TOPIC, i32::try_from(self.keys.len())?, replication);
         let deadline = clock::uptime() + within;
         let mut last = None;
         while clock::uptime() < deadline {
@@ -230,7 +229,7 @@ impl Shared {
             }
             sleep(REFRESH_EVERY).await;
         }
-        bail!("the topic could not be created: {last:?}")
+        bail!("topic {} could not be created: {last:?}", topic.0)
     }
 
     /// How long it took until every partition had a leader and all replicas in sync; none if it took longer than `within`.

@@ -1,5 +1,6 @@
-//! Requests about one topic of one partition, each over a connection of its own.
+//! Requests about one topic or one partition, each over a connection of its own.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla::wire::Uuid;
@@ -25,6 +26,7 @@ use ottla_storage::{ProducerEpoch, ProducerId};
 use super::client::{Answer, CallError, Connection};
 use super::outcome::Trouble;
 use super::shared::Shared;
+use super::worker::read_records;
 
 /// How long a node may work on an admin request; a little later the client gives up.
 pub(super) const ADMIN_WITHIN: Duration = Duration::from_secs(4);
@@ -34,10 +36,11 @@ pub(super) const DATA_WITHIN: Duration = Duration::from_secs(2);
 const PRODUCE_HELD: Duration = Duration::from_millis(1500);
 const READ_BYTES: i32 = 64 << 20;
 
-/// Where a topic is.
+/// Where a partition is.
 #[derive(Clone, Debug)]
 pub(super) struct Place {
     pub(super) id: Uuid,
+    pub(super) partition: i32,
     pub(super) leader: i32,
     pub(super) epoch: i32,
 }
@@ -143,8 +146,12 @@ impl Shared {
         accepted(response.responses.first().map(|topic| topic.error_code))
     }
 
-    /// Where a topic is, as far as a node knows. As any client, this one does not go back to a leader that it knows to be deposed.
-    pub(super) async fn find_on(&self, node: i32, name: &str) -> Result<Place, Trouble> {
+    /// Asks a node for the metadata of one topic.
+    pub(super) async fn describe_on(
+        &self,
+        node: i32,
+        name: &str,
+    ) -> Result<Answer<MetadataRequest<'static>>, Trouble> {
         let request = MetadataRequest {
             topics: Some(vec![MetadataRequestTopic {
                 name: Some(name.to_owned().into()),
@@ -153,20 +160,42 @@ impl Shared {
             allow_auto_topic_creation: false,
             ..MetadataRequest::default()
         };
-        let answer = self.ask(node, &request, DATA_WITHIN).await?;
+        self.ask(node, &request, DATA_WITHIN).await
+    }
+
+    /// Where the first partition of a topic is.
+    pub(super) async fn find_on(&self, node: i32, name: &str) -> Result<Place, Trouble> {
+        self.find_partition_on(node, name, 0).await
+    }
+
+    /// Where a partition is, as far as a node knows. As any client, this one does not go back to a leader that it knows to be deposed.
+    pub(super) async fn find_partition_on(
+        &self,
+        node: i32,
+        name: &str,
+        index: i32,
+    ) -> Result<Place, Trouble> {
+        let answer = self.describe_on(node, name).await?;
         let response = answer.decode().map_err(Trouble::Call)?;
         let topic = response.topics.first();
         accepted(topic.map(|topic| topic.error_code))?;
-        let partition = topic.and_then(|topic| Some((topic.topic_id, topic.partitions.first()?)));
+        let partition = topic.and_then(|topic| {
+            let mut all = topic.partitions.iter();
+            Some((
+                topic.topic_id,
+                all.find(|told| told.partition_index == index)?,
+            ))
+        });
         let (id, partition) = partition.ok_or(Trouble::NoLeader)?;
         let mut epochs = self.leader_epochs.borrow_mut();
-        let latest = epochs.entry(id).or_default();
+        let latest = epochs.entry((id, index)).or_default();
         *latest = partition.leader_epoch.max(*latest);
         if partition.leader_id < 0 || partition.leader_epoch < *latest {
             return Err(Trouble::NoLeader);
         }
         Ok(Place {
             id,
+            partition: index,
             leader: partition.leader_id,
             epoch: partition.leader_epoch,
         })
@@ -179,7 +208,12 @@ impl Shared {
         place: &Place,
         (batch, acks): (Vec<u8>, i16),
     ) -> Result<i64, Trouble> {
-        let request = produce_request((name, place.id), 0, (batch, acks), PRODUCE_HELD);
+        let request = produce_request(
+            (name, place.id),
+            place.partition,
+            (batch, acks),
+            PRODUCE_HELD,
+        );
         let answer = self.ask(place.leader, &request, DATA_WITHIN).await?;
         let response = answer.decode().map_err(Trouble::Call)?;
         let topic = response.responses.first();
@@ -194,7 +228,7 @@ impl Shared {
             topics: vec![DeleteRecordsTopic {
                 name: name.to_owned().into(),
                 partitions: vec![DeleteRecordsPartition {
-                    partition_index: 0,
+                    partition_index: place.partition,
                     offset: before,
                 }],
             }],
@@ -208,13 +242,13 @@ impl Shared {
     }
 
     /// Where a topic's log begins.
-    pub(super) async fn start_of(&self, name: &str, place: &Place) -> Result<i64, Trouble> {
+    async fn start_of(&self, name: &str, place: &Place) -> Result<i64, Trouble> {
         let request = ListOffsetsRequest {
             replica_id: -1,
             topics: vec![ListOffsetsTopic {
                 name: name.to_owned().into(),
                 partitions: vec![ListOffsetsPartition {
-                    partition_index: 0,
+                    partition_index: place.partition,
                     current_leader_epoch: place.epoch,
                     // The earliest.
                     timestamp: -2,
@@ -230,13 +264,29 @@ impl Shared {
         Ok(told.map_or(0, |told| told.offset))
     }
 
-    /// What a topic holds from an offset on.
-    pub(super) async fn read_from(
+    /// All values that can be read, by their offsets. One answer holds no more than one segment.
+    pub(super) async fn read_all(
         &self,
         name: &str,
         place: &Place,
-        offset: i64,
-    ) -> Result<Vec<u8>, Trouble> {
+    ) -> Result<BTreeMap<u64, i64>, Trouble> {
+        let garbled = |problem| Trouble::Call(CallError::Garbled(problem));
+        let start = self.start_of(name, place).await?;
+        let mut position = u64::try_from(start).map_err(|error| garbled(error.to_string()))?;
+        let mut found = BTreeMap::new();
+        loop {
+            let bytes = self.read_from(name, place, position.cast_signed()).await?;
+            let (records, next) = read_records(&bytes, position).map_err(garbled)?;
+            if next == position {
+                return Ok(found);
+            }
+            found.extend(records.iter().map(|one| (one.offset.0, one.value.0)));
+            position = next;
+        }
+    }
+
+    /// What a topic holds from an offset on.
+    async fn read_from(&self, name: &str, place: &Place, offset: i64) -> Result<Vec<u8>, Trouble> {
         let request = FetchRequest {
             max_wait_ms: 0,
             min_bytes: 0,
@@ -244,6 +294,7 @@ impl Shared {
                 topic: name.to_owned().into(),
                 topic_id: place.id,
                 partitions: vec![FetchPartition {
+                    partition: place.partition,
                     current_leader_epoch: place.epoch,
                     fetch_offset: offset,
                     partition_max_bytes: READ_BYTES,
