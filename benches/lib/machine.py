@@ -4,7 +4,9 @@ import mmap
 import os
 import platform
 import time
+from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 
@@ -26,6 +28,16 @@ def describe() -> str:
 def cpu_seconds(pid: int) -> float:
     """User and system time of all threads, from the clock that clock_getcpuclockid(3) names: /proc counts in steps of 10 ms."""
     return time.clock_gettime((~pid << 3) | 2)
+
+
+def timeslices(pids: list[int]) -> Counter[Path]:
+    """How often each thread of these processes was switched to."""
+    counts: Counter[Path] = Counter()
+    for path in (path for pid in pids for path in Path(f"/proc/{pid}/task").iterdir()):
+        # The thread may just have exited.
+        with suppress(FileNotFoundError, ProcessLookupError):
+            counts[path] = int((path / "schedstat").read_text().split()[2])
+    return counts
 
 
 def evict(directory: Path) -> None:

@@ -3,9 +3,11 @@
 import html
 import io
 import json
+import re
 import statistics
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 from lab.proof import print_table
@@ -31,6 +33,12 @@ def spread(values: Sequence[float]) -> str:
     return f"{short(statistics.median(values))} ({short(min(values))}-{short(max(values))})"
 
 
+def compact(svg: str) -> str:
+    """Drops indentation, the names of groups, long lists of fonts and all digits after the second decimal."""
+    svg = re.sub(r"font-family: [^;\"]*", "font-family: sans-serif", re.sub(r'<g id="[^"]*"', "<g", svg))
+    return re.sub(r"(?m)^ +", "", re.sub(r'(?<=[ "(])(-?\d+\.\d\d)\d+', r"\1", svg))
+
+
 class Report:
     def __init__(self, name: str) -> None:
         self.name = name
@@ -45,13 +53,18 @@ class Report:
         self.parts.append(f"<h2>{html.escape(title)}</h2><div><table>{''.join(lines)}</table></div>")
 
     @contextmanager
-    def plots(self, title: str, count: int, height: float = 3.2) -> Iterator[Any]:
-        """Matplotlib's axes, side by side."""
-        from matplotlib.figure import Figure  # Not there before `setup` has run.
+    def plots(self, title: str, count: int, height: float = 3.2, rows: int = 1, file: Path | None = None) -> Iterator[Any]:
+        """Matplotlib's axes, side by side in `rows` rows. With `file`, the picture is narrower and is also written there."""
+        from matplotlib import rc_context  # Not there before `setup` has run.
+        from matplotlib.figure import Figure
 
-        figure, svg = Figure(figsize=(13, height), layout="constrained"), io.StringIO()
-        yield figure.subplots(1, count, squeeze=False)[0]
-        figure.savefig(svg, format="svg")
+        figure, svg = Figure(figsize=(9 if file else 13, height), layout="constrained"), io.StringIO()
+        yield figure.subplots(rows, count // rows, squeeze=False).flatten()
+        # Text stays text, which makes the picture smaller, and the same figures give the same file.
+        with rc_context({"svg.fonttype": "none", "svg.hashsalt": self.name}):
+            figure.savefig(svg, format="svg", metadata=dict.fromkeys(("Creator", "Date", "Format", "Type")))
+        if file:
+            file.write_text(compact(svg.getvalue()), encoding="utf-8")
         self.parts.append(f"<h2>{html.escape(title)}</h2><svg{svg.getvalue().partition('<svg')[2]}")
 
     def at_most(self, what: str, value: float, bound: float) -> None:

@@ -36,7 +36,9 @@ class Results:
 
 
 @dataclass
-class Turn:
+class Rows:
+    """Measures rows on one server and notes their values."""
+
     server: Server
     results: Results
     #: Only rows in which this pattern is found.
@@ -44,6 +46,18 @@ class Turn:
     #: Multiplies the work of each row.
     scale: float
 
+    def named(self, row: str) -> str:
+        return row if self.server.nodes == 1 else f"{row}, {self.server.nodes} nodes"
+
+    def wants(self, row: str) -> bool:
+        return bool(re.search(self.pattern, self.named(row)))
+
+    def note(self, row: str, measure: str, value: float) -> None:
+        if self.wants(row):
+            self.results.values.setdefault(self.named(row), {}).setdefault(measure, {}).setdefault(self.server.name, []).append(value)
+
+
+class Turn(Rows):
     def run(self) -> None:
         server, is_alone = self.server, self.server.nodes == 1
         if is_alone and self.wants("start"):
@@ -183,13 +197,3 @@ class Turn:
         self.results.latencies.setdefault(self.named(row), {}).setdefault(self.server.name, []).extend(taken)
         for percent in (50, 99, 99.9):
             self.note(row, f"p{percent} ms", taken[int(len(taken) * percent / 100)])
-
-    def named(self, row: str) -> str:
-        return row if self.server.nodes == 1 else f"{row}, {self.server.nodes} nodes"
-
-    def wants(self, row: str) -> bool:
-        return bool(re.search(self.pattern, self.named(row)))
-
-    def note(self, row: str, measure: str, value: float) -> None:
-        if self.wants(row):
-            self.results.values.setdefault(self.named(row), {}).setdefault(measure, {}).setdefault(self.server.name, []).append(value)

@@ -20,17 +20,17 @@ from .programs import setup, tool
 T = TypeVar("T")
 
 
-def eventually(what: str, attempt: Callable[[], T | None]) -> T:
+def eventually(what: str, attempt: Callable[[], T | None], pause: float = 0.1, patience: float = 120) -> T:
     """The first true result of `attempt`, which may fail until then."""
-    deadline, reason = time.monotonic() + 120, ""
+    deadline, reason = time.monotonic() + patience, ""
     while time.monotonic() < deadline:
         try:
             if result := attempt():
                 return result
         except Failed as error:
             reason = f": {error}"
-        time.sleep(0.1)
-    raise Failed(f"waited two minutes for {what}{reason}")
+        time.sleep(pause)
+    raise Failed(f"waited {patience} s for {what}{reason}")
 
 
 class Server:
@@ -89,6 +89,12 @@ class Server:
 
     def cpu_seconds(self) -> float:
         return sum(map(machine.cpu_seconds, self.pids()))
+
+    def cores(self, seconds: float) -> float:
+        """How many cores the nodes keep busy during the next seconds."""
+        before, began = self.cpu_seconds(), time.monotonic()
+        time.sleep(seconds)
+        return (self.cpu_seconds() - before) / (time.monotonic() - began)
 
     def memory(self, kind: str = "VmRSS") -> float:
         """MiB of all nodes, by a field of /proc/PID/status. The page cache is not in it."""
@@ -160,8 +166,8 @@ class Ottla(Broker):
 class Kafka(Broker):
     name, kind = "kafka", lab.kafka.Kafka
 
-    def __init__(self, nodes: int = 1, config: Sequence[str] = (), **options: Any) -> None:
-        super().__init__(nodes, config, jvm=lab.kafka.STOCK_JVM, **options)
+    def __init__(self, nodes: int = 1, config: Sequence[str] = (), jvm: Sequence[str] = lab.kafka.STOCK_JVM, **options: Any) -> None:
+        super().__init__(nodes, config, jvm=jvm, **options)
 
 
 class Nats(Server):
