@@ -121,7 +121,7 @@ def java() -> None:
 
 
 def tools() -> None:
-    """Kafka's scripts, and an archive of the classes that they load, which halves the processor time of each start."""
+    """Kafka's scripts, a program that runs many of them in one JVM, and an archive of their classes, which halves the cost of a start."""
     def archive() -> None:
         classes, java = WORK / "tools.classlist", ["java", "-XX:+UseSerialGC", "-cp", f"{WORK}/tools/*"]
         # A script that waits in vain for an answer has loaded nearly all that it needs.
@@ -130,6 +130,7 @@ def tools() -> None:
                    "--bootstrap-server", f"127.0.0.1:{silent.getsockname()[1]}", "--list", "--timeout", "500")
         output(*java, "-Xshare:dump", f"-XX:SharedClassListFile={classes}", f"-XX:SharedArchiveFile={TOOLS_ARCHIVE}")
     jars(CLIENTS / "tools/pom.xml", "tools")
+    javac("resident", "tools", [CLIENTS / "tools/Resident.java"], "-proc:none", "-Xlint:all,-path,-classfile", "-Werror")
     # An archive is valid only for the very files that it was made from.
     sources = [Path(shutil.which("java") or "java").resolve(), *files(WORK / "tools", "*.jar")]
     once("tools-archive", [f"{path} {path.stat().st_mtime_ns}" for path in sources], archive)

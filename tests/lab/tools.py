@@ -1,6 +1,10 @@
 """The scripts of a Kafka distribution, run as classes from Maven Central's jars. They need `install("tools")`."""
 
+import base64
+import json
+import queue
 import subprocess
+import time
 
 from lab import WORK
 from lab.clients import Refused
@@ -28,12 +32,37 @@ CLASSES = {
     "kafka-producer-perf-test": "org.apache.kafka.tools.ProducerPerformance",
 }
 JVM = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", f"-XX:SharedArchiveFile={TOOLS_ARCHIVE}",
-       "-cp", f"{WORK}/tools/*"]
+       "-cp", f"{WORK}/tools/*:{WORK}/resident"]
+#: These scripts read no input and keep no state, so they can take turns in one JVM.
+RESIDENT = {"kafka-topics", "kafka-configs", "kafka-consumer-groups", "kafka-reassign-partitions", "kafka-get-offsets", "kafka-log-dirs",
+            "kafka-delete-records", "kafka-metadata-quorum", "kafka-cluster", "kafka-dump-log"}
+#: The JVMs that have no script to run. Each exits when its input closes, at the latest with this process.
+IDLE_RESIDENTS = queue.SimpleQueue()
+SECONDS = 60
+#: A script may ask any node about the change that the previous script has made. A real start takes long enough for all nodes to know it.
+START_SECONDS = 0.5
+
+
+def run_resident(name, words):
+    time.sleep(START_SECONDS)
+    try:
+        jvm = IDLE_RESIDENTS.get_nowait()
+    except queue.Empty:
+        jvm = subprocess.Popen([*JVM, "Resident"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    print(json.dumps({"script": CLASSES[name], "arguments": list(map(str, words)), "seconds": SECONDS}), file=jvm.stdin, flush=True)
+    if not (line := jvm.stdout.readline()):
+        raise OSError(f"{name} {words} did not finish in {SECONDS} s, or ended its JVM (exit code {jvm.wait()})")
+    IDLE_RESIDENTS.put(jvm)
+    result = json.loads(line)
+    return subprocess.CompletedProcess(words, result["code"], base64.b64decode(result["stdout"]), base64.b64decode(result["stderr"]))
 
 
 def tool(name, *words, stdin=None, binary=False, aloud=False):
     """Runs it; its output, or Refused with what it said. `aloud`: it says more than what fails it."""
-    done = subprocess.run([*JVM, CLASSES[name], *words], input=stdin, capture_output=True, timeout=60)
+    if name in RESIDENT and stdin is None:
+        done = run_resident(name, words)
+    else:
+        done = subprocess.run([*JVM, CLASSES[name], *words], input=stdin, capture_output=True, timeout=SECONDS)
     # The console consumer says what it read on stderr; an exit code or an exception is a failure.
     if done.returncode or b"Exception" in done.stderr and not aloud:
         said = (done.stderr + done.stdout).decode(errors="replace").strip()

@@ -66,7 +66,7 @@ class Run:
         self.start_clients()
         self.suite.prepare()
         self.tools.fill_segments()
-        # The slowest first. The two jobs of scripts keep two cores busy starting JVMs, while the clients mostly wait.
+        # The scripts go first. They need the processors, while the clients mostly wait.
         jobs = [lambda: self.tool_cells(self.group_tools.online), lambda: self.tool_cells(self.tools.online),
                 *(lambda c=c: self.client(c) for c in reversed(self.clients))]
         with ThreadPoolExecutor(int(os.environ.get("JOBS", "4"))) as pool:
