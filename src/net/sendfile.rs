@@ -62,7 +62,9 @@ pub(crate) fn read(slice: &mut FileSlice, most: u32) -> io::Result<Bytes> {
 fn read_front(slice: &FileSlice, count: usize) -> io::Result<Bytes> {
     let mut bytes = BytesMut::zeroed(count);
     let file = slice.file.file().ok_or(io::ErrorKind::UnexpectedEof)?;
-    if file.read_at(&mut bytes, slice.position)? < count {
+    // A file that has lost its name answers `WouldBlock`, which must not be taken for a full socket.
+    let read = file.read_at(&mut bytes, slice.position);
+    if read.map_err(io::Error::other)? < count {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok(bytes.freeze())

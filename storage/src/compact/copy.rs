@@ -235,9 +235,14 @@ impl Copy {
         }
         self.write(course)?;
         // Where no record has a timestamp, retention goes by the file's.
-        let modified = group.originals.last().map(|last| last.modified());
-        let modified = modified.transpose().map_err(CleanError::of_call)?;
-        if let Some(modified) = modified {
+        if let Some(last) = group.originals.last() {
+            let modified = last.modified().map_err(|source| CleanError::Segment {
+                base: last.base(),
+                source: ScanError::Io {
+                    position: 0,
+                    source,
+                },
+            })?;
             file.set_modified(modified).map_err(CleanError::of_call)?;
         }
         file.sync().map_err(CleanError::of_sync)?;

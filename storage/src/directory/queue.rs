@@ -4,6 +4,7 @@
 //!   and a few jobs under way, so the queue is bounded by the number of logs that are open.
 //! - Flushes are taken together, so that one sync of the journal serves them all. They come first. After a flush, jobs and
 //!   due timers take turns for as long as it took, at least once: none of the three keeps another from the thread.
+//! - Flushes that nobody waits for join the others a few at a time, so that thousands of them delay no acknowledgement.
 //! - Jobs keep their order. Those that follow each other and concern the files of different logs are taken as one group.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -15,6 +16,9 @@ use super::Directory;
 use super::group::{Load, LogJob};
 use crate::log::LogShared;
 use crate::time::MonoMillis;
+
+/// How many flushes that nobody waits for are done in one turn.
+const UNHURRIED_PER_TURN: usize = 64;
 
 /// Something to be done on the I/O thread.
 pub(crate) type Job = Box<dyn FnOnce(&Arc<Directory>) + Send>;
@@ -59,6 +63,7 @@ pub(crate) struct Queue {
 #[derive(Default)]
 struct State {
     flushes: Vec<Arc<LogShared>>,
+    unhurried: VecDeque<Arc<LogShared>>,
     jobs: VecDeque<Posted>,
     timers: BTreeMap<(MonoMillis, u64), Later>,
     timers_set: u64,
@@ -133,6 +138,13 @@ impl Queue {
     pub(crate) fn flush(&self, log: Arc<LogShared>) {
         let mut state = self.lock();
         state.flushes.push(log);
+        self.wake_by(state, MonoMillis::ZERO);
+    }
+
+    /// Like [`Queue::flush`], for a flush that nobody waits for.
+    pub(crate) fn flush_unhurried(&self, log: Arc<LogShared>) {
+        let mut state = self.lock();
+        state.unhurried.push_back(log);
         self.wake_by(state, MonoMillis::ZERO);
     }
 
@@ -215,6 +227,9 @@ impl State {
     }
 
     fn take_flushes(&mut self, now: MonoMillis) -> Option<Work> {
+        let unhurried = std::iter::from_fn(|| self.unhurried.pop_front());
+        let unhurried = unhurried.filter(|log| log.promote_unhurried_flush());
+        self.flushes.extend(unhurried.take(UNHURRIED_PER_TURN));
         if self.flushes.is_empty() {
             return None;
         }

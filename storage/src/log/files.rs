@@ -319,6 +319,7 @@ impl PartitionLog {
     pub(crate) fn discard(self) {
         for segment in self.segments.iter() {
             segment.forgo_sync();
+            segment.give_up_name(Name::Lost);
         }
         self.abandon();
     }

@@ -36,6 +36,7 @@ pub(crate) struct LogShared {
     config: ArcSwap<LogConfig>,
     durable: Mutex<Durable>,
     is_flush_queued: AtomicBool,
+    is_unhurried_flush_queued: AtomicBool,
     /// Whether a timer will repeat a flush that met a shortage.
     is_flush_postponed: AtomicBool,
     are_names_unsynced: AtomicBool,
@@ -141,6 +142,7 @@ impl LogShared {
             config: ArcSwap::new(opened.config),
             durable: Mutex::new(durable),
             is_flush_queued: AtomicBool::new(false),
+            is_unhurried_flush_queued: AtomicBool::new(false),
             is_flush_postponed: AtomicBool::new(false),
             are_names_unsynced: AtomicBool::new(false),
             retries: AtomicUsize::new(0),
@@ -318,6 +320,20 @@ impl LogShared {
         if !self.is_flush_queued.swap(true, Ordering::AcqRel) {
             self.directory.queue.flush(Arc::clone(self));
         }
+    }
+
+    /// Asks for a flush that nobody waits for, so that the log's file can be closed.
+    pub(crate) fn request_unhurried_flush(self: &Arc<Self>) {
+        if !self.is_unhurried_flush_queued.swap(true, Ordering::AcqRel) {
+            self.directory.queue.flush_unhurried(Arc::clone(self));
+        }
+    }
+
+    /// Turns that request into an ordinary one. Returns whether the caller has to queue it.
+    pub(crate) fn promote_unhurried_flush(&self) -> bool {
+        self.is_unhurried_flush_queued
+            .store(false, Ordering::Release);
+        !self.is_flush_queued.swap(true, Ordering::AcqRel)
     }
 
     /// Asks for a flush after a pause. One timer serves all flushes that fail until it goes off.

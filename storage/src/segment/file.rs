@@ -3,7 +3,7 @@
 //! - S7: a file with writes that no sync has covered keeps its descriptor. The kernel records a failed write-back in the inode, and
 //!   it may evict an inode that has no descriptor. A later sync would then succeed although the bytes were lost.
 //! - S5: a range keeps reading the same bytes. Before a file can lose its name, it is opened for the ranges that refer to it, and
-//!   it stays open until the last of them is dropped.
+//!   it stays open until the last of them is dropped. If descriptors are short, those ranges fail to read instead.
 //! - A file that is opened again must be the file that was closed.
 
 use std::io::{self, IoSlice};
@@ -201,7 +201,8 @@ impl SegmentFile {
     pub(crate) fn give_up_name(self: Arc<Self>, name: Name) -> io::Result<()> {
         let mut state = self.lock();
         state.name = state.name.max(Name::Unguarded);
-        if Arc::strong_count(&self) > OWN_REFERENCES {
+        if Arc::strong_count(&self) > OWN_REFERENCES && self.table().is_none_or(OpenFiles::can_pin)
+        {
             match self.open(&mut state, OpenMode::Existing) {
                 // Somebody else has removed the file, so nothing is left to keep.
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
@@ -228,7 +229,7 @@ impl SegmentFile {
         if self.is_unsynced() {
             drop(state);
             if let Some(log) = self.home.log.get().and_then(Weak::upgrade) {
-                log.request_flush();
+                log.request_unhurried_flush();
             }
             return false;
         }

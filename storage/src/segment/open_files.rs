@@ -15,6 +15,8 @@ use super::file::SegmentFile;
 /// How many files are looked at, at most, before one is opened. A written file is closed at its third look, so the number of open
 /// files passes the target by 3 / `LOOKS_MAX` even if the disk keeps up.
 const LOOKS_MAX: usize = 64;
+/// Files may be pinned while fewer than this many are open, however low the limit is.
+const PINNED_MIN: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct OpenFiles {
@@ -49,6 +51,11 @@ impl OpenFiles {
     /// Whether so few files are open that every range may keep its descriptor.
     pub(super) fn has_plenty(&self) -> bool {
         self.count() < self.limit / 3
+    }
+
+    /// Whether a file may be opened that stays open for as long as a reader likes. Such files must leave room for writers.
+    pub(super) fn can_pin(&self) -> bool {
+        self.count() < PINNED_MIN.max(self.limit - self.limit / 6)
     }
 
     /// How far flushes are behind: 0 up to halfway between the target and the limit, and 100 at the limit.

@@ -400,3 +400,29 @@ fn a_small_log_among_many_is_closed_and_recovered_without_more_files() {
     bench.close(log);
     assert!(bench.files().iter().any(|name| name.ends_with(".snapshot")));
 }
+
+/// A stalled response with ranges of many deleted logs once took a descriptor for each of them, until no writer got one.
+#[test]
+fn ranges_of_deleted_logs_leave_descriptors_for_writers() {
+    let root = tempfile::tempdir().unwrap();
+    let bench = start_with(Arc::new(StdFs), root.path(), |it| it.tuning.open_files = 24).unwrap();
+    let create = |partition| {
+        let mut log = bench.create(key(partition), &small_config()).unwrap();
+        append_many(&mut log, 1);
+        log.request_flush();
+        bench.dir.run_pending();
+        log
+    };
+    let logs: Vec<_> = (0..40).map(create).collect();
+    let held: Vec<_> = logs.iter().flat_map(hold_all).collect();
+    for log in logs {
+        let done = Box::new(Result::unwrap);
+        bench.dir.delete(log.key(), Some(log), Duration::ZERO, done);
+        bench.dir.run_pending();
+    }
+    assert_eq!(contents(&create(40)).len(), 1);
+    assert!(descriptors(root.path()) <= 24);
+    for (range, bytes) in &held {
+        assert!(range.read_to_vec().ok().is_none_or(|read| read == *bytes));
+    }
+}

@@ -92,6 +92,8 @@ pub(super) async fn load(cx: &Context, admitted: Admitted) {
 /// Waits until the range is in the page cache. Sending it to `/dev/null` does that without a copy.
 fn read_through(range: &FileRange, null: &File) {
     let Some(file) = range.file().and_then(fs::File::fd) else {
+        // Only a small range has no descriptor of its own.
+        drop(range.read_to_vec());
         return;
     };
     let mut position = range.position();
