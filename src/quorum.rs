@@ -50,7 +50,7 @@ const SAY_EVERY: Duration = Duration::from_secs(10);
 /// How long calls may take to finish once the node stops.
 const GRACE: Duration = Duration::from_secs(1);
 /// The largest call: a client's request, of as many bytes as brokers accept unless told otherwise, in its envelope.
-/// Appends and pieces of snapshots are of a MiB or little more.
+/// Appends and pieces of snapshots are smaller.
 const FRAME_BYTES: u32 = (100 << 20) + (1 << 20);
 /// What a TLS client says first, taken for the size of a frame: it must be refused, not waited for.
 const TLS_HELLO: u32 = 0x1603_0000;

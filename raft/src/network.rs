@@ -22,7 +22,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     VoteRequest, VoteResponse,
 };
-use openraft::{RaftNetwork, RaftNetworkFactory, SnapshotSegmentId};
+use openraft::{EntryPayload, RaftNetwork, RaftNetworkFactory, SnapshotSegmentId};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -37,6 +37,8 @@ use crate::types::{ClusterId, DirectoryId, Member, NodeId, Peer};
 /// After a call that found nobody: well below an election timeout, as no heartbeat goes out
 /// meanwhile.
 const UNREACHABLE_BACKOFF: Duration = Duration::from_millis(20);
+/// The same for each KiB of a large append, which is expensive to build again. Heartbeats go on during this pause.
+const KIB_BACKOFF: Duration = Duration::from_micros(30);
 /// For an answer to a vote or an empty append. A connection that is lost is noticed by the transport.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// For an answer to a piece of a snapshot: the last one's installs the whole of it.
@@ -175,6 +177,7 @@ impl RaftNetworkFactory<Types> for Network {
         Connection {
             line: Arc::new(line),
             between_calls: None,
+            append_kib: 0,
         }
     }
 }
@@ -183,6 +186,8 @@ impl RaftNetworkFactory<Types> for Network {
 pub(crate) struct Connection {
     line: Arc<Line>,
     between_calls: Option<Heartbeats>,
+    /// The size of the last append.
+    append_kib: u32,
 }
 
 /// Heartbeats that end when this is dropped, or when a sync has taken too long.
@@ -348,6 +353,11 @@ impl RaftNetwork<Types> for Connection {
             committed: rpc.leader_commit.map(Into::into),
         };
         self.between_calls = None;
+        let sizes = rpc.entries.iter().map(|entry| match &entry.payload {
+            EntryPayload::Normal(command) => command.bytes.len(),
+            _ => 0,
+        });
+        self.append_kib = u32::try_from(sizes.sum::<usize>() >> 10).unwrap_or(u32::MAX);
         let line = &self.line;
         let append = || line.call_as_leader(CallClass::Consensus, &rpc.vote, call());
         let mut answer = append().await;
@@ -459,7 +469,8 @@ impl RaftNetwork<Types> for Connection {
     }
 
     fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(UNREACHABLE_BACKOFF))
+        let pause = UNREACHABLE_BACKOFF.max(KIB_BACKOFF * self.append_kib);
+        Backoff::new(std::iter::repeat(pause))
     }
 }
 
