@@ -74,9 +74,14 @@ pub(super) async fn wait(
 
 /// Reads again, also the partitions that have woken meanwhile.
 fn look(cx: &Context, admitted: &mut Admitted) -> Reading {
+    let unknown = |admitted: &Admitted| admitted.targets.iter().filter(|it| it.is_unknown).count();
+    let unknown_before = unknown(admitted);
     let session = admitted.visit.open();
     if session.is_some_and(|mut session| session.partitions.gather()) {
         admitted.find_targets(cx);
     }
-    read::read(admitted)
+    let mut reading = read::read(admitted);
+    // A partition that is deleted during the wait ends it.
+    reading.is_urgent |= unknown(admitted) > unknown_before;
+    reading
 }

@@ -85,7 +85,7 @@ pub(super) struct Reading {
     /// Partitions that may have more later.
     awaited_count: usize,
     /// Some partition has an answer for which waiting brings nothing better.
-    is_urgent: bool,
+    pub(super) is_urgent: bool,
     /// Some partition's log is not open yet.
     pub(super) is_opening: bool,
 }
