@@ -25,6 +25,7 @@ use crate::wire::messages::list_offsets::{
 use crate::wire::reader::{DecodeError, Reader};
 
 const CLIENT_ID: &str = "ottla-follower";
+const BRIEF_WAIT: Duration = Duration::from_millis(10);
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
@@ -107,6 +108,7 @@ fn fetch_request<'a>(
     let (wait, max_bytes) = match ask.purpose {
         Purpose::Wait => (settings.wait_max, settings.response_bytes_max),
         Purpose::Begin => (Duration::ZERO, settings.response_bytes_max),
+        Purpose::Brief => (BRIEF_WAIT, settings.response_bytes_max),
         Purpose::Hurry => (Duration::ZERO, 0),
     };
     let mut topics: Vec<FetchTopic<'_>> = Vec::new();

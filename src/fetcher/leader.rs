@@ -12,7 +12,7 @@ use super::Settings;
 use super::answer::said;
 use super::exchange::{self, ExchangeError};
 use super::partitions::{Limit, Partitions};
-use super::session::{Ask, Purpose};
+use super::session::Ask;
 use crate::clock;
 use crate::metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionIndex, TopicId};
 use crate::net::peer::PeerConnection;
@@ -154,8 +154,7 @@ impl Leader {
         let answer = exchange::fetch(&settings, connection, broker_epoch, &ask);
         tokio::pin!(answer);
         self.is_deserted = false;
-        let can_hurry = ask.purpose != Purpose::Begin;
-        let is_outdated = |partitions: &Partitions| can_hurry && partitions.has_new_position();
+        let is_outdated = |partitions: &Partitions| ask.may_wait() && partitions.has_new_position();
         if let Some(frame) = self.await_unless(&mut answer, is_outdated).await {
             return self.answered(connection, &ask, frame?, false).await;
         }

@@ -19,7 +19,7 @@ use ottla_storage::LeaderEpoch;
 use ottla_storage::time::MonoMillis;
 
 use super::answer::{end_after, records_of, state_of};
-use super::session::{Ask, Position, Session};
+use super::session::{Ask, Position, Purpose, Session};
 use crate::metadata::{BrokerId, ImageVersion, MetadataImage};
 use crate::replica::following::{Answer, FromLeader, LeaderState};
 use crate::replica::news::News;
@@ -122,6 +122,8 @@ pub struct Partitions {
     unaligned: BTreeMap<ReplicaKey, LeaderState>,
     /// Those of them that the answer which is being taken in has not named so far.
     omitted: BTreeMap<ReplicaKey, LeaderState>,
+    /// Whether that answer is to a hurry. It then repeats old positions and has hardly any records.
+    is_hurried: bool,
 }
 
 impl Default for Partitions {
@@ -138,6 +140,7 @@ impl Default for Partitions {
             throttled_by: None,
             unaligned: BTreeMap::new(),
             omitted: BTreeMap::new(),
+            is_hurried: false,
         }
     }
 }
@@ -291,7 +294,13 @@ impl Partitions {
 
     /// The next fetch.
     pub fn ask(&mut self) -> Ask {
-        self.session.ask()
+        let mut ask = self.session.ask();
+        // A partition that a full fetch leaves out and that has no timer is busy.
+        let is_sessionless = ask.may_wait() && ask.session_epoch == 0;
+        if is_sessionless && ask.named.len() + self.timers.len() < self.all.len() {
+            ask.purpose = Purpose::Brief;
+        }
+        ask
     }
 
     /// Whether there is a position that the fetch which is out does not know.
@@ -313,6 +322,7 @@ impl Partitions {
     /// [`Partitions::end_answer`].
     pub fn begin_answer(&mut self, ask: &Ask, session_id: i32) {
         self.session.answered(ask, session_id);
+        self.is_hurried = ask.purpose == Purpose::Hurry;
         self.omitted.append(&mut self.unaligned);
     }
 
@@ -343,7 +353,8 @@ impl Partitions {
         // Its leader may be about to let it in, and producers wait for it from then on.
         followed.has_caught_up = limit.throttle.is_set()
             && !data.error_code.is_error()
-            && end_after(asked.offset, records).get() >= data.high_watermark;
+            && ((self.is_hurried && followed.has_caught_up)
+                || end_after(asked.offset, records).get() >= data.high_watermark);
         let Some(answer) = answer else {
             return self.back_off(now, key);
         };

@@ -3,7 +3,7 @@
 //! - An incremental fetch names what is different from the last one. What it doesn't name the leader asks itself again.
 //! - Whatever goes wrong, the next fetch is a full one: nothing depends on a session but bytes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_storage::{LeaderEpoch, Offset};
 
@@ -44,8 +44,17 @@ pub enum Purpose {
     Wait,
     /// The leader answers at once with a session. Only a fetch that has one can be hurried.
     Begin,
+    /// The leader waits only for a moment, because it keeps no session and a partition that is left out will soon be ready.
+    Brief,
     /// The leader ends the wait of the fetch before, and answers at once with as few records as it can.
     Hurry,
+}
+
+impl Ask {
+    /// Whether the leader may hold the fetch for so long that a new position must not wait for its answer.
+    pub fn may_wait(&self) -> bool {
+        self.purpose == Purpose::Wait
+    }
 }
 
 /// The state of a session.
@@ -59,24 +68,31 @@ pub(super) struct Session {
     is_declined: bool,
     /// The positions of the last fetch.
     asked: BTreeMap<ReplicaKey, Position>,
-    /// What the next fetch changes: a new position, or `None` for a partition of `asked` that is to be forgotten.
-    changes: BTreeMap<ReplicaKey, Option<Position>>,
+    /// The positions that the next fetch names.
+    named: BTreeMap<ReplicaKey, Position>,
+    /// The partitions of `asked` that the next fetch forgets.
+    forgotten: BTreeSet<ReplicaKey>,
 }
 
 impl Session {
-    /// The next fetch is a full one.
+    /// The next fetch is a full one. It names the old session, which the leader then closes.
     pub(super) fn reset(&mut self) {
-        (self.id, self.epoch) = (0, 0);
+        self.epoch = 0;
     }
 
     /// Says from where the next fetch asks for a partition, or that it does not. A partition that was left out in between is named
     /// even at its old position, because it may have missed an answer.
     pub(super) fn want(&mut self, key: ReplicaKey, position: Option<Position>) {
         let asked = self.asked(key);
-        if asked.is_none() && position.is_none() {
-            self.changes.remove(&key);
-        } else if asked != position || self.changes.contains_key(&key) {
-            self.changes.insert(key, position);
+        let has_changed = self.named.remove(&key).is_some() || self.forgotten.remove(&key);
+        match position {
+            Some(position) if has_changed || asked != Some(position) => {
+                self.named.insert(key, position);
+            }
+            None if asked.is_some() => {
+                self.forgotten.insert(key);
+            }
+            _ => {}
         }
     }
 
@@ -85,27 +101,23 @@ impl Session {
     }
 
     pub(super) fn has_new_position(&self) -> bool {
-        self.changes.values().any(Option::is_some)
+        !self.named.is_empty()
     }
 
     /// Whether the next fetch would ask for nothing.
     pub(super) fn is_empty(&self) -> bool {
-        self.changes.len() == self.asked.len() && !self.has_new_position()
+        self.forgotten.len() == self.asked.len() && !self.has_new_position()
     }
 
     /// The fetch that asks for what is wanted.
     pub(super) fn ask(&mut self) -> Ask {
-        let (mut named, mut forgotten) = (Vec::new(), Vec::new());
-        for (key, change) in std::mem::take(&mut self.changes) {
-            if let Some(position) = change {
-                self.asked.insert(key, position);
-                named.push((key, position));
-            } else {
-                self.asked.remove(&key);
-                forgotten.push(key);
-            }
+        let mut named = Vec::from_iter(std::mem::take(&mut self.named));
+        let mut forgotten = Vec::from_iter(std::mem::take(&mut self.forgotten));
+        self.asked.extend(named.iter().copied());
+        for key in &forgotten {
+            self.asked.remove(key);
         }
-        let is_full = self.id == 0;
+        let is_full = self.epoch == 0;
         if is_full {
             named = self.asked.iter().map(|(key, at)| (*key, *at)).collect();
             forgotten.clear();
@@ -125,7 +137,7 @@ impl Session {
 
     /// The fetch that takes the place of the one that is out. It changes no position, so both answers are about the same ones.
     pub(super) fn hurry(&self) -> Option<Ask> {
-        (self.id != 0).then(|| Ask {
+        (self.epoch != 0).then(|| Ask {
             session_id: self.id,
             session_epoch: epoch_after(self.epoch),
             named: Vec::new(),
@@ -200,7 +212,7 @@ mod tests {
         session.reset();
         session.want(key(2), None);
         let ask = session.ask();
-        assert_eq!((ask.session_id, ask.session_epoch), (0, 0));
+        assert_eq!((ask.session_id, ask.session_epoch), (9, 0));
         assert_eq!((ask.named, ask.forgotten), (vec![(key(1), at(6))], vec![]));
     }
 

@@ -104,8 +104,7 @@ impl Link {
     /// The fetch that the node's task would send now.
     fn next(&mut self, counts: &mut Counts) -> Option<Ask> {
         if let [out] = &self.out[..] {
-            let is_outdated =
-                out.ask.purpose != Purpose::Begin && self.partitions.has_new_position();
+            let is_outdated = out.ask.may_wait() && self.partitions.has_new_position();
             if let Some(hurry) = self.partitions.hurry().filter(|_| is_outdated) {
                 counts.add("fetch hurried");
                 return Some(hurry);
@@ -118,7 +117,7 @@ impl Link {
             return None;
         }
         let ask = self.partitions.ask();
-        if ask.session_id == 0 {
+        if ask.session_epoch == 0 {
             self.asked.clear();
         }
         self.asked.extend(ask.named.iter().copied());
@@ -160,7 +159,7 @@ impl Link {
                 is_resting: false,
             };
             let before = self.told.insert(*key, told);
-            if ask.session_id != 0 && before.is_some_and(|before| before.is_resting) {
+            if ask.session_epoch != 0 && before.is_some_and(|before| before.is_resting) {
                 counts.add("resting partition woken");
             }
             let partition = (*key, &fetched.data);

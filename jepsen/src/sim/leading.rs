@@ -146,7 +146,7 @@ impl World<'_> {
         for (_, target) in &served.targets {
             target.note_progress(served.request.follower);
         }
-        let may_wait = served.request.ask.purpose == Purpose::Wait;
+        let may_wait = served.request.ask.may_wait();
         if may_wait {
             self.schedule_on(node, FETCH_WAIT, Event::WaitOver(served.request.number));
         }
