@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::LocalSet;
 
-use crate::config::{NodeConfig, Peer};
+use crate::config::NodeConfig;
 use crate::monitor::Monitor;
 use crate::quorum::Carriers;
 use crate::security::ClientSecurity;
@@ -57,7 +57,7 @@ pub struct Console {
     monitor: Arc<Monitor>,
     /// Connections to other nodes that no command uses now. Each command has its own: answers come in order, and a slow one would hold up the rest.
     idle: Mutex<Vec<Carriers>>,
-    peers: Vec<Peer>,
+    is_broker: bool,
     to_quorum: ClientSecurity,
     runner: OnceLock<Runner>,
     running: Arc<Semaphore>,
@@ -71,7 +71,7 @@ impl Console {
         Self {
             monitor,
             idle: Mutex::default(),
-            peers: config.peers.clone(),
+            is_broker: config.roles.is_broker,
             to_quorum: to_quorum.clone(),
             runner: OnceLock::new(),
             running: Arc::new(Semaphore::new(RUNNING_MAX)),
@@ -94,6 +94,10 @@ impl Console {
         arguments: Vec<String>,
         input: Vec<u8>,
     ) -> Result<(Outcome, OwnedSemaphorePermit), String> {
+        // A node without client listeners cannot tell who its users are.
+        if !self.is_broker {
+            return Err("this node is only a controller: open the console of a broker".to_owned());
+        }
         let (runner, broker) =
             self.runner.get().zip(self.monitor.serving_broker()).ok_or(
                 "this node does not serve yet; its log and /startupz say what it waits for",
@@ -108,7 +112,7 @@ impl Console {
         let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let carriers = idle().pop();
         let carriers =
-            carriers.unwrap_or_else(|| Carriers::of_node(broker.id, &self.peers, &self.to_quorum));
+            carriers.unwrap_or_else(|| Carriers::of_node(self.monitor.roster(), &self.to_quorum));
         let invocation = Invocation {
             arguments,
             input,

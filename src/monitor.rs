@@ -33,7 +33,7 @@ use crate::broker::Broker;
 use crate::clock;
 use crate::config::NodeConfig;
 use crate::net::ConnectionCounts;
-use crate::quorum::Carriers;
+use crate::quorum::{Carriers, Roster};
 use crate::security::ClientSecurity;
 use crate::telemetry::counters::Counters;
 use catalog::Metric;
@@ -73,7 +73,10 @@ pub struct Monitor {
 impl Monitor {
     pub fn new(config: NodeConfig, counters: Arc<Counters>, to_quorum: &ClientSecurity) -> Self {
         Self {
-            carriers: Carriers::of_node(config.node_id, &config.peers, to_quorum),
+            carriers: Carriers::of_node(
+                Roster::new(Some(config.node_id), &config.peers),
+                to_quorum,
+            ),
             config,
             counters,
             started: clock::wall(),
@@ -85,6 +88,10 @@ impl Monitor {
             closed_sizes: ArcSwap::default(),
             samples: activity::Samples::default(),
         }
+    }
+
+    pub(crate) fn roster(&self) -> Roster {
+        self.carriers.roster()
     }
 
     /// The data directories are open; so many logs were not closed in order.

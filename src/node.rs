@@ -36,11 +36,13 @@ use crate::telemetry::counters::Counters;
 
 mod cleaner;
 mod connection_rules;
+mod controller_role;
 mod data_plane;
 mod desk;
 mod directories;
 mod first_users;
 mod http;
+mod identity;
 mod log_sizes;
 mod marker_sender;
 mod memory;
@@ -57,8 +59,6 @@ use directories::Directories;
 use quorum::{QuorumThread, registration};
 use systemd::Systemd;
 
-/// Connections of other nodes that wait to be accepted: few, so this never matters.
-const QUORUM_BACKLOG: i32 = 128;
 /// How long a node that stops tries to hand its leaderships over.
 const LEAVE_PATIENCE: Duration = Duration::from_secs(30);
 
@@ -99,6 +99,9 @@ pub enum StartError {
         /// The address, and the system's reason.
         source: crate::net::StartError,
     },
+    /// The settings contradict what the data directory or the cluster says about this node.
+    #[error(transparent)]
+    Config(#[from] Box<crate::config::ConfigError>),
     /// A listener's threads.
     #[error(transparent)]
     Listen(#[from] crate::net::StartError),
@@ -227,7 +230,8 @@ pub struct Node {
     endings: Receiver<Ending>,
     counters: Arc<Counters>,
     broker: Arc<Broker>,
-    lifecycle: Lifecycle,
+    /// A node that is only a controller has none.
+    lifecycle: Option<Lifecycle>,
     fetchers: Fetchers,
     data_plane: DataPlane,
     quorum: QuorumThread,
@@ -245,6 +249,7 @@ impl Node {
     /// [`StartError`]; nothing is left running, and what was made on disk is what a retry uses.
     pub fn start(config: NodeConfig, disks: &Disks) -> Result<Self, StartError> {
         let (ending, endings) = Endings::new();
+        let config = identity::complete(config, &*disks.storage, &ending)?;
         let (publisher, counters) = (Publisher::default(), Arc::<Counters>::default());
         let security = Security::start(&config, &publisher)?;
         let monitor = Arc::new(Monitor::new(
@@ -254,7 +259,12 @@ impl Node {
         ));
         let systemd = Systemd::start(monitor.clone()).map_err(StartError::Thread)?;
         let listeners = bind(&config, &ending)?;
-        let quorum_listener = bind_quorum(&config, &ending)?;
+        let quorum_listener = identity::bind_quorum(&config, &*disks.storage, &ending)?;
+        let first = listeners
+            .iter()
+            .chain(quorum_listener.iter().map(|it| &it.listener))
+            .next();
+        let address = first.map_or_else(unspecified, Listener::local_address);
         let console = Arc::new(Console::new(&config, monitor.clone(), &security.to_quorum));
         let http = http::start(&config, (&monitor, &console), &security, &ending)?;
         let endpoints = advertised(&config, &listeners);
@@ -272,7 +282,7 @@ impl Node {
             disks,
             &directories,
             (&publisher, &counters),
-            (quorum_listener, &security),
+            (quorum_listener, monitor.roster(), &security),
             ending.clone(),
         );
         let quorum = match quorum {
@@ -297,7 +307,7 @@ impl Node {
             outbound,
         ));
         let registration = registration(&config, endpoints, &directories);
-        let side = quorum.controller(&config, &publisher, &security);
+        let side = quorum.controller(&config, &publisher);
         let registration = Registration {
             cluster_id: side.admin.cluster_id.clone(),
             command: registration,
@@ -311,28 +321,18 @@ impl Node {
         ));
         monitor.joined(broker.clone());
         quorum.serve(Desk::new(side.service, broker.clone()));
-        let channel = broker.admin.channel().clone();
-        let carrying = alter_partition::run(broker.clone(), channel.clone(), proposed);
-        quorum.runtime().spawn(carrying);
-        let placing = assign_replicas::run(broker.clone(), channel.clone());
-        quorum.runtime().spawn(placing);
-        let lifecycle = Lifecycle::start(
-            quorum.runtime(),
-            broker.clone(),
-            channel,
-            registration,
-            Box::new(move |end| {
-                ending.end(match end {
-                    End::Fatal(reason) => Ending::Fatal(reason),
-                    End::Decommissioned => Ending::Decommissioned,
-                });
-            }),
-        );
+        let lifecycle = take_role(&broker, &quorum, (registration, proposed), ending);
         let session = config.controller.session_timeout;
         let replaced = quorum
             .old_brokers()
             .replaced(broker.metadata.clone(), session);
-        let registered = quorum.wait_for(registered(broker.clone()));
+        let registered = match lifecycle {
+            Some(_) => quorum.wait_for(registered(broker.clone())),
+            None => quorum.wait_for(controller_role::admitted(
+                broker.metadata.clone(),
+                quorum.admission(),
+            )),
+        };
         if let Err(error) = registered.and_then(|()| quorum.wait_for(replaced)) {
             if error.is_fatal() {
                 std::mem::forget((quorum, directories));
@@ -344,9 +344,6 @@ impl Node {
         let image = broker.metadata.image();
         security.metadata_loaded();
         warn_of_overruled(&config, &image, broker.cluster_id(&image));
-        let address = listeners
-            .first()
-            .map_or_else(unspecified, Listener::local_address);
         let fetchers = {
             let (metadata, registration) = (broker.metadata.clone(), broker.registration.clone());
             let epoch = Box::new(move || *registration.borrow());
@@ -361,8 +358,10 @@ impl Node {
             .map_err(StartError::Thread)?
         };
         let data_plane = DataPlane::start(&broker, &counters.cleaner, &disks.storage)?;
-        lifecycle.ready();
-        let live = live(broker.clone(), lifecycle.state());
+        let live = lifecycle.as_ref().map(|lifecycle| {
+            lifecycle.ready();
+            live(broker.clone(), lifecycle.state())
+        });
         let mut node = Self {
             config,
             address,
@@ -379,10 +378,12 @@ impl Node {
             _http: http,
             _systemd: systemd,
         };
-        let served = node.quorum.wait_for(live).and_then(|()| {
-            first_users::create(&node.broker, &node.quorum)?;
-            node.data_plane.serve(&node.config, listeners)
-        });
+        let served = live
+            .map_or(Ok(()), |live| node.quorum.wait_for(live))
+            .and_then(|()| {
+                first_users::create(&node.broker, &node.quorum)?;
+                node.data_plane.serve(&node.config, listeners)
+            });
         match served {
             Ok(listeners) => {
                 node.monitor.serving(listeners);
@@ -400,7 +401,7 @@ impl Node {
         }
     }
 
-    /// Where clients connect: the first listener, with the port that it got.
+    /// Where clients connect: the first listener, with the port that it got. For a node that is only a controller, its quorum listener.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -428,6 +429,7 @@ impl Node {
         self.monitor.stopping();
         systemd::notify(systemd::STOPPING);
         self.leave();
+        self.quorum.hand_over(LEAVE_PATIENCE);
         self.broker.admin.stop();
         tracing::info!("stopping: finishing requests in flight");
         self.fetchers.stop();
@@ -442,6 +444,9 @@ impl Node {
 
     /// Asks the controller to let this broker go, if others can take over.
     fn leave(&self) {
+        let Some(lifecycle) = &self.lifecycle else {
+            return;
+        };
         let image = self.broker.metadata.image();
         let mut others = image
             .brokers()
@@ -453,10 +458,53 @@ impl Node {
         } else {
             Duration::ZERO
         };
-        self.lifecycle.stop(patience);
-        let left = reached(self.lifecycle.state(), State::ShuttingDown);
+        lifecycle.stop(patience);
+        let left = reached(lifecycle.state(), State::ShuttingDown);
         self.quorum.wait_at_most(LEAVE_PATIENCE, left);
     }
+}
+
+/// Starts the node's calls to the controller. Returns the broker's lifecycle, if the node is one.
+fn take_role(
+    broker: &Arc<Broker>,
+    quorum: &QuorumThread,
+    (registration, proposed): (
+        Registration,
+        tokio::sync::mpsc::UnboundedReceiver<isr_change::IsrProposal>,
+    ),
+    ending: Endings,
+) -> Option<Lifecycle> {
+    let (runtime, channel) = (quorum.runtime(), broker.admin.channel().clone());
+    if !broker.config.roles.is_broker {
+        broker
+            .peers
+            .get_or_init(|| Box::new(quorum.relayed_peers()));
+        runtime.spawn(controller_role::keep_contact(
+            broker.clone(),
+            quorum.admission(),
+            ending,
+        ));
+        return None;
+    }
+    runtime.spawn(alter_partition::run(
+        broker.clone(),
+        channel.clone(),
+        proposed,
+    ));
+    runtime.spawn(assign_replicas::run(broker.clone(), channel.clone()));
+    let on_end = Box::new(move |end| {
+        ending.end(match end {
+            End::Fatal(reason) => Ending::Fatal(reason),
+            End::Decommissioned => Ending::Decommissioned,
+        });
+    });
+    Some(Lifecycle::start(
+        runtime,
+        broker.clone(),
+        channel,
+        registration,
+        on_end,
+    ))
 }
 
 /// Warns of settings that have no effect in this cluster: an authorizer below its level, a cluster id or `min.insync.replicas` where it has its own.
@@ -576,28 +624,6 @@ fn bind_one(
     let setting = format!("listeners={listener}");
     let address = names::resolve((host, listener.port), &setting, ending)?;
     Listener::bind(listener.name.clone(), address, options)
-        .map_err(|source| StartError::Bind { setting, source })
-}
-
-/// The listener of the quorum: where `listeners` says, else at the address that `--peers` gives for this node.
-fn bind_quorum(config: &NodeConfig, ending: &Endings) -> Result<Option<Listener>, StartError> {
-    if config.peers.is_empty() {
-        return Ok(None);
-    }
-    let options = SocketOptions {
-        backlog: QUORUM_BACKLOG,
-        ..SocketOptions::default()
-    };
-    if let Some(listener) = &config.quorum_listener {
-        return bind_one(listener, options, ending).map(Some);
-    }
-    let own = Some(config.node_id);
-    let own = config.peers.iter().find(|peer| peer.id == own);
-    let Some(own) = own else { return Ok(None) };
-    let setting = format!("--peers {}@{}", config.node_id, own.address());
-    let address = names::resolve((&own.host, own.port), &setting, ending)?;
-    Listener::bind("QUORUM".to_owned(), address, options)
-        .map(Some)
         .map_err(|source| StartError::Bind { setting, source })
 }
 

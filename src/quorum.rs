@@ -2,12 +2,15 @@
 //!
 //! - Q: what the quorum promises is `raft/`'s business; here are its start, its listener and its connections.
 //! - The listener is there before the quorum is: nodes that begin together find each other through it.
-//! - The leader keeps the membership in step with the disks that answer.
+//! - The leader keeps the membership in step with the disks that answer, the nodes that apply and the operator's orders.
 //! - The disk knows its cluster before the quorum's log holds a word of it, so no log is ever read for another cluster.
 
+mod application;
 mod bootstrap;
 mod damage;
+mod following;
 mod hello;
+mod joining;
 mod keeper;
 mod left_behind;
 mod listener;
@@ -26,6 +29,7 @@ use ottla_raft::members::Leaving;
 use ottla_raft::{
     ClusterId, DirectoryId, InitializeError, Member, NodeId, Raft, RaftConfig, StateMachine,
 };
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
@@ -34,14 +38,20 @@ use crate::metadata::BrokerId;
 use crate::net::{ConnectionLimits, ConnectionQuota, Guard, Listener, ListenerConfig, Server};
 
 use crate::security::{ClientSecurity, Policy};
+use application::Application;
 use bootstrap::{Asked, Step, Waiting};
 use hello::{Hello, PeersDigest};
+use keeper::Keeper;
 use transport::Peers;
 
+pub(crate) use joining::{Admission, Joining};
+pub(crate) use keeper::{QuorumHandle, Registry};
 pub(crate) use left_behind::LeftBehind;
 use listener::Doors;
 pub use listener::{BrokerConnection, BrokerDoor, CallAnswer, ServeBrokers};
+pub(crate) use roster::Roster;
 pub use transport::Carriers;
+pub(crate) use transport::host_port;
 
 /// Between two rounds of questions.
 const ASK_EVERY: Duration = Duration::from_millis(50);
@@ -99,6 +109,27 @@ pub trait ClusterIdentity: Send + Sync {
     /// It can't be written.
     fn replace_voter(&self) -> Result<Uuid, Box<dyn Error + Send + Sync>> {
         Err("the quorum's log is damaged, and this disk cannot store a new voter id".into())
+    }
+
+    /// The incarnation that a recovery of the quorum began, if the disk belongs to one.
+    fn incarnation(&self) -> Option<Uuid> {
+        None
+    }
+
+    /// Stores that incarnation, durably. The same one again is fine.
+    ///
+    /// # Errors
+    /// It can't be written.
+    fn set_incarnation(&self, _: Option<Uuid>) -> Result<(), Box<dyn Error + Send + Sync>> {
+        Err("the cluster was recovered, and this disk cannot store its incarnation".into())
+    }
+
+    /// Remembers this node's address for a start without `--peers`. `None` means that the node has no other members.
+    ///
+    /// # Errors
+    /// It can't be written.
+    fn note_address(&self, _: Option<&str>) -> Result<(), Box<dyn Error + Send + Sync>> {
+        Ok(())
     }
 }
 
@@ -224,8 +255,11 @@ pub struct QuorumMember {
     /// The members whose stored addresses are no longer in `--peers`.
     pub(crate) left_behind: LeftBehind,
     server: Option<Server>,
-    keeper: JoinHandle<()>,
-    majority: JoinHandle<()>,
+    /// The id of this incarnation of the cluster.
+    pub(crate) quorum: Uuid,
+    pub(crate) handle: QuorumHandle,
+    pub(crate) admission: watch::Receiver<Admission>,
+    tasks: Vec<JoinHandle<()>>,
 }
 
 impl QuorumMember {
@@ -239,7 +273,28 @@ impl QuorumMember {
         listener: Option<Listener>,
         machine: impl StateMachine,
     ) -> Result<Self, QuorumError> {
+        let roster = Roster::new(Some(config.node), &config.peers);
+        Self::start_in_node(
+            config,
+            listener,
+            machine,
+            (roster, Joining::default(), None),
+        )
+        .await
+    }
+
+    /// The same in a whole node, which can join a cluster and admit other nodes.
+    pub(crate) async fn start_in_node(
+        config: QuorumConfig,
+        listener: Option<Listener>,
+        machine: impl StateMachine,
+        (roster, joining, registry): (Roster, Joining, Option<Registry>),
+    ) -> Result<Self, QuorumError> {
+        if let Some(address) = joining.address.clone().filter(|_| config.peers.is_empty()) {
+            roster.set_address(address);
+        }
         let me = Hello {
+            incarnation: config.identity.incarnation(),
             node: config.node,
             directory: config.identity.voter().unwrap_or(config.directory),
             cluster: config.identity.cluster(),
@@ -247,46 +302,57 @@ impl QuorumMember {
             is_initialized: config.identity.quorum_log() == QuorumLog::Elsewhere,
             peers: PeersDigest::of(&config.peers),
         };
-        let doors = Doors::new(me, config.peers.clone());
+        let doors = Doors::new(me, roster.clone());
         let limits = listener_config(config.policy.clone());
         let serve = |listener| Server::start_guarded(listener, &limits, GUARD, &doors);
         let server = listener.map(serve).transpose()?;
         let asking = Asking {
             peers: config.peers.clone(),
-            connections: Peers::new(Some(config.node), &config.peers, &config.dialling),
+            connections: Peers::of(roster, &config.dialling),
             doors: doors.clone(),
         };
         let mut search = Search {
             config,
             doors,
             asking,
+            seeds: joining.seeds.clone(),
             raft: None,
         };
         let raft = search.run(machine).await?;
-        let cluster = search.doors.hello().cluster.unwrap_or_default();
-        let left_behind = LeftBehind::find(&raft, &search.asking);
-        let door = BrokerDoor(search.doors);
+        let me = search.doors.hello();
+        let left_behind = LeftBehind::find(&raft, &search.asking, joining.address.as_deref());
+        let has_registry = registry.is_some();
+        let keeper = Keeper::new(raft.clone(), search.asking, search.config.leaving, registry);
+        search.doors.admit_through(&keeper);
+        let (admitted, admission) = watch::channel(Admission::Pending);
         tokio::spawn(keeper::say_who_leads(raft.clone()));
-        let keeper = tokio::spawn(keeper::run(
-            raft.clone(),
-            search.asking,
-            search.config.leaving,
-        ));
+        let mut tasks = vec![tokio::spawn(majority::watch(raft.clone()))];
+        if server.is_some() {
+            tasks.push(tokio::spawn(keeper.clone().run()));
+            tasks.push(tokio::spawn(following::run(
+                keeper.clone(),
+                search.config.identity,
+            )));
+            tasks.extend(has_registry.then(|| tokio::spawn(joining.run(keeper.clone(), admitted))));
+        } else {
+            tasks.push(tokio::spawn(following::say_if_cut_off(raft.clone())));
+        }
         Ok(Self {
-            majority: tokio::spawn(majority::watch(raft.clone())),
             raft,
-            cluster,
-            door,
+            cluster: me.cluster.unwrap_or_default(),
+            door: BrokerDoor(search.doors),
             left_behind,
             server,
-            keeper,
+            quorum: me.quorum().unwrap_or_default(),
+            handle: QuorumHandle(keeper),
+            admission,
+            tasks,
         })
     }
 
     /// Ends the quorum's work on this node; what it knows is durable afterwards.
     pub async fn stop(self) {
-        self.keeper.abort();
-        self.majority.abort();
+        self.tasks.iter().for_each(JoinHandle::abort);
         self.raft.shutdown().await;
         if let Some(server) = self.server {
             // The server's threads end on their own; waiting for them must not hold up the runtime.
@@ -320,6 +386,9 @@ impl Asking {
                 match &hello {
                     Ok(hello) if peer.id.is_none() => {
                         peers.found(node_id(hello.node), &peer.address());
+                        if (hello.node, hello.directory) == (me.node, me.directory) {
+                            peers.roster().set_address(peer.address());
+                        }
                     }
                     Ok(_) => {}
                     Err(error) => tracing::debug!(%peer, %error, "a peer did not answer"),
@@ -339,6 +408,8 @@ struct Search {
     config: QuorumConfig,
     doors: Doors,
     asking: Asking,
+    /// The addresses of `--join`.
+    seeds: Vec<Peer>,
     raft: Option<Raft>,
 }
 
@@ -347,13 +418,13 @@ impl Search {
         let mut machine = Some(machine);
         let mut said = Said::default();
         let me = self.doors.hello();
-        let (is_alone, dir) = (self.asking.peers.len() < 2, self.config.log_dir.clone());
+        let (is_alone, dir) = (self.is_alone(), self.config.log_dir.clone());
         if me.is_initialized && is_alone {
             return Err(QuorumError::LogElsewhere { dir });
         }
         if let Some(cluster) = me.cluster {
             self.mend().await?;
-            let raft = self.open(cluster, &mut machine).await?;
+            let raft = self.open((cluster, me.incarnation), &mut machine).await?;
             if raft.is_initialized().await? {
                 return Ok(raft);
             }
@@ -364,6 +435,9 @@ impl Search {
             }
         } else if is_alone && self.has_log()? {
             return Err(QuorumError::IdentityLost { dir });
+        }
+        if !self.seeds.is_empty() {
+            return self.join(&self.seeds.clone(), &mut machine).await;
         }
         loop {
             let asked = self.asking.ask_all().await;
@@ -378,13 +452,21 @@ impl Search {
                     said.say(waiting.to_string());
                     tokio::time::sleep(ASK_EVERY).await;
                 }
+                // A voter from before a recovery may still run, so only a leader knows the present incarnation.
+                Step::Join { .. }
+                    if asked
+                        .iter()
+                        .any(|it| it.hello.is_some_and(|it| it.incarnation.is_some())) =>
+                {
+                    return self.join(&self.asking.peers.clone(), &mut machine).await;
+                }
                 Step::Join { cluster } => {
                     tracing::info!(%cluster, "joining the quorum of a cluster that exists");
-                    return self.open(cluster, &mut machine).await;
+                    return self.open((cluster, None), &mut machine).await;
                 }
                 Step::Initialize { cluster, members } => {
                     let cluster = cluster.unwrap_or_else(|| self.config.identity.new_cluster());
-                    let raft = self.open(cluster, &mut machine).await?;
+                    let raft = self.open((cluster, None), &mut machine).await?;
                     let members = members.into_iter().map(|(node, founder)| {
                         let member = member(founder.directory, founder.address);
                         (node_id(node), member)
@@ -394,6 +476,25 @@ impl Search {
                 }
             }
         }
+    }
+
+    /// Whether the settings name no node from which this one could copy a lost log.
+    fn is_alone(&self) -> bool {
+        self.seeds.is_empty() && self.asking.peers.len() < 2
+    }
+
+    /// Waits until a leader is found through `seeds`, and belongs to its cluster from then on.
+    async fn join(
+        &mut self,
+        seeds: &[Peer],
+        machine: &mut Option<impl StateMachine>,
+    ) -> Result<Raft, QuorumError> {
+        let me = self.doors.hello();
+        let me = Some(&me).filter(|me| me.cluster.is_some());
+        let found =
+            joining::insist(&self.asking.connections, seeds, me, &Application::Cluster).await;
+        tracing::info!(cluster = %found.cluster, "joining the quorum of a cluster that exists");
+        self.open((found.cluster, found.incarnation), machine).await
     }
 
     /// Waits instead of beginning a cluster while a peer's name stands for several machines: who is meant would be chance.
@@ -411,16 +512,21 @@ impl Search {
     /// Binds the disk to the cluster and opens the quorum's log, unless that is done.
     async fn open(
         &mut self,
-        cluster: Uuid,
+        (cluster, incarnation): (Uuid, Option<Uuid>),
         machine: &mut Option<impl StateMachine>,
     ) -> Result<Raft, QuorumError> {
         if let Some(raft) = &self.raft {
             return Ok(raft.clone());
         }
         let identity = &self.config.identity;
+        if incarnation.or_else(|| identity.incarnation()).is_some() {
+            identity
+                .set_incarnation(incarnation)
+                .map_err(QuorumError::Bind)?;
+        }
         identity.bind(cluster).map_err(QuorumError::Bind)?;
         let config = RaftConfig::new(
-            ClusterId(*cluster.as_bytes()),
+            ClusterId(*incarnation.unwrap_or(cluster).as_bytes()),
             node_id(self.config.node),
             DirectoryId(*self.doors.hello().directory.as_bytes()),
         );
@@ -440,11 +546,12 @@ impl Search {
             .identity
             .note_quorum_log()
             .map_err(QuorumError::Bind)?;
-        self.doors.set_cluster(cluster);
+        self.doors.set_cluster(cluster, incarnation);
         if self.config.identity.voter().is_some() {
             // Nodes that have all set their logs aside must not begin the cluster a second time.
             self.doors.set_initialized();
         }
+        self.asking.connections.roster().follow(&raft.metrics());
         self.doors.open(raft.clone());
         self.raft = Some(raft.clone());
         Ok(raft)
@@ -493,9 +600,20 @@ pub fn node_id(broker: BrokerId) -> NodeId {
     NodeId(u64::from(broker.get().unsigned_abs()))
 }
 
+fn broker_id(node: NodeId) -> Option<BrokerId> {
+    BrokerId::from_wire(node.0.try_into().ok()?)
+}
+
 /// Where another broker's node is called.
 pub fn peer_of(broker: &crate::broker::Broker, other: BrokerId) -> Option<ottla_raft::Peer> {
-    let (mut quorum, id) = (broker.admin.quorum.metrics(), node_id(other));
+    member_of(broker.admin.quorum.metrics(), other)
+}
+
+pub(crate) fn member_of(
+    mut quorum: ottla_raft::Metrics,
+    other: BrokerId,
+) -> Option<ottla_raft::Peer> {
+    let id = node_id(other);
     let member = quorum
         .voters
         .remove(&id)

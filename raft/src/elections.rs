@@ -75,7 +75,7 @@ impl Elections {
     }
 
     /// Whether another voter would lead better: this one has no space, or leaves.
-    fn is_unfit(&self) -> bool {
+    pub(crate) fn is_unfit(&self) -> bool {
         self.log.is_full() || self.is_leaving.load(Ordering::Relaxed)
     }
 

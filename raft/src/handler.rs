@@ -126,6 +126,9 @@ impl Inner {
                 };
                 unless_of_a_namesake(answer, &vote, from)
             }
+            Call::Stand { vote } => Ok(Answer::Stand {
+                is_standing: self.stand_for(vote),
+            }),
             Call::Snapshot {
                 vote,
                 meta,
@@ -148,7 +151,7 @@ impl Inner {
         }
     }
 
-    fn standing(&self) -> Standing {
+    pub(crate) fn standing(&self) -> Standing {
         let metrics = self.engine.server_metrics();
         let metrics = metrics.borrow();
         let membership = metrics.membership_config.membership();

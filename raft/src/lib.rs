@@ -37,6 +37,7 @@ mod repair;
 mod rpc;
 mod snapshot;
 mod ticks;
+mod transfer;
 mod types;
 
 #[cfg(test)]

@@ -8,12 +8,20 @@
 //!   the lists of voters look as if all were done.
 //! - The stored membership wins: nobody leaves because `--peers` does not name it. `--peers` says where the members are.
 //! - From three voters on their number is odd: four bear the loss of one, as three do, and need one more to answer.
+//!
+//! This file has the rules for the nodes of `--peers`. [`Seating`] adds those for roles, joined nodes, dead voters and operators' orders.
+
+mod orders;
+mod seats;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::metrics::Metrics;
 use crate::types::{Member, NodeId};
+
+pub use orders::{Order, OrderError};
+pub use seats::{Seating, Step};
 
 /// A member that has not answered for this long does not count as healthy.
 const HEALTHY: Duration = Duration::from_secs(1);
@@ -106,17 +114,20 @@ fn withdrawal(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Option<Cha
             after.retain(|node| Some(*node) != last);
         }
     }
-    // A majority of those before has to agree, and one of those after it.
+    is_possible(metrics, &after).then_some(Change::FewerVotes(after))
+}
+
+/// Whether a majority of the present voters answers, and a majority of the voters `after` a change.
+fn is_possible(metrics: &Metrics, after: &BTreeSet<NodeId>) -> bool {
     let healthy = |set: &BTreeSet<NodeId>| {
         set.iter()
             .filter(|node| is_healthy(metrics, **node))
             .count()
     };
-    let before = voters().collect();
-    let is_possible = [&before, &after]
+    let before = metrics.voters.keys().copied().collect();
+    [&before, after]
         .iter()
-        .all(|set| healthy(set) > set.len() / 2);
-    is_possible.then_some(Change::FewerVotes(after))
+        .all(|set| healthy(set) > set.len() / 2)
 }
 
 /// The learners that could vote now.
@@ -229,8 +240,8 @@ pub fn describe_missing(metrics: &Metrics, seen: &[Seen]) -> Option<String> {
     if voters.is_empty() {
         return Some(
             "this node's disk is new to the quorum, and nobody has let it in yet. That takes a leader, so most of the \
-             voters have to run with the data that they had, and --peers of all nodes have to name this one. A node that was \
-             decommissioned is let in after `ottla broker recommission`"
+             voters have to run with the data that they had, and below feature level 9 --peers of all nodes have to name this one. \
+             A node that was decommissioned is let in after `ottla broker recommission`"
                 .to_owned(),
         );
     }
@@ -275,14 +286,14 @@ mod tests {
 
     const NOW: Option<Duration> = Some(Duration::ZERO);
 
-    fn disk(number: u8) -> Member {
+    pub(super) fn disk(number: u8) -> Member {
         Member {
             directory: DirectoryId([number; 16]),
             address: format!("h{number}:9093"),
         }
     }
 
-    fn seen(node: u64, number: u8) -> Seen {
+    pub(super) fn seen(node: u64, number: u8) -> Seen {
         Seen {
             node: NodeId(node),
             member: disk(number),
@@ -290,7 +301,7 @@ mod tests {
     }
 
     /// Node 1 leads voters 1 to `count`, each on the disk of its number, all healthy and caught up.
-    fn leader_of(count: u8) -> Metrics {
+    pub(super) fn leader_of(count: u8) -> Metrics {
         let nodes = || (1..=count).map(|node| NodeId(u64::from(node)));
         let replica = Replica {
             log_end: Some(LogIndex(1000)),
@@ -320,7 +331,7 @@ mod tests {
         next_change(metrics, seen, &Leaving::default())
     }
 
-    fn silence(metrics: &mut Metrics, node: u64) {
+    pub(super) fn silence(metrics: &mut Metrics, node: u64) {
         let replica = metrics.replicas.get_mut(&NodeId(node)).unwrap();
         replica.since_answer = Some(HEALTHY);
     }

@@ -5,6 +5,8 @@
 //! beside it, on the connection of the other [`CallClass`]. They don't wait for each other's answers.
 //!
 //! Nor does it send anything while this node's own disk syncs. So heartbeats go on for a while after a call.
+//!
+//! An observer holds no elections, so it gets few heartbeats. New entries and commits still reach it at once.
 
 mod refill;
 
@@ -39,6 +41,10 @@ use crate::types::{ClusterId, DirectoryId, Member, NodeId, Peer};
 const UNREACHABLE_BACKOFF: Duration = Duration::from_millis(20);
 /// The same for each KiB of a large append, which is expensive to build again. Heartbeats go on during this pause.
 const KIB_BACKOFF: Duration = Duration::from_micros(30);
+/// Between two heartbeats to an observer that has everything.
+const OBSERVER_HEARTBEAT: Duration = Duration::from_millis(500);
+/// After a call that did not reach an observer.
+const OBSERVER_BACKOFF: Duration = Duration::from_millis(100);
 /// For an answer to a vote or an empty append. A connection that is lost is noticed by the transport.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// For an answer to a piece of a snapshot: the last one's installs the whole of it.
@@ -58,6 +64,7 @@ const KIB_SYNC_MAX: Duration = Duration::from_micros(250);
 type CallError<E> = RPCError<NodeId, Member, RaftError<NodeId, E>>;
 
 /// Makes connections to peers.
+#[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) cluster: ClusterId,
@@ -84,6 +91,15 @@ pub(crate) struct Core(Mutex<Option<Engine>>);
 impl Core {
     pub(crate) fn set(&self, engine: Option<Engine>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = engine;
+    }
+
+    fn is_observer(&self, node: NodeId) -> bool {
+        lock(&self.0).as_ref().is_some_and(|engine| {
+            let metrics = engine.server_metrics();
+            let metrics = metrics.borrow();
+            let sets = metrics.membership_config.membership().get_joint_config();
+            !sets.is_empty() && sets.iter().all(|voters| !voters.contains(&node))
+        })
     }
 
     async fn catch_up(&self) {
@@ -152,7 +168,25 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Connection;
 
     async fn new_client(&mut self, target: NodeId, node: &Member) -> Connection {
-        let line = Line {
+        Connection {
+            line: Arc::new(self.line(target, node)),
+            between_calls: None,
+            append_kib: 0,
+            told: None,
+        }
+    }
+}
+
+impl Network {
+    /// Asks a voter to stand for election. Returns whether it said that it does.
+    pub(crate) async fn ask_to_stand(&self, target: NodeId, node: &Member, vote: &Vote) -> bool {
+        let (line, call) = (self.line(target, node), Call::Stand { vote: vote.into() });
+        let answer = line.call::<Infallible>(CallClass::Consensus, call).await;
+        matches!(answer, Ok(Answer::Stand { is_standing: true }))
+    }
+
+    fn line(&self, target: NodeId, node: &Member) -> Line {
+        Line {
             transport: Arc::clone(&self.transport),
             peer: Peer {
                 id: target,
@@ -173,11 +207,6 @@ impl RaftNetworkFactory<Types> for Network {
             core: Arc::clone(&self.core),
             log: self.log.clone(),
             snapshots: self.snapshots.clone(),
-        };
-        Connection {
-            line: Arc::new(line),
-            between_calls: None,
-            append_kib: 0,
         }
     }
 }
@@ -188,6 +217,8 @@ pub(crate) struct Connection {
     between_calls: Option<Heartbeats>,
     /// The size of the last append.
     append_kib: u32,
+    /// The last entry and the commit that the peer has confirmed, if the last append succeeded.
+    told: Option<(Option<u64>, Option<u64>)>,
 }
 
 /// Heartbeats that end when this is dropped, or when a sync has taken too long.
@@ -200,6 +231,15 @@ impl Drop for Heartbeats {
 }
 
 impl Connection {
+    /// Delays the next call while the peer has everything. openraft merges the heartbeats that fall due meanwhile.
+    async fn rest(&self) {
+        let log = &self.line.log;
+        let mut growth = log.growth();
+        if self.told == Some((log.last(), log.committed())) {
+            drop(timeout(OBSERVER_HEARTBEAT, growth.changed()).await);
+        }
+    }
+
     fn go_on_with_heartbeats(&mut self, vote: Vote) {
         let line = Arc::clone(&self.line);
         let task = tokio::spawn(async move {
@@ -306,7 +346,9 @@ impl Line {
         loop {
             sleep(std::mem::replace(&mut pause, self.heartbeat)).await;
             while heartbeats.try_join_next().is_some() {}
-            if heartbeats.len() < HEARTBEATS_MAX && !self.is_aside.load(Ordering::Relaxed) {
+            // A former leader's heartbeats would keep the voters from electing its successor.
+            let is_over = self.is_aside.load(Ordering::Relaxed) || self.log.has_voted_after(vote);
+            if heartbeats.len() < HEARTBEATS_MAX && !is_over {
                 let heartbeat = Call::Append {
                     vote: vote.into(),
                     previous: None,
@@ -353,6 +395,11 @@ impl RaftNetwork<Types> for Connection {
             committed: rpc.leader_commit.map(Into::into),
         };
         self.between_calls = None;
+        let is_observer = self.line.core.is_observer(self.line.peer.id);
+        if is_observer {
+            self.rest().await;
+        }
+        self.told = None;
         let sizes = rpc.entries.iter().map(|entry| match &entry.payload {
             EntryPayload::Normal(command) => command.bytes.len(),
             _ => 0,
@@ -369,7 +416,9 @@ impl RaftNetwork<Types> for Connection {
             line.refill(&rpc.vote, acknowledged).await?;
             answer = append().await;
         }
-        self.go_on_with_heartbeats(rpc.vote);
+        if !is_observer {
+            self.go_on_with_heartbeats(rpc.vote);
+        }
         match answer? {
             Answer::Append(AppendAnswer::Success) => {
                 let last = rpc
@@ -380,6 +429,10 @@ impl RaftNetwork<Types> for Connection {
                 self.line
                     .contacts
                     .note_acknowledged(&self.line.peer, &rpc.vote, last);
+                self.told = Some((
+                    last.map(|id| id.index),
+                    rpc.leader_commit.map(|id| id.index),
+                ));
                 Ok(AppendEntriesResponse::Success)
             }
             Answer::Append(AppendAnswer::PartialSuccess(matching)) => Ok(
@@ -469,7 +522,12 @@ impl RaftNetwork<Types> for Connection {
     }
 
     fn backoff(&self) -> Backoff {
-        let pause = UNREACHABLE_BACKOFF.max(KIB_BACKOFF * self.append_kib);
+        let least = if self.line.core.is_observer(self.line.peer.id) {
+            OBSERVER_BACKOFF
+        } else {
+            UNREACHABLE_BACKOFF
+        };
+        let pause = least.max(KIB_BACKOFF * self.append_kib);
         Backoff::new(std::iter::repeat(pause))
     }
 }

@@ -25,7 +25,7 @@ use crate::handler::{Fork, Pieces};
 use crate::log::LogStore;
 use crate::machine::Machine;
 use crate::members::{Change, Seen};
-use crate::network::{Contacts, Core, Network};
+use crate::network::{Core, Network};
 use crate::ports::{StateMachine, Transport};
 use crate::progress::Progress;
 use crate::repair;
@@ -64,7 +64,9 @@ pub(crate) struct Inner {
     pub(crate) pieces: tokio::sync::Mutex<Pieces>,
     pub(crate) fork: Fork,
     snapshots: Snapshots,
-    contacts: Arc<Contacts>,
+    pub(crate) network: Network,
+    /// Shared by the commands under way. A transfer of the leadership takes it exclusively.
+    pub(crate) proposing: tokio::sync::RwLock<()>,
     progress: Progress,
     applied: watch::Receiver<Option<LogIndex>>,
     leadership: watch::Receiver<Leadership>,
@@ -150,7 +152,6 @@ impl Raft {
                 source,
             })?;
         }
-        let contacts = Arc::new(Contacts::default());
         let silence = Silence::new();
         let is_aside = Arc::default();
         let core = Arc::new(Core::default());
@@ -161,7 +162,7 @@ impl Raft {
                 node: config.node.0,
                 directory: config.directory.0,
             },
-            contacts: Arc::clone(&contacts),
+            contacts: Arc::default(),
             heartbeat: config.timing.heartbeat,
             silence: silence.clone(),
             is_aside: Arc::clone(&is_aside),
@@ -170,7 +171,13 @@ impl Raft {
             snapshots: snapshots.clone(),
         };
         let engine_config = Arc::new(engine_config(&config)?);
-        let engine = Engine::new(config.node, engine_config, network, log.clone(), machine);
+        let engine = Engine::new(
+            config.node,
+            engine_config,
+            network.clone(),
+            log.clone(),
+            machine,
+        );
         let engine = crate::ticks::only_as_leader(engine)
             .await
             .map_err(|error| StartError::Engine(fatal(error)))?;
@@ -200,7 +207,8 @@ impl Raft {
             pieces: tokio::sync::Mutex::default(),
             fork: Fork::default(),
             snapshots,
-            contacts,
+            network,
+            proposing: tokio::sync::RwLock::default(),
             progress,
             applied,
             leadership,
@@ -270,6 +278,7 @@ impl Raft {
                 max,
             });
         }
+        let _proposing = inner.proposing.read().await;
         let (term, leader) = inner.current_leader();
         if leader != Some(inner.config.node) {
             return Err(ProposeError::NotLeader { leader });
@@ -351,6 +360,29 @@ impl Raft {
         self.inner.leadership.clone()
     }
 
+    /// This node's id.
+    pub fn node(&self) -> NodeId {
+        self.inner.config.node
+    }
+
+    /// Who leads now. Unlike [`Raft::metrics`], this costs the same however many members there are.
+    pub fn leader(&self) -> Option<NodeId> {
+        self.inner.current_leader().1
+    }
+
+    /// The time since a leader last called this process, if one has.
+    pub fn since_leader(&self) -> Option<Duration> {
+        self.inner.elections.silence.heard().map(|at| at.elapsed())
+    }
+
+    /// Waits until the membership is no longer that of the entry `at`. Returns `false` if the node has stopped.
+    pub async fn membership_after(&self, at: Option<LogIndex>) -> bool {
+        let mut metrics = self.inner.engine.server_metrics();
+        let changed = metrics
+            .wait_for(|now| now.membership_config.log_id().map(|id| LogIndex(id.index)) != at);
+        changed.await.is_ok()
+    }
+
     /// The last entry applied to the state machine; entries that are not commands count.
     pub fn applied(&self) -> watch::Receiver<Option<LogIndex>> {
         self.inner.applied.clone()
@@ -386,7 +418,7 @@ impl Raft {
             voter_sets,
             observers,
             membership_at: engine.membership_config.log_id().map(index),
-            replicas: inner.progress.replicas(&engine, &inner.contacts),
+            replicas: inner.progress.replicas(&engine, &inner.network.contacts),
             is_disk_full: inner.is_disk_full(),
         }
     }

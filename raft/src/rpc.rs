@@ -53,6 +53,8 @@ pub(crate) enum Call {
         data: Vec<u8>,
         is_last: bool,
     },
+    /// The leader that has this vote asks the addressee to stand for election. Earlier releases refuse it as malformed.
+    Stand { vote: VoteRecord },
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
@@ -78,6 +80,9 @@ pub(crate) enum Answer {
     SnapshotMismatch {
         expected: (String, u64),
         found: (String, u64),
+    },
+    Stand {
+        is_standing: bool,
     },
 }
 

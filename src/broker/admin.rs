@@ -244,10 +244,8 @@ impl Broker {
 
     /// The controller as clients see it: the quorum's leader if it is a live broker.
     pub(crate) fn controller_id(&self, image: &MetadataImage) -> BrokerId {
-        let leader = self.admin.quorum.metrics().leader;
-        let leader = leader.and_then(|node| i32::try_from(node.0).ok());
+        let leader = self.admin.quorum.leader();
         leader
-            .and_then(BrokerId::from_wire)
             .filter(|leader| {
                 image
                     .brokers()

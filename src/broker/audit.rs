@@ -45,7 +45,7 @@ fn is_coordinators_marker(cx: &Context) -> bool {
     };
     principal::is_node(&connection.principal)
         || (has_own_user
-            && broker.config.peers.len() > 1
+            && broker.config.has_other_nodes()
             && *connection.listener == *broker.config.inter_broker_listener
             && cx.client_id.as_deref() == Some(super::peers::CLIENT_ID))
 }

@@ -31,6 +31,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How often a call that waits looks whether the one it asked still leads.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// How long a former leader may still answer a client's request. The request itself may have made it hand over.
+const HANDOVER_GRACE: Duration = Duration::from_secs(2);
 /// No other node has named a leader.
 const NO_HINT: i32 = -1;
 
@@ -263,7 +265,7 @@ impl Inner {
                 let within = deadline.since(clock::mono());
                 let carried = tokio::select! {
                     carried = self.carry.carry(&peer, class, &body, within) => carried,
-                    () = self.deposed(target.leader) => return Err(Unanswered::OutcomeUnknown),
+                    () = self.deposed(target.leader, class) => return Err(Unanswered::OutcomeUnknown),
                 };
                 match carried {
                     Ok(bytes) => bytes,
@@ -346,16 +348,18 @@ impl Inner {
     }
 
     /// Returns once this node hears of a leader that is not the one asked.
-    async fn deposed(&self, asked: BrokerId) {
-        let asked = NodeId(u64::from(asked.get().unsigned_abs()));
+    async fn deposed(&self, asked: BrokerId, class: CarryClass) {
         // Whoever was asked upon a hint may be newer than what this node knows.
-        let known = self.quorum.metrics().leader;
+        let known = self.quorum.leader();
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
-            let now = self.quorum.metrics().leader;
+            let now = self.quorum.leader();
             if now.is_some() && now != known && now != Some(asked) {
-                return;
+                break;
             }
+        }
+        if class == CarryClass::Admin {
+            tokio::time::sleep(HANDOVER_GRACE).await;
         }
     }
 

@@ -119,9 +119,9 @@ impl ControllerService {
         if envelope.cluster != self.0.cluster || envelope.addressee != self.0.node.get() {
             return Some(Answer::Stranger);
         }
-        let metrics = self.0.quorum.metrics();
-        if metrics.leader != Some(metrics.node) {
-            let leader = metrics.leader.and_then(|node| i32::try_from(node.0).ok());
+        let leader = self.0.quorum.leader();
+        if leader != Some(self.0.node) {
+            let leader = leader.map(BrokerId::get);
             return Some(Answer::NotController { leader });
         }
         let image = self.0.metadata.load();

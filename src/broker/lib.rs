@@ -208,6 +208,11 @@ impl Broker {
             .len()
     }
 
+    /// Notes that the controller has answered a call that was sent at `sent`, on a node that sends no heartbeats as a broker.
+    pub fn heard_controller(&self, sent: ottla_storage::time::MonoMillis) {
+        self.contact.heard(sent);
+    }
+
     /// Whether the controller has answered within the last session.
     pub fn has_controller(&self) -> bool {
         self.contact

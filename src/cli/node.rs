@@ -51,6 +51,21 @@ pub(super) struct Start {
     /// The voters of the metadata quorum (controller.quorum.voters) [default: only this node]
     #[arg(long, value_name = "ID@HOST:PORT,...")]
     peers: Option<String>,
+    /// Join the running cluster that has these quorum listeners, usually on port 9093
+    /// (controller.quorum.join); without --id, the cluster assigns one
+    #[arg(long, value_name = "HOST:PORT,...", conflicts_with = "peers")]
+    join: Option<String>,
+    /// The roles of this node (process.roles) [default: broker,controller]
+    #[arg(long, value_name = "ROLE,...", value_delimiter = ',', value_parser = ["broker", "controller"])]
+    roles: Vec<String>,
+    /// The address on which to accept other nodes (controller.quorum.listen) [default: this node's
+    /// entry in --peers, or the host of --listen and the port of --join]
+    #[arg(long, value_name = "HOST:PORT")]
+    quorum_listen: Option<String>,
+    /// The address that other nodes should connect to (controller.quorum.advertise), if it differs
+    /// from --quorum-listen
+    #[arg(long, value_name = "HOST:PORT")]
+    quorum_advertise: Option<String>,
     /// A file with the shared secret that the nodes use to authenticate each other
     /// (cluster.secret.file)
     #[arg(long, value_name = "FILE")]
@@ -85,6 +100,16 @@ pub(super) fn run(command: Command, server: &Server<'_>) -> Result<()> {
     }
     let file = start.config_file.clone();
     let config = NodeConfig::load(&Sources::with_process_env(start.settings()?, file))?;
+    if let Some(reason) = config
+        .membership
+        .roles_overruled
+        .filter(|_| !start.roles.is_empty())
+    {
+        bail!(
+            "this node cannot have only the role {}, because {reason}",
+            start.roles.join(",")
+        );
+    }
     ottla_telemetry::start()?;
     raise_descriptor_limit();
     config.report_unused();
@@ -150,6 +175,22 @@ impl Start {
         }
         if !self.data.is_empty() {
             set("log.dirs", self.directories()?);
+        }
+        for (key, value) in [
+            ("controller.quorum.join", &self.join),
+            ("controller.quorum.listen", &self.quorum_listen),
+            ("controller.quorum.advertise", &self.quorum_advertise),
+        ] {
+            match value {
+                Some(value) if value.trim().is_empty() => {
+                    bail!("the flag for {key} is empty: give it an address as HOST:PORT")
+                }
+                Some(value) => set(key, value.clone()),
+                None => {}
+            }
+        }
+        if !self.roles.is_empty() {
+            set("process.roles", self.roles.join(","));
         }
         if let Some(peers) = &self.peers {
             let count = peers.split(',').count();

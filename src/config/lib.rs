@@ -22,6 +22,7 @@ pub mod key;
 pub mod layers;
 mod listener;
 mod live;
+mod membership;
 mod node;
 pub mod pattern;
 pub mod providers;
@@ -44,6 +45,7 @@ pub use layers::{ConfigSource, Layers, Overrides};
 pub use listener::Bracketed;
 pub use listener::{Endpoint, Listener, Peer, SecurityProtocol};
 pub use live::{DELETED_TOPIC_RETENTION, LiveConfig};
+pub use membership::{MembershipConfig, Roles};
 pub use node::{
     BrokerConfig, ControllerConfig, NetworkConfig, NodeConfig, QuotaWindows, ReplicaConfig,
     StorageConfig,

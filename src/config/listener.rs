@@ -196,14 +196,13 @@ pub(super) fn parse_peers(value: &str) -> Result<Vec<Peer>, ConfigError> {
 }
 
 /// `host:port,...`: peers that say themselves who they are.
-pub(super) fn parse_servers(value: &str) -> Result<Vec<Peer>, ConfigError> {
-    const KEY: &str = "controller.quorum.bootstrap.servers";
+pub(super) fn parse_servers(key: &'static str, value: &str) -> Result<Vec<Peer>, ConfigError> {
     let mut peers: Vec<Peer> = Vec::new();
     for item in list_items(value) {
         let peer = peer(None, item).filter(|_| !item.contains('@'));
-        let peer = peer.ok_or_else(|| conflict(KEY, format!("{item} is not host:port")))?;
+        let peer = peer.ok_or_else(|| conflict(key, format!("{item} is not host:port")))?;
         if peers.contains(&peer) {
-            return Err(conflict(KEY, format!("{peer} is given twice")));
+            return Err(conflict(key, format!("{peer} is given twice")));
         }
         peers.push(peer);
     }
@@ -315,11 +314,11 @@ mod tests {
 
     #[test]
     fn servers_are_addresses_without_ids() {
-        let servers = parse_servers("a:9093, [::1]:9093").unwrap();
+        let servers = parse_servers("servers", "a:9093, [::1]:9093").unwrap();
         let shown: Vec<String> = servers.iter().map(ToString::to_string).collect();
         assert_eq!(shown, ["a:9093", "[::1]:9093"]);
         for wrong in ["a", "1@a:1", ":9", "a:0", "a:1,a:1"] {
-            assert!(parse_servers(wrong).is_err(), "{wrong}");
+            assert!(parse_servers("servers", wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -10,17 +10,15 @@ use crate::group::{
     Assignor, ConsumerGroupConfig, CoordinatorTopicConfig, GroupConfig, MigrationPolicy,
 };
 use crate::key::NOT_ZERO;
-use crate::listener::{conflict, parse_listeners, parse_peers, parse_servers, protocol_of};
+use crate::listener::{conflict, parse_listeners, protocol_of};
+use crate::membership::{ADVERTISE, LISTEN, Listening, MembershipConfig, Roles};
 use crate::security::Listeners;
 use crate::suggest;
 use crate::transaction::TransactionConfig;
 use crate::{
-    ConfigError, Endpoint, HttpConfig, Layers, Listener, LiveConfig, Peer, SecurityConfig,
+    ConfigError, Endpoint, HttpConfig, Layers, Listener, LiveConfig, Origin, Peer, SecurityConfig,
     SecurityProtocol, Sources, StaticConfig, broker_keys, topic_keys,
 };
-
-/// What those look for who come with Kafka's controllers and brokers in processes of their own.
-const BOTH_ROLES: &str = "a node of ottla is broker and controller, whatever process.roles says";
 
 /// The name of the quorum's listener, unless `controller.listener.names` gives another.
 const QUORUM_LISTENER: &str = "CONTROLLER";
@@ -36,14 +34,18 @@ pub struct NodeConfig {
     pub listeners: Vec<Listener>,
     /// What was given to advertise; see [`NodeConfig::advertised_endpoints`].
     pub advertised: Vec<Listener>,
-    /// The listener over which brokers replicate.
+    /// The listener over which brokers replicate; empty on a node that is not a broker.
     pub inter_broker_listener: String,
     /// The quorum's listener, if one is among the listeners.
     pub quorum_listener: Option<Listener>,
     /// The listener for metrics and health, unless it is off.
     pub http: Option<HttpConfig>,
-    /// The first members of the quorum; empty is this node alone.
+    /// The first members of the quorum; empty for a node that is alone or joins.
     pub peers: Vec<Peer>,
+    /// Whether it is a broker, a controller or both.
+    pub roles: Roles,
+    /// How it joins a cluster.
+    pub membership: MembershipConfig,
     /// The directory of the quorum's log.
     pub metadata_dir: PathBuf,
     /// How often changed metadata is written to a snapshot; zero: by the number of entries only.
@@ -204,7 +206,7 @@ impl NodeConfig {
         // The usual name of a quorum listener needs no entry in the map.
         let map = format!("{map},{QUORUM_LISTENER}:PLAINTEXT");
         let given = typed.text("listeners").unwrap_or_default();
-        let (quorum, listeners): (Vec<Listener>, Vec<Listener>) =
+        let (quorum, mut listeners): (Vec<Listener>, Vec<Listener>) =
             parse_listeners("listeners", &given, &map)?
                 .into_iter()
                 .partition(|listener| controller_names.contains(&listener.name));
@@ -212,13 +214,29 @@ impl NodeConfig {
             Some(given) => parse_listeners("advertised.listeners", &given, &map)?,
             None => Vec::new(),
         };
-        // Kafka 4 advertises that of the quorum, too; here its members know each other's addresses by themselves.
-        advertised.retain(|listener| !controller_names.contains(&listener.name));
-        check_advertised(&listeners, &advertised)?;
+        let is_given = values
+            .find("listeners")
+            .is_some_and(|it| !it.origin.is_image());
+        let listening = Listening {
+            has_clients: is_given && !listeners.is_empty(),
+            has_quorum: !quorum.is_empty(),
+            advertised: advertised
+                .iter()
+                .find(|it| controller_names.contains(&it.name)),
+        };
+        let (membership, roles, peers) =
+            MembershipConfig::resolve(&typed, typed.node_id()?, &listening)?;
+        advertised.retain(|listener| roles.is_broker && !controller_names.contains(&listener.name));
+        let inter_broker_listener = if roles.is_broker {
+            check_advertised(&listeners, &advertised)?;
+            inter_broker_listener(&typed, &listeners)?
+        } else {
+            listeners.clear();
+            String::new()
+        };
         check_retention(&typed.0)?;
-        let inter_broker_listener = inter_broker_listener(&typed, &listeners)?;
         let storage = typed.storage()?;
-        let (http, peers) = (HttpConfig::resolve(&typed)?, typed.peers()?);
+        let http = HttpConfig::resolve(&typed)?;
         // A node that leaves the quorum's listener out of `listeners` still has its protocol and its settings.
         let named = controller_names
             .iter()
@@ -233,7 +251,7 @@ impl NodeConfig {
             inter_broker: &inter_broker_listener,
             quorum: (quorum_name, protocol_of(quorum_name, &map)?),
             has_https: http.as_ref().is_some_and(|http| http.has_tls),
-            has_peers: !peers.is_empty(),
+            has_peers: is_clustered(&membership, roles, &peers),
         };
         let config = Self {
             security: SecurityConfig::resolve(&values, &all)?,
@@ -244,6 +262,8 @@ impl NodeConfig {
             quorum_listener: quorum.into_iter().next(),
             http,
             peers,
+            roles,
+            membership,
             metadata_dir: match typed.text("metadata.log.dir") {
                 Some(dir) => PathBuf::from(dir),
                 None => storage.dirs.first().cloned().unwrap_or_default(),
@@ -261,7 +281,6 @@ impl NodeConfig {
             storage,
             values,
         };
-        config.check_peers()?;
         config.check_assignments()?;
         config.check_zookeeper()?;
         config.check_inter_broker_protocol()?;
@@ -321,12 +340,9 @@ impl NodeConfig {
         if let Some(path) = self.values.empty_file() {
             tracing::warn!(path = %path.display(), "the configuration file sets nothing: the node has its defaults");
         }
-        let roles = self.values.text("process.roles").unwrap_or_default();
-        let has_both = roles.contains("broker") && roles.contains("controller");
-        if !roles.is_empty() && !has_both {
+        if let Some(reason) = self.membership.roles_overruled {
             tracing::warn!(
-                roles,
-                "process.roles: a node of ottla is broker and controller, and this one is both"
+                "process.roles has no effect, and this node is both broker and controller, because {reason}"
             );
         }
         for (variable, key) in self.values.misspelt() {
@@ -338,17 +354,62 @@ impl NodeConfig {
         }
     }
 
-    /// Where the quorum's listener is: where `listeners` says, else at the address that `--peers` gives for this node. A node alone has none.
+    /// Where the quorum's listener is: where it is set, else at the address that `--peers` gives for this node, else beside the
+    /// inter-broker listener. The node chooses the port if it is 0. A node alone has none.
     pub fn quorum_address(&self) -> Option<(&str, u16)> {
-        let listener = self
-            .quorum_listener
-            .as_ref()
-            .filter(|_| !self.peers.is_empty());
-        let own = || self.peers.iter().find(|peer| peer.id == Some(self.node_id));
-        match listener {
-            Some(listener) => Some((&listener.host, listener.port)),
-            None => own().map(|peer| (peer.host.as_str(), peer.port)),
+        let membership = &self.membership;
+        if let Some((host, port)) = &membership.listen {
+            return Some((host, *port));
         }
+        if !self.is_clustered() {
+            return None;
+        }
+        if let Some(listener) = &self.quorum_listener {
+            return Some((&listener.host, listener.port));
+        }
+        if let Some(own) = self.peers.iter().find(|peer| peer.id == Some(self.node_id)) {
+            return Some((&own.host, own.port));
+        }
+        let beside = self
+            .listeners
+            .iter()
+            .find(|it| it.name == self.inter_broker_listener);
+        let port = membership.advertised.as_ref().map_or(0, |it| it.port);
+        Some((beside.map_or("", |it| &it.host), port))
+    }
+
+    /// Whether the node listens for other nodes.
+    pub fn is_clustered(&self) -> bool {
+        is_clustered(&self.membership, self.roles, &self.peers)
+    }
+
+    /// Whether the settings show that the cluster has, or is to have, more nodes than this one.
+    pub fn has_other_nodes(&self) -> bool {
+        self.is_clustered() && (self.peers.len() != 1 || !self.roles.is_broker)
+    }
+
+    /// The same settings with the id that the cluster has given to this node.
+    ///
+    /// # Errors
+    /// They contradict that id.
+    pub fn with_id(self, id: BrokerId) -> Result<Self, ConfigError> {
+        self.with(&[("node.id", &id.to_string())])
+    }
+
+    /// The same settings with the quorum listener that this node had when it last ran in a cluster.
+    ///
+    /// # Errors
+    /// They do not say how this node authenticates to others.
+    pub fn with_quorum_listener(self, listen: &str, advertised: &str) -> Result<Self, ConfigError> {
+        self.with(&[(LISTEN, listen), (ADVERTISE, advertised)])
+    }
+
+    fn with(self, settings: &[(&str, &str)]) -> Result<Self, ConfigError> {
+        let mut values = self.values;
+        for (key, value) in settings {
+            values.give(key, value, Origin::Flag)?;
+        }
+        Self::from_static(values.clone()).map_err(|error| values.without_provided(error))
     }
 
     /// Records must not travel between brokers with less protection than the operator has asked for.
@@ -356,7 +417,7 @@ impl NodeConfig {
         const KEY: &str = "security.inter.broker.protocol";
         let asked = self.values.text(KEY).and_then(SecurityProtocol::parse);
         let asked =
-            asked.filter(|asked| *asked != SecurityProtocol::Plaintext && self.peers.len() > 1);
+            asked.filter(|asked| *asked != SecurityProtocol::Plaintext && self.has_other_nodes());
         let name = &self.inter_broker_listener;
         let mut listeners = self.listeners.iter();
         if listeners
@@ -374,7 +435,7 @@ impl NodeConfig {
     fn check_zookeeper(&self) -> Result<(), ConfigError> {
         const KEY: &str = "zookeeper.connect";
         let is_given = self.values.text(KEY).is_some_and(|given| !given.is_empty());
-        if !is_given || !self.peers.is_empty() {
+        if !is_given || self.is_clustered() {
             return Ok(());
         }
         Err(conflict(
@@ -393,31 +454,13 @@ impl NodeConfig {
         let reason = "it is set in a running cluster, with `ottla broker drain`, decommission and recommission";
         Err(conflict(ASSIGNMENTS, reason.to_owned()))
     }
+}
 
-    fn check_peers(&self) -> Result<(), ConfigError> {
-        const VOTERS: &str = "controller.quorum.voters";
-        let is_named = |peer: &Peer| peer.id.is_none_or(|id| id == self.node_id);
-        if !self.peers.is_empty() && !self.peers.iter().any(is_named) {
-            let reason = format!(
-                "this node's id {} is not among the peers: {BOTH_ROLES}, so name each node there, or leave the key out for a \
-                 node alone",
-                self.node_id
-            );
-            return Err(conflict(VOTERS, reason));
-        }
-        // An address without an id does not say whose it is, so it does not say where to listen either.
-        if self.peers.iter().any(|peer| peer.id.is_none()) && self.quorum_listener.is_none() {
-            return Err(conflict(
-                "controller.quorum.bootstrap.servers",
-                format!(
-                    "this node has no listener for the others of the quorum, and {BOTH_ROLES}: add CONTROLLER://:PORT to \
-                     listeners and set controller.listener.names=CONTROLLER, or name the nodes with their ids in \
-                     controller.quorum.voters (--peers)"
-                ),
-            ));
-        }
-        Ok(())
-    }
+fn is_clustered(membership: &MembershipConfig, roles: Roles, peers: &[Peer]) -> bool {
+    !peers.is_empty()
+        || !membership.join.is_empty()
+        || membership.listen.is_some()
+        || !roles.is_broker
 }
 
 fn check_advertised(listeners: &[Listener], advertised: &[Listener]) -> Result<(), ConfigError> {
@@ -425,7 +468,7 @@ fn check_advertised(listeners: &[Listener], advertised: &[Listener]) -> Result<(
     if listeners.is_empty() {
         return Err(conflict(
             "listeners",
-            format!("at least one client listener is needed: {BOTH_ROLES}; add PLAINTEXT://:9092"),
+            "a broker needs at least one client listener: add PLAINTEXT://:9092, or set process.roles=controller".to_owned(),
         ));
     }
     for given in advertised {
@@ -544,14 +587,6 @@ impl Typed<'_> {
         let id = old_name.or_else(|| self.number(KEY));
         id.and_then(BrokerId::from_wire)
             .ok_or_else(|| conflict(KEY, "a number from 0 is needed".to_owned()))
-    }
-
-    /// The nodes that begin the quorum. Voters have ids, so they say more than servers do.
-    fn peers(&self) -> Result<Vec<Peer>, ConfigError> {
-        let voters = parse_peers(&self.text("controller.quorum.voters").unwrap_or_default())?;
-        let servers = self.text("controller.quorum.bootstrap.servers");
-        let servers = parse_servers(&servers.unwrap_or_default())?;
-        Ok(if voters.is_empty() { servers } else { voters })
     }
 
     fn storage(&self) -> Result<StorageConfig, ConfigError> {
@@ -814,7 +849,7 @@ mod tests {
 
     /// Kafka's files for controllers and for brokers alone.
     #[test]
-    fn who_has_one_role_is_told_that_a_node_has_both() {
+    fn a_single_role_counts_unless_the_other_settings_need_both() {
         let controller = [
             ("process.roles", "controller"),
             ("listeners", "CONTROLLER://:9093"),
@@ -827,10 +862,17 @@ mod tests {
             ("controller.listener.names", "CONTROLLER"),
             ("controller.quorum.voters", "1@localhost:9093"),
         ];
-        for file in [controller, broker] {
-            let refusal = load(&file).unwrap_err().to_string();
-            assert!(refusal.contains("broker and controller"), "{refusal}");
+        let roles = |file: &[(&str, &str)]| load(file).unwrap().roles.to_string();
+        assert_eq!(roles(&controller), "controller");
+        assert_eq!(roles(&broker), "broker");
+        let joining = load(&broker).unwrap();
+        assert_eq!((joining.peers.len(), joining.membership.join.len()), (0, 1));
+        // Earlier releases ran these with both roles.
+        let clients = ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093");
+        for (file, change) in [(controller, clients), (broker, ("node.id", "1"))] {
+            assert_eq!(roles(&[&file[..], &[change]].concat()), "broker,controller");
         }
+        assert_eq!(roles(&broker[..1]), "broker,controller");
     }
 
     /// A member that shows up as rarely as its session lasts would be fenced again and again.

@@ -62,7 +62,7 @@ pub enum Origin {
 }
 
 impl Origin {
-    fn is_image(&self) -> bool {
+    pub(crate) fn is_image(&self) -> bool {
         matches!(self, Self::Env(name) if name.starts_with(IMAGE))
     }
 }
@@ -333,7 +333,12 @@ impl StaticConfig {
         self.values.insert(LISTENERS.to_owned(), value);
     }
 
-    fn give(&mut self, name: &str, value: &str, origin: Origin) -> Result<(), ConfigError> {
+    pub(crate) fn give(
+        &mut self,
+        name: &str,
+        value: &str,
+        origin: Origin,
+    ) -> Result<(), ConfigError> {
         let key = broker_keys::find(name);
         let is_secret = key.as_ref().is_none_or(ConfigKey::is_sensitive);
         if origin != Origin::Flag && !is_secret && is_quoted(value) {

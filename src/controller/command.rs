@@ -7,6 +7,7 @@ mod directories;
 mod elections;
 mod features;
 mod kept;
+mod nodes;
 mod reassignments;
 mod recovery;
 mod replication;
@@ -31,6 +32,7 @@ pub use directories::{
 pub use elections::{ElectLeaders, ElectionError, ElectionKind, TopicElections};
 pub use features::{FeatureChange, FeatureError, FeatureErrorKind, FeatureUpdate, UpdateFeatures};
 pub use kept::{AlterKeptTopics, KeptTopicError};
+pub use nodes::{AlterNodes, NodeError};
 pub use reassignments::{AlterReassignments, LogSizes, ReassignError, Reassignment};
 pub use recovery::{ElectReplica, ElectReplicaError, LogReport, PartitionLogs, RecoverPartitions};
 pub use replication::{
@@ -74,6 +76,8 @@ pub enum Command {
     AlterReassignments(AlterReassignments),
     /// Raise or lower the levels of features.
     UpdateFeatures(UpdateFeatures),
+    /// Change the records of nodes.
+    AlterNodes(AlterNodes),
     /// Add ACLs.
     CreateAcls(Vec<Acl>),
     /// Remove the ACLs that match one of the filters.
@@ -103,6 +107,7 @@ impl Command {
             | Self::AlterPartition(_)
             | Self::AssignReplicas(_)
             | Self::Heartbeat(_)
+            | Self::AlterNodes(_)
             | Self::RecoverPartitions(_)
             | Self::AllocateProducerIds { .. } => true,
             Self::CreateTopics(_)
@@ -157,6 +162,8 @@ pub enum Outcome {
     AlterReassignments(Vec<Result<(), ReassignError>>),
     /// Of [`Command::UpdateFeatures`].
     UpdateFeatures(Result<(), FeatureError>),
+    /// Of [`Command::AlterNodes`]: the id that was reserved, if one was asked for.
+    AlterNodes(Result<Option<BrokerId>, NodeError>),
     /// Of [`Command::CreateAcls`].
     CreateAcls(Result<(), SecurityError>),
     /// Of [`Command::DeleteAcls`]: what each filter matched.

@@ -13,6 +13,7 @@ mod features;
 mod heartbeat;
 mod isr;
 mod kept;
+mod nodes;
 mod partitions;
 mod placement;
 mod producer_ids;
@@ -190,6 +191,9 @@ pub fn decide(
             let mut decision = features::update(image, command);
             kept::turn_off_at_upgrade(settings, image, &mut decision.records);
             decision.map(Outcome::UpdateFeatures)
+        }
+        Command::AlterNodes(command) => {
+            nodes::alter(settings, image, command).map(Outcome::AlterNodes)
         }
         Command::CreateAcls(acls) => security::create_acls(image, acls).map(Outcome::CreateAcls),
         Command::DeleteAcls(filters) => {

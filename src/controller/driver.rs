@@ -68,6 +68,10 @@ pub struct Driver<Q, P> {
     active_term: Option<u64>,
     /// The term in which brokers were given their sessions.
     watched_term: Option<u64>,
+    /// No session ends before this moment. Heartbeats only extend sessions, so they need not look at those of other brokers.
+    expire_at: MonoMillis,
+    /// The image that the sessions last followed.
+    observed: Option<ImageVersion>,
     /// When leaderships are looked at next.
     balance_at: MonoMillis,
     /// The image and the sizes over which a balance was last decided. Over the same ones, another would find nothing to do.
@@ -100,6 +104,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             unfinished: None,
             active_term: None,
             watched_term: None,
+            expire_at: MonoMillis::ZERO,
+            observed: None,
             balance_at: MonoMillis::ZERO,
             balanced: None,
             obstacle: None,
@@ -142,7 +148,10 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 self.work().await;
             }
             let image = self.publisher.image();
-            self.watch.sessions.observe(clock::mono(), &image);
+            if self.observed.replace(image.version()) != Some(image.version()) {
+                self.watch.sessions.observe(clock::mono(), &image);
+                self.expire_at = MonoMillis::ZERO;
+            }
         }
     }
 
@@ -175,6 +184,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         let (now, image) = (clock::mono(), self.publisher.image());
         self.balance_at = now.saturating_add(self.balance_interval(&image));
         self.watch.activate(now, &image);
+        self.expire_at = MonoMillis::ZERO;
         for request in &self.waiting {
             if let Command::Heartbeat(heartbeat) = &request.command {
                 self.watch.sessions.touch(now, heartbeat);

@@ -7,13 +7,13 @@ use ottla_storage::time::WallMillis;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::command::{
-    AllocateError, AlterConfigs, AlterConfigsError, AlterCredentials, AlterKeptTopics,
+    AllocateError, AlterConfigs, AlterConfigsError, AlterCredentials, AlterKeptTopics, AlterNodes,
     AlterPartition, AlterQuotas, AlterReassignments, AlteredPartitions, AssignReplicas,
     AssignedReplicas, ChangeBroker, ChangeBrokerError, CreatePartitions, CreatePartitionsError,
     CreateTopicError, CreateTopics, CreatedTopic, DeleteTopicError, DeleteTopics, DeletedTopic,
     ElectLeaders, ElectReplica, ElectReplicaError, FeatureError, Heartbeat, HeartbeatAnswer,
-    KeptTopicError, ProducerIdBlock, ReassignError, RegisterBroker, RegisterError, SecurityError,
-    TopicElections, UpdateFeatures,
+    KeptTopicError, NodeError, ProducerIdBlock, ReassignError, RegisterBroker, RegisterError,
+    SecurityError, TopicElections, UpdateFeatures,
 };
 use crate::{Command, Outcome};
 
@@ -174,6 +174,10 @@ macro_rules! typed {
     };
 }
 
+typed! {
+    /// Changes the records of nodes.
+    alter_nodes, AlterNodes(AlterNodes) -> Result<Option<BrokerId>, NodeError>
+}
 typed! {
     /// Creates topics.
     create_topics, CreateTopics(CreateTopics) -> Vec<Result<CreatedTopic, CreateTopicError>>

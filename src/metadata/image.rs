@@ -14,6 +14,7 @@ pub(crate) mod cow_map;
 mod deletions;
 mod digest;
 mod load;
+mod nodes;
 mod partition;
 mod quotas;
 mod topics;
@@ -47,6 +48,7 @@ pub struct MetadataImage {
     rejected: u64,
     features: BTreeMap<String, u16>,
     brokers: BrokersImage,
+    nodes: nodes::NodesImage,
     topics: TopicsImage,
     deletions: DeletionsImage,
     configs: ConfigsImage,
@@ -205,6 +207,9 @@ impl MetadataImage {
         if !self.deletions.is_empty() {
             digest.number(self.deletions.digest());
         }
+        if let Some(nodes) = self.nodes.digest() {
+            digest.number(nodes);
+        }
         digest.finish()
     }
 
@@ -221,6 +226,10 @@ impl MetadataImage {
         self.deletions.to_records(&self.topics, &mut records);
         self.configs.to_records(&mut records);
         records.extend(self.security_records(true));
+        records.extend(self.nodes().map(|(id, value)| Record::Node {
+            node: id.get(),
+            value: Some(value.clone()),
+        }));
         records
     }
 

@@ -14,6 +14,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::acl::Acl;
 use crate::credential::{Credential, ScramHash};
+use crate::node::NodeRecord;
 use crate::quota::{QuotaEntity, QuotaKey, QuotaValue};
 
 /// For "ottla metadata".
@@ -25,7 +26,7 @@ pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this build works with.
 pub const FEATURE_MIN: u16 = 1;
 /// The highest: the format versions of entries and snapshots are levels of this feature.
-pub const FEATURE_MAX: u16 = 8;
+pub const FEATURE_MAX: u16 = 9;
 /// The level from which on consumer groups can have configs.
 pub const GROUP_CONFIGS_SINCE: u16 = 2;
 /// The first level at which every node can send entries of many MiB when it leads the quorum.
@@ -43,6 +44,8 @@ pub const CLIENT_METRICS_SINCE: u16 = 6;
 pub const REPAIR_SINCE: u16 = 7;
 /// The first level at which a deleted topic can be kept and restored.
 pub const KEPT_TOPICS_SINCE: u16 = 8;
+/// The first level at which nodes can join, have a single role, and be added to or removed from the voters.
+pub const NODES_SINCE: u16 = 9;
 
 /// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -169,6 +172,13 @@ pub enum Record {
         /// The marker that the topic's logs lack; `None` once it is written.
         marker: Option<DeferredMarker>,
     },
+    /// A node has these roles and this seat. Since version 9.
+    Node {
+        /// The node.
+        node: i32,
+        /// `None` removes the record.
+        value: Option<NodeRecord>,
+    },
 }
 
 /// A transaction marker that could not be written, because its topic was deleted.
@@ -230,8 +240,10 @@ const NO_SUBSCRIPTIONS: EncodeError = EncodeError::Unknown("subscriptions to cli
 const NO_UNCLEAN_ELECTIONS: EncodeError = EncodeError::Unknown("records of unclean elections");
 /// Versions below [`KEPT_TOPICS_SINCE`] cannot hold these records.
 const NO_KEPT_TOPICS: EncodeError = EncodeError::Unknown("kept topics");
+/// Versions below [`NODES_SINCE`] cannot hold this record.
+const NO_NODES: EncodeError = EncodeError::Unknown("records of nodes");
 
-/// Refuses facts that readers of a level's format version do not know. Versions 4, 6, 7 and 8 only appended variants, so the others have the
+/// Refuses facts that readers of a level's format version do not know. Versions 4 and 6 to 9 only appended variants, so the others have the
 /// same bytes from version 2 on.
 pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeError> {
     if level < SECURITY_SINCE && records.iter().any(Record::is_security) {
@@ -245,6 +257,9 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
     }
     if level < KEPT_TOPICS_SINCE && records.iter().any(Record::is_about_kept_topic) {
         return Err(NO_KEPT_TOPICS);
+    }
+    if level < NODES_SINCE && records.iter().any(|it| matches!(it, Record::Node { .. })) {
+        return Err(NO_NODES);
     }
     Ok(())
 }

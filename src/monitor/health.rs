@@ -144,7 +144,9 @@ impl Monitor {
 fn check(broker: &Broker) -> Result<(), String> {
     let image = broker.metadata.image();
     let own = image.brokers().find(broker.id);
-    if !own.is_some_and(|own| own.is_active() && Some(own.epoch) == broker.epoch()) {
+    if broker.config.roles.is_broker
+        && !own.is_some_and(|own| own.is_active() && Some(own.epoch) == broker.epoch())
+    {
         return Err("fenced by the controller".to_owned());
     }
     if let Some(silent) = broker.admin.quorum.metrics().lost_majority() {

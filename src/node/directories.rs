@@ -15,6 +15,7 @@ use siphasher::sip128::{Hasher128 as _, SipHasher13};
 use uuid::Uuid;
 
 use super::StartError;
+use super::identity::ADDRESSES;
 use crate::clock;
 use crate::config::NodeConfig;
 use crate::metadata::BrokerEpoch;
@@ -25,6 +26,8 @@ use crate::replica::replicas::ReplicaMap;
 const QUORUM_LOG: &str = "ottla.quorum.log";
 /// The key in the same file of the id under which this node votes, once that is no longer the directory's id.
 const QUORUM_VOTER: &str = "ottla.quorum.voter";
+/// The key in the same file of the incarnation that a recovery of the quorum began.
+const QUORUM_INCARNATION: &str = "ottla.quorum.incarnation";
 
 /// The started directories, in the order of the configuration.
 #[derive(Debug)]
@@ -106,6 +109,7 @@ impl Directories {
             dirs: self.dirs.clone(),
             cluster: cluster.transpose()?,
             wanted: self.wanted,
+            other_addresses: String::new(),
         })
     }
 
@@ -214,6 +218,8 @@ pub(super) struct DiskIdentity {
     dirs: Vec<Arc<LogDir>>,
     cluster: Option<Uuid>,
     wanted: Option<Uuid>,
+    /// What is stored together with the address of the quorum listener.
+    pub(super) other_addresses: String,
 }
 
 impl ClusterIdentity for DiskIdentity {
@@ -252,6 +258,36 @@ impl ClusterIdentity for DiskIdentity {
         self.metadata
             .set_note(QUORUM_VOTER, &LogId::new(voter).to_string())?;
         Ok(voter)
+    }
+
+    fn incarnation(&self) -> Option<Uuid> {
+        // Every directory has it, because the one with the quorum's log may be replaced.
+        let mut dirs = std::iter::once(&self.metadata).chain(&self.dirs);
+        let id: LogId = dirs
+            .find_map(|dir| dir.note(QUORUM_INCARNATION))?
+            .parse()
+            .ok()?;
+        Some(id.uuid())
+    }
+
+    fn set_incarnation(
+        &self,
+        incarnation: Option<Uuid>,
+    ) -> Result<(), Box<dyn Error + Send + Sync>> {
+        let text = incarnation.map(cluster_id).unwrap_or_default();
+        for dir in std::iter::once(&self.metadata).chain(&self.dirs) {
+            dir.set_note(QUORUM_INCARNATION, &text)?;
+        }
+        Ok(())
+    }
+
+    fn note_address(&self, address: Option<&str>) -> Result<(), Box<dyn Error + Send + Sync>> {
+        let text = address.map(|it| format!("{it},{}", self.other_addresses));
+        if text.is_some() || self.metadata.note(ADDRESSES).is_some() {
+            self.metadata
+                .set_note(ADDRESSES, &text.unwrap_or_default())?;
+        }
+        Ok(())
     }
 }
 

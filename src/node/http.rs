@@ -75,7 +75,11 @@ pub(super) fn start(
         .filter(|peer| peer.id == Some(config.node_id));
     let listeners = config.listeners.iter().chain(&config.advertised);
     let mut hosts = vec![hostname(), http.host.clone()];
-    hosts.extend(own_peer.map(|peer| peer.host.clone()));
+    hosts.extend(
+        own_peer
+            .chain(&config.membership.advertised)
+            .map(|peer| peer.host.clone()),
+    );
     hosts.extend(listeners.map(|listener| listener.host.clone()));
     hosts.extend_from_slice(&http.allowed_hosts);
     HttpServer::start(

@@ -14,8 +14,7 @@ use crate::controller::command::LogSizes;
 use crate::controller::decide::spreads_replicas;
 use crate::metadata::record::EndpointRecord;
 use crate::metadata::{MetadataImage, PartitionIndex, Publisher};
-use crate::net::peer::{PeerConnection, PeerError, PeerLimits};
-use crate::security::ClientSecurity;
+use crate::net::peers::Peers;
 use crate::wire::api::ApiKey;
 use crate::wire::frame::encode_request;
 use crate::wire::header::{RequestHeader, decode_response_header};
@@ -27,26 +26,19 @@ const API: ApiKey = ApiKey::DescribeLogDirs;
 const MEASURE_EVERY: Duration = Duration::from_secs(30);
 /// Between two looks at whether sizes are needed.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-const LIMITS: PeerLimits = PeerLimits {
-    in_flight_count: 1,
-    response_bytes: 100 << 20,
-    connect: Duration::from_secs(1),
-    unacknowledged: None,
-};
 
 #[derive(Debug, thiserror::Error)]
 enum MeasureError {
-    #[error(transparent)]
-    Peer(#[from] PeerError),
+    #[error("{0}")]
+    Peer(String),
     #[error(transparent)]
     Answer(#[from] DecodeError),
 }
 
-/// Keeps `sizes` up to date. `listener` is the one over which brokers reach each other.
+/// Keeps `sizes` up to date.
 pub(super) async fn run(
     (raft, metadata): (Raft, Publisher),
-    (settings, listener, security): (Settings, String, ClientSecurity),
+    (settings, peers): (Settings, Box<dyn Peers>),
     sizes: watch::Sender<Option<LogSizes>>,
 ) {
     loop {
@@ -54,7 +46,7 @@ pub(super) async fn run(
         let is_needed = quorum.leader == Some(quorum.node) && spreads_replicas(&settings, &image);
         let measured = if is_needed {
             let warn = |error: &MeasureError| tracing::warn!(%error, "replicas are not balanced: a broker does not tell its sizes");
-            measure(&image, &listener, &security)
+            measure(&image, &settings.inter_broker_listener, &*peers)
                 .await
                 .inspect_err(warn)
                 .ok()
@@ -71,12 +63,12 @@ pub(super) async fn run(
 async fn measure(
     image: &MetadataImage,
     listener: &str,
-    security: &ClientSecurity,
+    peers: &dyn Peers,
 ) -> Result<LogSizes, MeasureError> {
     let mut sizes = BTreeMap::new();
     let active = image.brokers().iter().filter(|broker| broker.is_active());
     for endpoint in active.filter_map(|broker| broker.endpoint(listener)) {
-        let frame = ask(endpoint, security).await?;
+        let frame = ask(endpoint, peers).await.map_err(MeasureError::Peer)?;
         let (mut reader, version) = (Reader::new(&frame), API.served().max);
         decode_response_header(&mut reader, API, version)?;
         let directories = DescribeLogDirsResponse::decode(&mut reader, version)?.results;
@@ -93,11 +85,9 @@ async fn measure(
     Ok(Arc::new(sizes))
 }
 
-async fn ask(endpoint: &EndpointRecord, security: &ClientSecurity) -> Result<Bytes, PeerError> {
-    let connection =
-        PeerConnection::open((&endpoint.host, endpoint.port), LIMITS, security).await?;
+async fn ask(endpoint: &EndpointRecord, peers: &dyn Peers) -> Result<Bytes, String> {
     let (request, version) = (DescribeLogDirsRequest { topics: None }, API.served().max);
-    let encode = |correlation_id| {
+    let encode = move |correlation_id| {
         let header = RequestHeader {
             api: API,
             version,
@@ -106,5 +96,11 @@ async fn ask(endpoint: &EndpointRecord, security: &ClientSecurity) -> Result<Byt
         };
         encode_request(&header, |writer| request.encode(writer, version))
     };
-    connection.call(encode, ANSWER_WITHIN).await
+    peers
+        .call(
+            (endpoint.host.clone(), endpoint.port),
+            API,
+            Box::new(encode),
+        )
+        .await
 }

@@ -47,6 +47,27 @@ pub(super) fn resolve(
     address
 }
 
+/// Runs `work` before the node has a runtime.
+///
+/// # Errors
+/// The node was told to end first.
+pub(super) fn unless_ended<T>(
+    endings: &Endings,
+    work: impl Future<Output = T>,
+) -> Result<T, StartError> {
+    listen_for_signals(endings.clone())?;
+    let runtime = runtime()?;
+    let result = runtime.block_on(async {
+        tokio::select! {
+            biased;
+            ending = endings.ended() => Err(StartError::Ended(ending)),
+            result = work => Ok(result),
+        }
+    });
+    runtime.shutdown_background();
+    result
+}
+
 async fn wait_for(
     host: &str,
     setting: &str,

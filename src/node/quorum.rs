@@ -17,8 +17,10 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::LocalSet;
 use uuid::Uuid;
 
+use super::controller_role::RelayedPeers;
 use super::desk::Desk;
 use super::directories::{Directories, cluster_id};
+use super::identity::QuorumListener;
 use super::log_sizes;
 use super::old_brokers::OldBrokers;
 use super::probe::TcpProber;
@@ -29,13 +31,17 @@ use crate::broker::controller_service::ControllerService;
 use crate::config::{Endpoint, NodeConfig, SecurityProtocol};
 use crate::controller::command::RegisterBroker;
 use crate::controller::{
-    ControllerHandle, Driver, MetadataMachine, QuorumView, RaftQuorum, RaftView, Settings, queues,
+    ControllerHandle, Driver, MetadataMachine, QuorumView, RaftQuorum, Settings, queues,
 };
 use crate::metadata::image::FeatureRange;
 use crate::metadata::record::{EndpointRecord, FEATURE_MAX, FEATURE_MIN};
 use crate::metadata::{Incarnation, MetadataImage, Publisher};
 use crate::net::Listener;
-use crate::quorum::{BrokerDoor, Carriers, QuorumConfig, QuorumMember};
+use crate::net::peers::{PeerPool, Peers};
+use crate::quorum::{
+    Admission, BrokerDoor, Carriers, Joining, QuorumConfig, QuorumHandle, QuorumMember, Registry,
+    Roster,
+};
 use crate::security::{ClientSecurity, Security};
 use crate::telemetry::counters::Counters;
 
@@ -49,8 +55,12 @@ const SNAPSHOT_PAUSE: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug)]
 struct Handles {
     cluster: Uuid,
+    /// The id of this incarnation of the cluster.
+    incarnation: Uuid,
     controller: ControllerHandle,
-    raft: Raft,
+    quorum: QuorumHandle,
+    admission: watch::Receiver<Admission>,
+    relayed: RelayedPeers,
     door: BrokerDoor,
     old_brokers: OldBrokers,
 }
@@ -71,8 +81,11 @@ struct Setup {
     listener: Option<Listener>,
     settings: Settings,
     snapshot_interval: Duration,
-    inter_broker_listener: String,
-    to_brokers: ClientSecurity,
+    roster: Roster,
+    joining: Joining,
+    replace_after: Duration,
+    /// `None` on a node that is not a broker.
+    to_brokers: Option<ClientSecurity>,
     publisher: Publisher,
     counters: Arc<Counters>,
     endings: Endings,
@@ -85,9 +98,16 @@ impl QuorumThread {
         disks: &Disks,
         directories: &Directories,
         (publisher, counters): (&Publisher, &Arc<Counters>),
-        (listener, security): (Option<Listener>, &Security),
+        (listener, roster, security): (Option<QuorumListener>, Roster, &Security),
         endings: Endings,
     ) -> Result<Self, StartError> {
+        let mut identity = directories.identity()?;
+        let (listener, address) = listener
+            .map(|it| {
+                identity.other_addresses = it.other_addresses;
+                (it.listener, it.address)
+            })
+            .unzip();
         let quorum = QuorumConfig {
             node: config.node_id,
             directory: directories.metadata().id().uuid(),
@@ -96,7 +116,7 @@ impl QuorumThread {
             dialling: security.to_quorum.clone(),
             log_dir: directories.metadata().path().join(DIRECTORY),
             disk: disks.raft.clone(),
-            identity: Arc::new(directories.identity()?),
+            identity: Arc::new(identity),
             leaving: {
                 let publisher = publisher.clone();
                 Box::new(move || leaving(&publisher.image()))
@@ -107,8 +127,10 @@ impl QuorumThread {
             listener,
             settings: Settings::new(config),
             snapshot_interval: config.snapshot_interval,
-            inter_broker_listener: config.inter_broker_listener.clone(),
-            to_brokers: security.to_brokers.clone(),
+            roster,
+            joining: Joining::new(config, address),
+            replace_after: config.membership.replace_after,
+            to_brokers: config.roles.is_broker.then(|| security.to_brokers.clone()),
             publisher: publisher.clone(),
             counters: counters.clone(),
             endings: endings.clone(),
@@ -140,19 +162,13 @@ impl QuorumThread {
     }
 
     /// What requests for the controller need: here, and on another node.
-    pub(super) fn controller(
-        &self,
-        config: &NodeConfig,
-        metadata: &Publisher,
-        security: &Security,
-    ) -> ControllerSide {
-        let cluster = self.handles.cluster;
-        let cluster_id: Arc<str> = cluster_id(cluster).into();
-        let view: Arc<dyn QuorumView> = Arc::new(RaftView(self.handles.raft.clone()));
+    pub(super) fn controller(&self, config: &NodeConfig, metadata: &Publisher) -> ControllerSide {
+        let cluster_id: Arc<str> = cluster_id(self.handles.cluster).into();
+        let view: Arc<dyn QuorumView> = Arc::new(self.handles.quorum.clone());
         let controller = self.handles.controller.clone();
         let service = ControllerService::new(
             config.node_id,
-            (cluster, cluster_id.clone()),
+            (self.handles.incarnation, cluster_id.clone()),
             controller.clone(),
             view.clone(),
             metadata.clone(),
@@ -160,11 +176,7 @@ impl QuorumThread {
         let channel = ControllerChannel::new(
             service.clone(),
             view.clone(),
-            Box::new(Carriers::of_node(
-                config.node_id,
-                &config.peers,
-                &security.to_quorum,
-            )),
+            Box::new(self.handles.relayed.carriers.clone()),
             self.runtime.clone(),
         );
         let admin = Admin::new(cluster_id, controller, view, channel);
@@ -174,6 +186,21 @@ impl QuorumThread {
     /// Lets the calls of other brokers in.
     pub(super) fn serve(&self, desk: Desk) {
         self.handles.door.serve(Arc::new(desk));
+    }
+
+    /// What the leader last said about this node.
+    pub(super) fn admission(&self) -> watch::Receiver<Admission> {
+        self.handles.admission.clone()
+    }
+
+    /// The way to the brokers of a node that is not one itself.
+    pub(super) fn relayed_peers(&self) -> RelayedPeers {
+        self.handles.relayed.clone()
+    }
+
+    /// Lets another voter lead the quorum, if this node does.
+    pub(super) fn hand_over(&self, patience: Duration) {
+        self.wait_at_most(patience, self.handles.quorum.clone().hand_over());
     }
 
     /// The brokers' registrations as this node's disk held them.
@@ -248,7 +275,7 @@ fn leaving(image: &MetadataImage) -> Leaving {
 /// What the controller is told of this process.
 pub(super) fn registration(
     config: &NodeConfig,
-    endpoints: Vec<Endpoint>,
+    mut endpoints: Vec<Endpoint>,
     directories: &Directories,
 ) -> RegisterBroker {
     let protocol_of = |name: &str| {
@@ -258,6 +285,8 @@ pub(super) fn registration(
             .find(|listener| listener.name == name);
         listener.map_or(SecurityProtocol::Plaintext, |listener| listener.protocol)
     };
+    // A node that is only a controller takes the first endpoint for the inter-broker one.
+    endpoints.sort_by_key(|it| it.listener != config.inter_broker_listener);
     let endpoints = endpoints.into_iter().map(|endpoint| EndpointRecord {
         security_protocol: protocol_of(&endpoint.listener).wire_code(),
         listener: endpoint.listener,
@@ -314,7 +343,9 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
         listener,
         settings,
         snapshot_interval,
-        inter_broker_listener,
+        roster,
+        joining,
+        replace_after,
         to_brokers,
         publisher,
         counters,
@@ -326,18 +357,36 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
     let node = quorum.node;
     let machine = MetadataMachine::new(publisher.clone(), on_fatal);
     let lowered = machine.lowered();
-    let member = QuorumMember::start(quorum, listener, machine).await?;
+    let (controller, requests) = queues();
+    let registry = Registry {
+        metadata: publisher.clone(),
+        controller: controller.clone(),
+        replace_after,
+    };
+    let carriers = Carriers::of_node(roster.clone(), &quorum.dialling);
+    let member =
+        QuorumMember::start_in_node(quorum, listener, machine, (roster, joining, Some(registry)))
+            .await?;
+    let relayed = RelayedPeers {
+        raft: member.raft.clone(),
+        metadata: publisher.clone(),
+        carriers,
+        runtime: Handle::current(),
+    };
+    let brokers: Box<dyn Peers> = match to_brokers {
+        Some(security) => Box::new(PeerPool::new(Handle::current(), security)),
+        None => Box::new(relayed.clone()),
+    };
     let old_brokers = OldBrokers::new(&publisher.image(), member.left_behind.clone());
     if !snapshot_interval.is_zero() {
         tokio::task::spawn_local(take_snapshots(member.raft.clone(), snapshot_interval));
     }
     tokio::task::spawn_local(write_anew(member.raft.clone(), publisher.clone(), lowered));
-    let (controller, requests) = queues();
     let quorum = RaftQuorum::new(member.raft.clone());
     let (measured, sizes) = watch::channel(None);
     tokio::task::spawn_local(log_sizes::run(
         (member.raft.clone(), publisher.clone()),
-        (settings.clone(), inter_broker_listener, to_brokers),
+        (settings.clone(), brokers),
         measured,
     ));
     let driver = Driver::new(node, settings, quorum, publisher, requests, TcpProber);
@@ -345,7 +394,10 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
     let handles = Handles {
         cluster: member.cluster,
         controller,
-        raft: member.raft.clone(),
+        incarnation: member.quorum,
+        quorum: member.handle.clone(),
+        admission: member.admission.clone(),
+        relayed,
         door: member.door.clone(),
         old_brokers,
     };

@@ -102,9 +102,6 @@ pub(super) fn decide(me: &Hello, asked: &[Asked]) -> Step {
     }
     let peers: Vec<Peer> = asked.iter().map(|asked| asked.peer.clone()).collect();
     let is_me = |hello: &Hello| hello.node == me.node && hello.directory == me.directory;
-    if !peers.is_empty() && !answered.iter().any(|(_, hello)| is_me(hello)) {
-        return Step::Wait(Waiting::Unnamed(peers));
-    }
     let others = || answered.iter().filter(|(_, hello)| hello.node != me.node);
     let mut cluster = me.cluster;
     for (_, hello) in others() {
@@ -120,6 +117,9 @@ pub(super) fn decide(me: &Hello, asked: &[Asked]) -> Step {
     let is_initialized = others().any(|(_, hello)| hello.is_initialized);
     if let Some(cluster) = cluster.filter(|_| is_initialized) {
         return Step::Join { cluster };
+    }
+    if !peers.is_empty() && !answered.iter().any(|(_, hello)| is_me(hello)) {
+        return Step::Wait(Waiting::Unnamed(peers));
     }
     let silent = asked.iter().filter(|asked| asked.hello.is_none());
     let silent: Vec<_> = silent.map(|asked| asked.peer.clone()).collect();
@@ -207,8 +207,8 @@ impl fmt::Display for Waiting {
             ),
             Self::Unnamed(peers) => write!(
                 f,
-                "none of {SERVERS} leads to this node: {}. All nodes must name the same ones, each with the address of its \
-                 quorum listener",
+                "none of {SERVERS} leads to this node: {}. It joins their cluster once that runs. If it is to be one of the first \
+                 nodes, all of them must name the same addresses, including that of its quorum listener",
                 List(peers)
             ),
             Self::Ambiguous(peer) => write!(
@@ -250,6 +250,7 @@ mod tests {
 
     fn empty(node: i32) -> Hello {
         Hello {
+            incarnation: None,
             node: id(node),
             directory: directory(node),
             cluster: None,

@@ -8,6 +8,8 @@
 
 use ottla_raft::{Raft, StartError, inspect};
 
+use super::application::Application;
+use super::joining::insist;
 use super::{ASK_EVERY, QuorumError, QuorumLog, Said, Search, node_id};
 
 /// The smallest number of other nodes that can be a majority without this one.
@@ -33,14 +35,25 @@ impl Search {
             );
             return Ok(());
         }
-        if self.asking.peers.len() <= OTHERS_MIN {
+        if self.seeds.is_empty() && self.asking.peers.len() <= OTHERS_MIN {
             let dir = dir.clone();
             return Err(match damage {
                 Some(damage) => QuorumError::LogDamaged { dir, damage },
                 None => QuorumError::LogLost { dir },
             });
         }
-        self.wait_for_others(&problem).await;
+        if self.seeds.is_empty() {
+            self.wait_for_others(&problem).await;
+        } else {
+            let me = self.doors.hello();
+            insist(
+                &self.asking.connections,
+                &self.seeds,
+                Some(&me),
+                &Application::Cluster,
+            )
+            .await;
+        }
         let voter = self.config.identity.replace_voter();
         self.doors.set_directory(voter.map_err(QuorumError::Bind)?);
         Raft::set_aside(disk, dir).map_err(repair_failed)?;
@@ -78,7 +91,7 @@ impl Search {
                 .iter()
                 .filter_map(|asked| asked.hello)
                 .filter(|other| {
-                    other.node != me.node && other.cluster == me.cluster && other.is_initialized
+                    other.node != me.node && other.quorum() == me.quorum() && other.is_initialized
                 });
             if others.count() >= OTHERS_MIN {
                 return;

@@ -1,7 +1,7 @@
 //! `Hello`: what two nodes tell each other before there is a quorum that both belong to.
 //!
 //! Kafka's framing, fields in Kafka's encoding, integers big endian; docs/formats/hello.md. A question is the asker's own
-//! `Hello`, and the answer is the other's.
+//! `Hello` or its id, and the answer is the other's `Hello`.
 
 use std::collections::BTreeSet;
 
@@ -29,6 +29,40 @@ pub(super) struct Hello {
     pub(super) is_initialized: bool,
     /// Of its `--peers`: nodes begin a cluster only if they all have the same.
     pub(super) peers: PeersDigest,
+    /// What a recovery of the quorum began, or `None` in a cluster that was never recovered. Only answers carry it.
+    pub(super) incarnation: Option<Uuid>,
+}
+
+/// Nodes with addresses at which they may be.
+pub(super) type Addresses = Vec<(BrokerId, String)>;
+
+/// Where the node that answers expects the other nodes. Earlier releases do not send these lists.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Expected {
+    /// Its `--peers`.
+    pub(super) peers: Option<Vec<Peer>>,
+    /// The voters and the node that asks, as far as it knows them.
+    pub(super) members: Option<Addresses>,
+}
+
+pub(super) fn write_addresses(writer: &mut Writer, addresses: &[(BrokerId, String)]) {
+    writer.array(addresses, |writer, (node, address)| {
+        writer.i32(node.get());
+        writer.string(address);
+    });
+}
+
+pub(super) fn read_addresses(reader: &mut Reader<'_>) -> Result<Addresses, DecodeError> {
+    let all = reader.array(|reader| {
+        Ok(BrokerId::from_wire(reader.i32()?).zip(Some(reader.string()?.into_owned())))
+    })?;
+    Ok(all.into_iter().flatten().collect())
+}
+
+/// The bytes of a message between nodes. One that is too long becomes empty, which no reader accepts.
+pub(super) fn bytes_of(writer: Writer) -> Vec<u8> {
+    let bytes = writer.finish().ok().and_then(Segments::into_bytes);
+    bytes.unwrap_or_default().to_vec()
 }
 
 /// Equal for nodes that were started with the same `--peers`, in whatever order they stand there.
@@ -66,11 +100,11 @@ pub(super) enum HelloError {
 impl Hello {
     /// The bytes of a question.
     pub(super) fn encode(&self) -> Vec<u8> {
-        self.encode_with(None)
+        self.encode_with(&Expected::default())
     }
 
-    /// The bytes of an answer, which also lists the `--peers` of the node that answers.
-    pub(super) fn encode_with(&self, peers: Option<&[Peer]>) -> Vec<u8> {
+    /// The bytes of an answer.
+    pub(super) fn encode_with(&self, expected: &Expected) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.i32(MAGIC);
         writer.i16(VERSION);
@@ -79,37 +113,46 @@ impl Hello {
         writer.uuid(self.cluster.unwrap_or_default());
         writer.bool(self.is_initialized);
         writer.i32(i32::from_be_bytes(self.peers.0.to_be_bytes()));
-        if let Some(peers) = peers {
+        if let Some(peers) = &expected.peers {
             writer.array(peers, |writer, peer| {
                 writer.i32(peer.id.map_or(-1, BrokerId::get));
                 writer.string(&peer.host);
                 writer.u16(peer.port);
             });
         }
-        let bytes = writer.finish().ok().and_then(Segments::into_bytes);
-        // Nothing here can be too long.
-        bytes.unwrap_or_default().to_vec()
+        if let Some(members) = &expected.members {
+            writer.uuid(self.incarnation.unwrap_or_default());
+            write_addresses(&mut writer, members);
+        }
+        bytes_of(writer)
+    }
+
+    /// The id by which the nodes of one incarnation of a cluster know each other.
+    pub(super) fn quorum(&self) -> Option<Uuid> {
+        self.incarnation.or(self.cluster)
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, HelloError> {
-        Self::read(&mut Reader::new(bytes))
+        Ok(Self::decode_answer(bytes)?.0)
     }
 
-    /// Reads an answer together with its list of peers, which earlier releases do not send.
-    pub(super) fn decode_with_peers(bytes: &[u8]) -> Result<(Self, Option<Vec<Peer>>), HelloError> {
+    pub(super) fn decode_answer(bytes: &[u8]) -> Result<(Self, Expected), HelloError> {
         let mut reader = Reader::new(bytes);
-        let hello = Self::read(&mut reader)?;
-        if reader.remaining() == 0 {
-            return Ok((hello, None));
+        let (mut hello, mut expected) = (Self::read(&mut reader)?, Expected::default());
+        if reader.remaining() > 0 {
+            expected.peers = Some(reader.array(|reader| {
+                Ok(Peer {
+                    id: BrokerId::from_wire(reader.i32()?),
+                    host: reader.string()?.into_owned(),
+                    port: reader.u16()?,
+                })
+            })?);
         }
-        let peers = reader.array(|reader| {
-            Ok(Peer {
-                id: BrokerId::from_wire(reader.i32()?),
-                host: reader.string()?.into_owned(),
-                port: reader.u16()?,
-            })
-        })?;
-        Ok((hello, Some(peers)))
+        if reader.remaining() > 0 {
+            hello.incarnation = Some(reader.uuid()?).filter(|id| !id.is_nil());
+            expected.members = Some(read_addresses(&mut reader)?);
+        }
+        Ok((hello, expected))
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, HelloError> {
@@ -123,6 +166,7 @@ impl Hello {
             directory: reader.uuid()?,
             cluster: Some(reader.uuid()?).filter(|cluster| !cluster.is_nil()),
             is_initialized: reader.bool()?,
+            incarnation: None,
             peers: PeersDigest(u32::from_be_bytes(reader.i32()?.to_be_bytes())),
         })
     }
@@ -149,12 +193,17 @@ mod tests {
                 cluster,
                 is_initialized: cluster.is_some(),
                 peers: PeersDigest(u32::MAX),
+                incarnation: cluster,
             };
-            let mut bytes = hello.encode();
+            let mut bytes = hello.encode_with(&Expected {
+                peers: Some(Vec::new()),
+                members: Some(Vec::new()),
+            });
             assert_eq!(Hello::decode(&bytes), Ok(hello));
             bytes.push(1);
             assert_eq!(Hello::decode(&bytes), Ok(hello));
-            for cut in 0..bytes.len() - 1 {
+            // The answers of earlier releases end after 47 or 51 bytes.
+            for cut in (0..bytes.len() - 1).filter(|cut| ![47, 51].contains(cut)) {
                 assert!(Hello::decode(&bytes[..cut]).is_err());
             }
         }
@@ -170,6 +219,7 @@ mod tests {
             cluster: Some(Uuid::from_bytes([0xc1; 16])),
             is_initialized: true,
             peers: PeersDigest(0x0102_0304),
+            incarnation: None,
         };
         let fields = [
             &b"OTHE"[..],
@@ -181,12 +231,15 @@ mod tests {
             &[1, 2, 3, 4],
         ];
         assert_eq!(hello.encode(), fields.concat());
-        assert_eq!(Hello::decode_with_peers(&hello.encode()), Ok((hello, None)));
-        let listed = vec![peer(2, "b")];
-        let answer = hello.encode_with(Some(&listed));
-        let list = [0, 0, 0, 1, 0, 0, 0, 2, 0, 1, b'b', 0x23, 0x85];
-        assert_eq!(answer, [&fields.concat()[..], &list].concat());
-        assert_eq!(Hello::decode_with_peers(&answer), Ok((hello, Some(listed))));
+        let (mut bytes, mut expected) = (fields.concat(), Expected::default());
+        assert_eq!(Hello::decode_answer(&bytes), Ok((hello, expected.clone())));
+        expected.peers = Some(vec![peer(2, "b")]);
+        bytes.extend([0, 0, 0, 1, 0, 0, 0, 2, 0, 1, b'b', 0x23, 0x85]);
+        assert_eq!(Hello::decode_answer(&bytes), Ok((hello, expected.clone())));
+        expected.members = Some(vec![(hello.node, "c:1".to_owned())]);
+        bytes.extend([&[0; 16][..], &[0, 0, 0, 1, 0, 0, 0, 3, 0, 3], b"c:1"].concat());
+        assert_eq!(hello.encode_with(&expected), bytes);
+        assert_eq!(Hello::decode_answer(&bytes), Ok((hello, expected)));
         let peers = PeersDigest::of(&[peer(2, "b"), peer(1, "a")]);
         assert_eq!(peers.0, crc32fast::hash(b"1@a:9093,2@b:9093,"));
     }

@@ -1,12 +1,30 @@
-//! While this node leads, keeps the membership in step with the disks that answer; while nobody does, says why.
+//! While this node leads, keeps the membership in step with the nodes and the operator's orders; while nobody does, says why.
+//!
+//! Only this task changes the membership. Applications and orders store what they want and wake it.
 
+mod admission;
+mod orders;
+mod registry;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ottla_raft::Raft;
-use ottla_raft::members::{self, Seen};
+use ottla_raft::members::{self, Seating, Seen, Step};
+use ottla_raft::{Member, Metrics, NodeId, Raft, Term};
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
 
 use super::bootstrap::Asked;
-use super::{Asking, WhoLeaves, member, node_id};
+use super::joining::other_incarnation;
+use super::{Asking, Said, WhoLeaves, broker_id, member, node_id};
+use crate::controller::command::AlterNodes;
+use crate::metadata::BrokerId;
+use crate::metadata::node::Seat;
+
+pub(crate) use orders::QuorumHandle;
+pub(crate) use registry::Registry;
 
 /// How often the leader looks.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -14,43 +32,259 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 const LOOK_COUNT_LEADERLESS: u32 = 6;
 /// So many looks later it says so again.
 const LOOK_COUNT_SAID: u32 = 20;
+/// An application counts for this long. A node that is not admitted repeats it sooner.
+const APPLICATION_COUNTS_FOR: Duration = Duration::from_secs(3);
 
-/// Runs for as long as the node does.
-pub(super) async fn run(raft: Raft, asking: Asking, leaving: WhoLeaves) {
-    // Nobody to ask: nobody can come or change.
-    if asking.peers.len() < 2 {
-        return;
+/// What the task shares with applications and orders.
+pub(super) struct Keeper {
+    pub(super) raft: Raft,
+    pub(super) asking: Asking,
+    leaving: WhoLeaves,
+    /// A quorum without a controller has none, and only the nodes of `--peers`.
+    registry: Option<Registry>,
+    runtime: Handle,
+    wake: Notify,
+    /// Held while an order is checked and carried out.
+    ordering: tokio::sync::Mutex<()>,
+    noted: Mutex<Noted>,
+}
+
+#[derive(Default)]
+struct Noted {
+    /// The applicants that the leader has reached, and when.
+    applicants: BTreeMap<NodeId, (Member, Instant)>,
+    /// The first nodes of a new cluster that are only controllers, with their highest feature levels.
+    founders: BTreeMap<BrokerId, u16>,
+    /// What the log has said about nodes of another incarnation.
+    strangers: Said,
+}
+
+/// What the task remembers during one leadership.
+#[derive(Default)]
+struct Reign {
+    /// The term in which this node has applied all earlier commits.
+    term: Option<Term>,
+    /// Since when it has known of each node. An earlier silence does not count, because this node was not calling then.
+    known_since: BTreeMap<NodeId, Instant>,
+}
+
+impl Keeper {
+    pub(super) fn new(
+        raft: Raft,
+        asking: Asking,
+        leaving: WhoLeaves,
+        registry: Option<Registry>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            raft,
+            asking,
+            leaving,
+            registry,
+            runtime: Handle::current(),
+            wake: Notify::new(),
+            ordering: tokio::sync::Mutex::default(),
+            noted: Mutex::default(),
+        })
     }
-    let mut leaderless = 0_u32;
-    loop {
-        tokio::time::sleep(LOOK_EVERY).await;
-        let metrics = raft.metrics();
-        leaderless = match metrics.leader {
-            None => leaderless.saturating_add(1),
-            Some(_) => 0,
-        };
-        if leaderless % LOOK_COUNT_SAID == LOOK_COUNT_LEADERLESS {
-            let seen = asking.look().await;
-            if let Some(missing) = members::describe_missing(&metrics, &seen) {
-                tracing::warn!("{missing}");
+
+    fn noted(&self) -> MutexGuard<'_, Noted> {
+        self.noted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs for as long as the node does.
+    pub(super) async fn run(self: Arc<Self>) {
+        let (mut leaderless, mut reign) = (0_u32, Reign::default());
+        loop {
+            drop(timeout(LOOK_EVERY, self.wake.notified()).await);
+            let (leader, me) = (self.raft.leader(), self.raft.node());
+            leaderless = leader.map_or(leaderless.saturating_add(1), |_| 0);
+            if leaderless % LOOK_COUNT_SAID == LOOK_COUNT_LEADERLESS {
+                self.say_who_is_missing().await;
+            }
+            self.raft.set_leaving((self.leaving)().votes.contains(&me));
+            if leader == Some(me) {
+                self.lead(&mut reign).await;
             }
         }
-        let leaving = leaving();
-        raft.set_leaving(leaving.votes.contains(&metrics.node));
-        if metrics.leader != Some(metrics.node) {
-            continue;
+    }
+
+    /// Takes the next step, if one is due.
+    async fn lead(&self, reign: &mut Reign) {
+        let seen = self.look().await;
+        let metrics = self.raft.metrics();
+        if reign.term != Some(metrics.term) {
+            if self.raft.barrier().await.is_ok() {
+                *reign = Reign {
+                    term: Some(metrics.term),
+                    ..Reign::default()
+                };
+                self.wake.notify_one();
+            }
+            return;
         }
-        let seen = asking.look().await;
-        let Some(change) = members::next_change(&metrics, &seen, &leaving) else {
-            continue;
-        };
-        let change_text = members::describe(&change, &metrics.voters);
-        match raft.change_membership(change).await {
-            Ok(_) => tracing::info!("{change_text}"),
-            Err(error) => {
-                tracing::warn!(%error, "not done, and will be looked at again: {change_text}");
+        let mut seating = self.seating();
+        if let Some(registry) = &self.registry {
+            seating.dead = reign.dead(&metrics, &seen, registry);
+            if let Some(node) = registry.dismiss_absent(&metrics, &mut seating) {
+                // The next look tries again.
+                drop(self.alter(AlterNodes::Forget(node)).await);
+                return;
             }
         }
+        let Some(step) = seating.next_step(&metrics, &seen) else {
+            return;
+        };
+        match self.take(step, &metrics, &seating).await {
+            Ok(()) => self.wake.notify_one(),
+            Err(error) => tracing::warn!(
+                "a change of the quorum's members failed, and will be looked at again: {error}"
+            ),
+        }
+    }
+
+    async fn take(&self, step: Step, metrics: &Metrics, seating: &Seating) -> Result<(), String> {
+        match step {
+            Step::Change(change) => {
+                let text = members::describe(&change, &metrics.voters);
+                let changed = self.raft.change_membership(change).await;
+                changed.map_err(|error| format!("{error} ({text})"))?;
+                tracing::info!("{text}");
+                let voters = self.raft.metrics().voters;
+                for node in &seating.dead {
+                    if metrics.voters.contains_key(node) && !voters.contains_key(node) {
+                        tracing::warn!(
+                            "node {node} has been silent for controller.quorum.replace.after.ms, and no longer votes"
+                        );
+                    }
+                }
+            }
+            Step::Promise { from, to } => {
+                // An order that is being carried out may have changed these seats.
+                let Ok(_no_order) = self.ordering.try_lock() else {
+                    tokio::time::sleep(orders::CHECK_EVERY).await;
+                    return Ok(());
+                };
+                let seats = [(from, Seat::Automatic), (to, Seat::Promised)].into_iter();
+                let seats = seats.filter_map(|(node, seat)| Some((broker_id(node?)?, seat)));
+                self.alter(AlterNodes::Seats(seats.collect()))
+                    .await
+                    .map_err(|error| error.to_string())?;
+            }
+            Step::Transfer(to) => self
+                .raft
+                .transfer(to)
+                .await
+                .map_err(|error| format!("node {to} did not take over: {error}"))?,
+        }
+        Ok(())
+    }
+
+    fn seating(&self) -> Seating {
+        let seating = self.registry.as_ref().map(Registry::seating);
+        Seating {
+            leaving: (self.leaving)(),
+            ..seating.unwrap_or_default()
+        }
+    }
+
+    /// This node, the applicants and the peers of this cluster that answer, each with the disk and at the place that it has now.
+    async fn look(&self) -> Vec<Seen> {
+        let (asked, me) = (self.asking.ask_all().await, self.asking.doors.hello());
+        let mut noted = self.noted();
+        let is_stranger = |asked: &&Asked| {
+            asked
+                .hello
+                .is_some_and(|it| it.cluster == me.cluster && it.quorum() != me.quorum())
+        };
+        if let Some(stranger) = asked.iter().find(is_stranger) {
+            noted
+                .strangers
+                .say(other_incarnation(&stranger.peer.address()));
+        }
+        let listed = asked.into_iter().filter_map(|Asked { peer, hello }| {
+            let hello = hello.filter(|hello| {
+                hello.quorum() == me.quorum() && peer.id.is_none_or(|id| id == hello.node)
+            })?;
+            // A node that has joined says itself where it is.
+            (!self.record(hello.node).has_joined)
+                .then(|| (node_id(hello.node), member(hello.directory, peer.address())))
+        });
+        let mut seen: Vec<_> = listed.collect();
+        let own = self.asking.connections.roster().address();
+        let own = own.map(|address| (node_id(me.node), member(me.directory, address)));
+        noted
+            .applicants
+            .retain(|_, (_, at)| at.elapsed() < APPLICATION_COUNTS_FOR);
+        let applicants = noted
+            .applicants
+            .iter()
+            .map(|(node, (member, _))| (*node, member.clone()));
+        for (node, member) in own.into_iter().chain(applicants) {
+            if seen.iter().all(|(other, _)| *other != node) {
+                seen.push((node, member));
+            }
+        }
+        seen.into_iter()
+            .map(|(node, member)| Seen { node, member })
+            .collect()
+    }
+
+    async fn say_who_is_missing(&self) {
+        let (mut seen, metrics, me) = (
+            self.look().await,
+            self.raft.metrics(),
+            self.asking.doors.hello(),
+        );
+        if metrics.voters.is_empty() && self.asking.peers.is_empty() {
+            // A node that joins logs the leader's own reason.
+            return;
+        }
+        let roster = self.asking.connections.roster();
+        for (node, voter) in metrics
+            .voters
+            .iter()
+            .filter(|(_, voter)| !roster.has(&voter.address))
+        {
+            let hello = self
+                .asking
+                .connections
+                .ask(voter.address.clone(), &me)
+                .await;
+            let hello = hello
+                .ok()
+                .filter(|it| node_id(it.node) == *node && it.quorum() == me.quorum());
+            seen.extend(hello.map(|it| Seen {
+                node: *node,
+                member: member(it.directory, voter.address.clone()),
+            }));
+        }
+        if let Some(missing) = members::describe_missing(&metrics, &seen) {
+            tracing::warn!(
+                "{missing}. If a majority of the voters is lost for good, see `ottla quorum recover --help`"
+            );
+        }
+    }
+}
+
+impl Reign {
+    /// The members, and the nodes that only have a record, that have been silent for too long.
+    fn dead(&mut self, metrics: &Metrics, seen: &[Seen], registry: &Registry) -> BTreeSet<NodeId> {
+        let (before, now) = (std::mem::take(&mut self.known_since), Instant::now());
+        let nodes = metrics.replicas.keys().copied().chain(registry.nodes());
+        self.known_since = nodes
+            .map(|node| (node, before.get(&node).copied().unwrap_or(now)))
+            .collect();
+        // A node that is on its way in has not been called yet.
+        let arriving = seen
+            .iter()
+            .filter(|seen| metrics.voters.get(&seen.node) != Some(&seen.member));
+        self.known_since
+            .extend(arriving.map(|seen| (seen.node, now)));
+        let dead = self.known_since.iter().filter(|(node, since)| {
+            let answered = metrics.replicas.get(node).and_then(|it| it.since_answer);
+            answered.unwrap_or(Duration::MAX).min(since.elapsed()) >= registry.replace_after
+        });
+        dead.map(|(node, _)| *node).collect()
     }
 }
 
@@ -69,23 +303,5 @@ pub(super) async fn say_who_leads(raft: Raft) {
         if leadership.changed().await.is_err() {
             return;
         }
-    }
-}
-
-impl Asking {
-    /// This node and the peers of this cluster that answer, each with the disk and at the place that it has now.
-    async fn look(&self) -> Vec<Seen> {
-        let asked = self.ask_all().await;
-        let cluster = self.doors.hello().cluster;
-        let seen = asked.into_iter().filter_map(|Asked { peer, hello }| {
-            let hello = hello.filter(|hello| {
-                hello.cluster == cluster && peer.id.is_none_or(|id| id == hello.node)
-            })?;
-            Some(Seen {
-                node: node_id(hello.node),
-                member: member(hello.directory, peer.address()),
-            })
-        });
-        seen.collect()
     }
 }

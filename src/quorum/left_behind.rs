@@ -22,15 +22,21 @@ pub(crate) struct LeftBehind {
 
 impl LeftBehind {
     /// Compares the membership of a log that was just opened with `--peers`. It finds nobody unless this node has moved.
-    pub(super) fn find(raft: &Raft, asking: &Asking) -> Self {
+    /// `address` is this node's if `--peers` does not give it.
+    pub(super) fn find(raft: &Raft, asking: &Asking, address: Option<&str>) -> Self {
         let metrics = raft.metrics();
-        let is_listed = |address: &str| asking.peers.iter().any(|peer| peer.address() == address);
+        let roster = asking.connections.roster();
+        let is_listed = |address: &str| roster.has(address);
         let members = metrics.voters.into_iter().chain(metrics.observers);
         let mut stored: BTreeMap<_, _> = members
             .map(|(node, member)| (node, member.address))
             .filter(|(_, address)| !is_listed(address))
             .collect();
-        if stored.remove(&metrics.node).is_none() {
+        let address = roster.address().or_else(|| address.map(str::to_owned));
+        if stored
+            .remove(&metrics.node)
+            .is_none_or(|own| Some(own) == address)
+        {
             stored.clear();
         }
         Self {

@@ -14,16 +14,18 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use bytes::{Buf, BytesMut};
 use ottla_raft::Raft;
 use uuid::Uuid;
 
 use super::hello::{Hello, PeersDigest};
+use super::keeper::Keeper;
+use super::roster::Roster;
 use crate::broker::core::Core;
 use crate::broker::reply::{CloseReason, Reply, Service};
-use crate::config::Peer;
+use crate::metadata::BrokerId;
 use crate::net::CoreStart;
 use crate::wire::private::{PrivateApi, PrivateRequest, encode_answer};
 
@@ -74,8 +76,8 @@ impl BrokerDoor {
 
 struct Inner {
     hello: Mutex<Hello>,
-    /// The `--peers` of this node.
-    peers: Vec<Peer>,
+    roster: Roster,
+    keeper: OnceLock<Weak<Keeper>>,
     raft: OnceLock<Raft>,
     /// Set once `raft` has said that it is initialized.
     has_quorum: AtomicBool,
@@ -84,10 +86,11 @@ struct Inner {
 
 impl Doors {
     /// Doors behind which there is no quorum yet.
-    pub(super) fn new(hello: Hello, peers: Vec<Peer>) -> Self {
+    pub(super) fn new(hello: Hello, roster: Roster) -> Self {
         Self(Arc::new(Inner {
             hello: Mutex::new(hello),
-            peers,
+            roster,
+            keeper: OnceLock::new(),
             raft: OnceLock::new(),
             has_quorum: AtomicBool::new(false),
             brokers: OnceLock::new(),
@@ -99,9 +102,9 @@ impl Doors {
     }
 
     /// The disk belongs to a cluster from now on.
-    pub(super) fn set_cluster(&self, cluster: Uuid) {
+    pub(super) fn set_cluster(&self, cluster: Uuid, incarnation: Option<Uuid>) {
         let mut hello = self.0.hello.lock().unwrap_or_else(PoisonError::into_inner);
-        hello.cluster = Some(cluster);
+        (hello.cluster, hello.incarnation) = (Some(cluster), incarnation);
     }
 
     /// This node has another identity as a voter from now on.
@@ -120,6 +123,11 @@ impl Doors {
     pub(super) fn set_peers(&self, peers: PeersDigest) {
         let mut hello = self.0.hello.lock().unwrap_or_else(PoisonError::into_inner);
         hello.peers = peers;
+    }
+
+    /// Lets the applications of other nodes in.
+    pub(super) fn admit_through(&self, keeper: &Arc<Keeper>) {
+        let _ = self.0.keeper.set(Arc::downgrade(keeper));
     }
 
     /// Lets the calls of the quorum in.
@@ -182,9 +190,11 @@ impl Service for Visit {
         match request.api {
             PrivateApi::Hello => {
                 let doors = self.doors.clone();
+                let asker = request.body.try_into().ok().map(i32::from_be_bytes);
+                let expected = doors.0.roster.expected(asker.and_then(BrokerId::from_wire));
                 Reply::held(async move {
                     let hello = doors.introduce().await;
-                    let hello = hello.map(|hello| hello.encode_with(Some(&doors.0.peers)));
+                    let hello = hello.map(|hello| hello.encode_with(&expected));
                     answer(correlation_id, &hello.unwrap_or_default())
                 })
             }
@@ -199,6 +209,13 @@ impl Service for Visit {
                     _ => calls.forward(frame),
                 };
                 Reply::held(async move { answer(correlation_id, &answered.await) })
+            }
+            PrivateApi::Join => {
+                let Some(keeper) = self.doors.0.keeper.get().and_then(Weak::upgrade) else {
+                    return answer(correlation_id, b"");
+                };
+                frame.advance(start);
+                Reply::held(async move { answer(correlation_id, &keeper.answer(&frame).await) })
             }
             PrivateApi::Relay => {
                 frame.advance(start);
@@ -247,7 +264,6 @@ impl CoreStart for Doors {
 mod tests {
     use super::super::hello::PeersDigest;
     use super::*;
-    use crate::metadata::BrokerId;
 
     fn introduced(cluster: Option<Uuid>) -> Option<Hello> {
         let hello = Hello {
@@ -256,8 +272,9 @@ mod tests {
             cluster,
             is_initialized: false,
             peers: PeersDigest(0),
+            incarnation: None,
         };
-        let doors = Doors::new(hello, Vec::new());
+        let doors = Doors::new(hello, Roster::default());
         let runtime = tokio::runtime::Builder::new_current_thread().build();
         runtime.unwrap().block_on(doors.introduce())
     }

@@ -1,22 +1,41 @@
-//! Tells the nodes of this cluster from the nodes of a copy of it. Pure.
+//! Tells the nodes of this cluster from the nodes of a copy of it.
 //!
 //! A restored backup has the same cluster id, node ids and directory ids as the original, and its metadata holds the original's
-//! addresses. Only `--peers` differs, so this file compares the `--peers` of both ends before a connection carries any call.
+//! addresses. Only its own address and `--peers` differ, so this file compares what both ends expect before a connection carries any call.
 //!
 //! - An address that only the membership names is used only if the node there expects this node at this node's own address.
 //! - An address in `--peers` is used unless the node there expects this node elsewhere, and another process with this node's id
 //!   still runs there.
+//! - A node that has not heard of this one yet is called only if both expect all other nodes at the same addresses.
 
-use super::hello::{Hello, PeersDigest};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use ottla_raft::Metrics;
+
+use super::broker_id;
+use super::hello::{Addresses, Expected, Hello, PeersDigest};
 use crate::config::Peer;
 use crate::metadata::BrokerId;
 
-/// The `--peers` of this node.
+/// Where this node expects the nodes of its cluster. Clones share what they learn.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Roster {
+pub(crate) struct Roster {
     /// This node, if the caller has named it.
     pub(super) own: Option<BrokerId>,
     pub(super) peers: Vec<Peer>,
+    learned: Arc<Mutex<Learned>>,
+}
+
+#[derive(Debug, Default)]
+struct Learned {
+    /// Where this process is, which need not be where the membership says.
+    address: Option<String>,
+    /// The addresses in this node's copy of the membership.
+    stored: BTreeMap<BrokerId, String>,
+    voters: Vec<BrokerId>,
+    /// The voters that the leader named when this node last applied to it. The membership may be older or empty.
+    told: Addresses,
 }
 
 /// Whether a node that has the right identity may be called.
@@ -30,13 +49,108 @@ pub(super) enum Verdict {
 }
 
 impl Roster {
+    pub(crate) fn new(own: Option<BrokerId>, peers: &[Peer]) -> Self {
+        let roster = Self {
+            own,
+            peers: peers.to_vec(),
+            learned: Arc::default(),
+        };
+        roster.learned().address = roster.own_address_in(peers);
+        roster
+    }
+
+    fn learned(&self) -> MutexGuard<'_, Learned> {
+        self.learned.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The address at which other nodes reach this one, once it is known.
+    pub(super) fn address(&self) -> Option<String> {
+        self.learned().address.clone()
+    }
+
+    pub(super) fn set_address(&self, address: String) {
+        self.learned().address = Some(address);
+    }
+
+    pub(super) fn follow(&self, metrics: &Metrics) {
+        let members = metrics.voters.iter().chain(&metrics.observers);
+        let members = members.filter(|(_, member)| !member.address.is_empty());
+        let mut learned = self.learned();
+        learned.stored = members
+            .filter_map(|(node, member)| Some((broker_id(*node)?, member.address.clone())))
+            .collect();
+        learned.voters = metrics
+            .voters
+            .keys()
+            .copied()
+            .filter_map(broker_id)
+            .collect();
+    }
+
+    pub(super) fn hear_of(&self, voters: Addresses) {
+        self.learned().told = voters;
+    }
+
+    /// The voters, and `asker` if it is a member, with their addresses.
+    pub(super) fn members(&self, asker: Option<BrokerId>) -> Addresses {
+        let learned = self.learned();
+        let nodes = learned.voters.iter().copied().chain(asker);
+        let stored = nodes.filter_map(|node| Some((node, learned.stored.get(&node)?.clone())));
+        stored
+            .chain(self.own.zip(learned.address.clone()))
+            .collect()
+    }
+
+    /// What this node tells `asker` when it introduces itself.
+    pub(super) fn expected(&self, asker: Option<BrokerId>) -> Expected {
+        let mut members = self.members(asker);
+        members.extend_from_slice(&self.learned().told);
+        Expected {
+            peers: Some(self.peers.clone()),
+            members: Some(members),
+        }
+    }
+
+    /// Judges the node that answered at `address`.
+    pub(super) fn judge(&self, address: &str, hello: &Hello, expected: &Expected) -> Verdict {
+        match self.judge_by_peers(address, hello, expected.peers.as_deref()) {
+            Verdict::Foreign if self.agrees_with(expected) => Verdict::Ours,
+            verdict => verdict,
+        }
+    }
+
+    /// Whether the other node expects this one where it is or, if it does not know this one, all others where they are stored.
+    fn agrees_with(&self, expected: &Expected) -> bool {
+        let learned = self.learned();
+        let (Some(members), Some(own)) = (&expected.members, self.own.zip(learned.address.clone()))
+        else {
+            return false;
+        };
+        let peers = expected
+            .peers
+            .iter()
+            .flatten()
+            .filter_map(|peer| Some((peer.id?, peer.address())));
+        let theirs: Addresses = members.iter().cloned().chain(peers).collect();
+        if theirs.iter().any(|(node, _)| *node == own.0) {
+            return theirs.contains(&own);
+        }
+        let is_there = |node: BrokerId, all: &[(BrokerId, String)]| {
+            learned
+                .stored
+                .get(&node)
+                .is_none_or(|stored| all.contains(&(node, stored.clone())))
+        };
+        is_there(own.0, &[own]) && theirs.iter().all(|(node, _)| is_there(*node, &theirs))
+    }
+
     /// Whether `--peers` contains this address.
     pub(super) fn has(&self, address: &str) -> bool {
         self.peers.iter().any(|peer| peer.address() == address)
     }
 
-    /// Judges the node that answered at `address`. `theirs` are its `--peers`, which earlier releases do not tell.
-    pub(super) fn judge(&self, address: &str, hello: &Hello, theirs: Option<&[Peer]>) -> Verdict {
+    /// `theirs` are the other node's `--peers`, which the earliest releases do not tell.
+    fn judge_by_peers(&self, address: &str, hello: &Hello, theirs: Option<&[Peer]>) -> Verdict {
         let expected = theirs.and_then(|theirs| self.own_address_in(theirs));
         let own = self.own_address_in(&self.peers);
         let is_expected_here = match (own.zip(expected), theirs) {
@@ -85,10 +199,7 @@ mod tests {
     }
 
     fn node_1(hosts: &[&str]) -> Roster {
-        Roster {
-            own: BrokerId::from_wire(1),
-            peers: peers(hosts),
-        }
+        Roster::new(BrokerId::from_wire(1), &peers(hosts))
     }
 
     fn hello(node: i32, peers: &[Peer]) -> Hello {
@@ -98,12 +209,45 @@ mod tests {
             cluster: None,
             is_initialized: true,
             peers: PeersDigest::of(peers),
+            incarnation: None,
         }
     }
 
     fn judge(roster: &Roster, address: &str, theirs: &[&str]) -> Verdict {
         let theirs = peers(theirs);
-        roster.judge(address, &hello(3, &theirs), Some(&theirs))
+        roster.judge_by_peers(address, &hello(3, &theirs), Some(&theirs))
+    }
+
+    #[test]
+    fn a_node_that_has_joined_calls_only_nodes_that_agree_on_the_addresses() {
+        let at = |hosts: &[&str]| -> Addresses {
+            peers(hosts)
+                .iter()
+                .map(|it| (it.id.unwrap(), it.address()))
+                .collect()
+        };
+        let is_called = |own: &str, stored: &[&str], theirs: &[&str]| {
+            let roster = Roster::new(BrokerId::from_wire(3), &[]);
+            roster.set_address(own.to_owned());
+            roster.learned().stored = at(stored).into_iter().collect();
+            let expected = Expected {
+                peers: Some(Vec::new()),
+                members: Some(at(theirs)),
+            };
+            Roster::judge(&roster, "b:1", &hello(2, &[]), &expected) == Verdict::Ours
+        };
+        let original = ["a", "b", "c"];
+        assert!(is_called("c:1", &original, &original));
+        assert!(
+            is_called("c:1", &original, &original[..2]),
+            "node 2 is behind"
+        );
+        assert!(!is_called("z:1", &original, &original), "a copy of node 3");
+        assert!(!is_called("z:1", &original, &original[..2]));
+        assert!(
+            !is_called("z:1", &["x", "b", "z"], &original[..2]),
+            "node 3 has joined a copy of node 1"
+        );
     }
 
     #[test]
@@ -112,7 +256,7 @@ mod tests {
         for copy in [&["x", "y", "z"][..], &["x", "y"], &["x"], &[]] {
             let copy = node_1(copy);
             assert_eq!(judge(&copy, "c:1", &original), Verdict::Foreign);
-            let of_earlier_release = copy.judge("c:1", &hello(3, &peers(&original)), None);
+            let of_earlier_release = copy.judge_by_peers("c:1", &hello(3, &peers(&original)), None);
             assert_eq!(of_earlier_release, Verdict::Foreign);
         }
     }

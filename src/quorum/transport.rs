@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use ottla_raft::{CallClass, CallFuture, NodeId, Peer, Transport, TransportError};
+use ottla_raft::{CallClass, CallFuture, Metrics, NodeId, Peer, Transport, TransportError};
 
-use super::hello::{Hello, HelloError};
+use super::hello::{Addresses, Hello, HelloError};
 use super::node_id;
 use super::roster::Roster;
 use crate::broker::controller_channel::{Carried, Carry, CarryClass, CarryError};
@@ -24,6 +24,8 @@ use crate::net::peer::{PeerError, PeerLimits};
 use crate::security::ClientSecurity;
 use crate::wire::private::PrivateApi;
 use link::{Identity, Link, OpenError};
+
+pub(crate) use link::host_port;
 
 /// What takes longer than this is as good as gone: several times the way around the world.
 const LIMITS: PeerLimits = PeerLimits {
@@ -40,6 +42,27 @@ const FORWARD_LIMITS: PeerLimits = PeerLimits {
 };
 /// How long a peer is waited for that is asked for its own sake.
 const ASK_WITHIN: Duration = Duration::from_secs(1);
+
+/// How long the leader may take to answer an application. It asks up to two nodes who they are.
+const ADMIT_WITHIN: Duration = Duration::from_secs(6);
+
+/// Whom a node applies to.
+#[derive(Clone, Debug)]
+pub(super) enum Target {
+    /// A node of the stored membership, which the [`Roster`] has to accept.
+    Member(Peer),
+    /// Whoever listens at an address that the operator or an accepted node has named.
+    Address(String),
+}
+
+impl Target {
+    pub(super) fn address(&self) -> &str {
+        match self {
+            Self::Member(peer) => &peer.member.address,
+            Self::Address(address) => address,
+        }
+    }
+}
 
 /// Connections to the nodes that were called so far.
 #[derive(Clone, Debug)]
@@ -62,6 +85,15 @@ struct Whom {
     addresses: Vec<String>,
     /// The node and directory that must answer; `None` takes any.
     addressee: Option<Identity>,
+}
+
+impl Whom {
+    fn at(address: String) -> Self {
+        Self {
+            addresses: vec![address],
+            addressee: None,
+        }
+    }
 }
 
 /// Why a call has no answer.
@@ -91,16 +123,57 @@ impl Peers {
         named: &[config::Peer],
         security: &ClientSecurity,
     ) -> Self {
-        let peers = named.to_vec();
-        let named = named
+        Self::of(Roster::new(own, named), security)
+    }
+
+    pub(super) fn of(roster: Roster, security: &ClientSecurity) -> Self {
+        let named = roster
+            .peers
             .iter()
             .filter_map(|peer| Some((node_id(peer.id?), peer.address())));
         Self(Arc::new(Book {
             named: Mutex::new(named.collect()),
             links: Mutex::default(),
             security: security.clone(),
-            roster: Arc::new(Roster { own, peers }),
+            roster: Arc::new(roster),
         }))
+    }
+
+    pub(super) fn roster(&self) -> &Roster {
+        &self.0.roster
+    }
+
+    /// Closes the connections to members that have left, and to whoever only applied.
+    pub(super) fn keep_only(&self, metrics: &Metrics) {
+        let mut links = self.0.links.lock().unwrap_or_else(PoisonError::into_inner);
+        links.retain(|(whom, _), _| match whom.addressee {
+            Some(Identity { node, .. }) => {
+                metrics.voters.contains_key(&node) || metrics.observers.contains_key(&node)
+            }
+            None => whom.addresses.iter().any(|it| self.0.roster.has(it)),
+        });
+    }
+
+    /// Sends an application. Returns `None` if the node there runs a release that takes none.
+    pub(super) async fn apply(
+        &self,
+        to: &Target,
+        application: &[u8],
+    ) -> Result<Option<Vec<u8>>, AskError> {
+        let whom = match to {
+            Target::Member(peer) => self.member(peer),
+            Target::Address(address) => Whom::at(address.clone()),
+        };
+        let hello = self
+            .call(whom.clone(), PrivateApi::Hello, b"", ASK_WITHIN)
+            .await?;
+        if Hello::decode_answer(&hello)?.1.members.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(
+            self.call(whom, PrivateApi::Join, application, ADMIT_WITHIN)
+                .await?,
+        ))
     }
 
     /// Notes which node answers at an address that was given without an id.
@@ -159,14 +232,17 @@ impl Peers {
         Ok(link::exchange(&connection, api, body, within).await?)
     }
 
+    /// Who listens at `address`, and where that node expects itself and the voters.
+    pub(super) async fn ask_where(&self, address: String) -> Result<(Hello, Addresses), AskError> {
+        let answer = self.call(Whom::at(address), PrivateApi::Hello, b"", ASK_WITHIN);
+        let (hello, expected) = Hello::decode_answer(&answer.await?)?;
+        Ok((hello, expected.members.unwrap_or_default()))
+    }
+
     /// Introduces `me` to the node at `address`, and returns how that one introduces itself.
     pub(super) async fn ask(&self, address: String, me: &Hello) -> Result<Hello, AskError> {
         let me = me.encode();
-        let whom = Whom {
-            addresses: vec![address],
-            addressee: None,
-        };
-        let answer = self.call(whom, PrivateApi::Hello, &me, ASK_WITHIN);
+        let answer = self.call(Whom::at(address), PrivateApi::Hello, &me, ASK_WITHIN);
         Ok(Hello::decode(&answer.await?)?)
     }
 }
@@ -204,12 +280,13 @@ impl Carriers {
     }
 
     /// The same for a node that knows its own id, and can therefore check where the other nodes expect it.
-    pub(crate) fn of_node(
-        own: BrokerId,
-        named: &[config::Peer],
-        security: &ClientSecurity,
-    ) -> Self {
-        Self(Peers::new(Some(own), named, security))
+    pub(crate) fn of_node(roster: Roster, security: &ClientSecurity) -> Self {
+        Self(Peers::of(roster, security))
+    }
+
+    /// Where this node expects the others. All of its connections must share this.
+    pub(crate) fn roster(&self) -> Roster {
+        self.0.roster().clone()
     }
 }
 
@@ -279,8 +356,9 @@ mod tests {
             cluster: None,
             is_initialized: false,
             peers: PeersDigest(0),
+            incarnation: None,
         };
-        let hello = hello.encode_with(Some(peers));
+        let hello = hello.encode_with(&Roster::new(None, peers).expected(None));
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 tokio::spawn(answer_all(socket, hello.clone(), directory));

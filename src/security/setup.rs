@@ -71,7 +71,7 @@ impl Security {
         let (mut listeners, mut to_brokers) = (Vec::new(), ClientSecurity::default());
         for listener in &config.listeners {
             listeners.push(Arc::new(builder.policy(listener)?));
-            if listener.name == node.inter_broker_listener && !node.peers.is_empty() {
+            if listener.name == node.inter_broker_listener && node.is_clustered() {
                 to_brokers = builder.dialling(listener, false)?;
             }
         }
@@ -86,7 +86,7 @@ impl Security {
         }
         let quorum = builder.quorum_policy()?;
         let to_quorum = builder.dialling(&config.quorum, true)?;
-        if node.peers.len() > 1 {
+        if node.has_other_nodes() {
             check_node_certificate(&quorum)?;
         }
         let renewal = Arc::new(builder.renewal);

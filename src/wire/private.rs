@@ -29,10 +29,12 @@ pub enum PrivateApi {
     Backlog = 30_005,
     /// A request of a user of another node's console.
     Relay = 30_006,
+    /// A node asks the leader to admit it.
+    Join = 30_007,
 }
 
 impl PrivateApi {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Hello,
         Self::Consensus,
         Self::Snapshot,
@@ -40,6 +42,7 @@ impl PrivateApi {
         Self::Forward,
         Self::Backlog,
         Self::Relay,
+        Self::Join,
     ];
 
     fn from_code(code: i16) -> Option<Self> {

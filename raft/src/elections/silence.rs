@@ -63,6 +63,8 @@ struct Shared {
     lasting: Mutex<Lasting>,
     /// Calls of a leader that the engine works on: there is no silence while it is busy with them.
     calls: AtomicUsize,
+    /// When a leader last called.
+    heard: Mutex<Option<Instant>>,
 }
 
 /// A leader's call that is being answered.
@@ -83,6 +85,7 @@ impl Silence {
         Self(Arc::new(Shared {
             lasting: Mutex::new(lasting),
             calls: AtomicUsize::new(0),
+            heard: Mutex::default(),
         }))
     }
 
@@ -90,11 +93,17 @@ impl Silence {
     pub(crate) fn hear_leader(&self) -> Hearing {
         self.0.calls.fetch_add(1, Relaxed);
         self.begin_anew();
+        *self.heard() = Some(Instant::now());
         Hearing(self.clone())
     }
 
+    /// When a leader last called this process.
+    pub(crate) fn heard(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.0.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// As if a leader had just been heard.
-    pub(super) fn begin_anew(&self) {
+    pub(crate) fn begin_anew(&self) {
         self.note(Last::Leader);
     }
 

@@ -57,6 +57,8 @@ pub(super) struct Shared {
     state: Mutex<State>,
     pub(super) room: Room,
     failure: watch::Sender<Option<Fatal>>,
+    /// Changes with each append and each commit.
+    growth: watch::Sender<()>,
     /// A full disk is an error from now on.
     is_closing: AtomicBool,
 }
@@ -203,6 +205,7 @@ impl LogStore {
             state: Mutex::default(),
             room: Room::new(left, next),
             failure: watch::Sender::new(None),
+            growth: watch::Sender::new(()),
             is_closing: AtomicBool::new(false),
         });
         let (queue, jobs) = mpsc::channel(QUEUE_MAX);
@@ -320,6 +323,17 @@ impl LogStore {
             ops: Vec::new(),
             done: Done::Nobody,
         });
+    }
+
+    /// Changes whenever entries are appended or committed.
+    pub(crate) fn growth(&self) -> watch::Receiver<()> {
+        self.shared.growth.subscribe()
+    }
+
+    /// Whether this node has stored a vote of a later term than that of `vote`.
+    pub(crate) fn has_voted_after(&self, vote: &Vote) -> bool {
+        let own = self.shared.with_state(|state| state.vote);
+        own.is_some_and(|own| own.term > vote.leader_id.term)
     }
 
     /// Why the log failed, once it has.
@@ -539,6 +553,7 @@ impl RaftLogStorage<Types> for LogStore {
             state.committed = committed.map(Into::into);
             state.is_committed_pending = true;
         });
+        self.shared.growth.send_replace(());
         self.flush_soon();
         Ok(())
     }
@@ -568,6 +583,7 @@ impl RaftLogStorage<Types> for LogStore {
                 .with_state(|state| state.append(id, archive, &mut ops));
             appended.map_err(|gap| engine::write_error(&gap))?;
         }
+        self.shared.growth.send_replace(());
         let submitted = self.submit(ops, Done::Append(callback)).await;
         submitted.map_err(|error| engine::write_error(&error))
     }

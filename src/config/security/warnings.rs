@@ -165,7 +165,7 @@ impl NodeConfig {
             security.secret_file.is_none() && inter_broker.is_some_and(|one| !one.authenticates());
         let may_replicate =
             authorizer.allows_without_acl || authorizer.super_users.contains("User:ANONYMOUS");
-        if self.peers.len() > 1 && is_anonymous && !may_replicate {
+        if self.has_other_nodes() && is_anonymous && !may_replicate {
             warnings.push(
                 "followers fetch as User:ANONYMOUS, and are denied unless an ACL allows it ClusterAction: give all nodes the same --secret-file"
                     .to_owned(),

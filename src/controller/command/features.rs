@@ -106,6 +106,14 @@ pub enum FeatureErrorKind {
         /// How many there are.
         count: usize,
     },
+    /// A release that works at the lower level would not reach this node, or would give it a vote.
+    #[error(
+        "Node {node} has joined, has only one role or was removed from the voters, which an older release does not support: decommission it, or start it with both roles and --peers and undo its removal with `ottla quorum add`."
+    )]
+    HasNodeRecord {
+        /// The first such node.
+        node: BrokerId,
+    },
     /// Transactions were used, and a release that works at the lower level takes their records for plain ones.
     #[error(
         "Transactions were used, and an older release would show aborted records to every consumer: ask for an unsafe downgrade if that does no harm."

@@ -84,7 +84,8 @@ pub(super) fn register(
             in_controlled_shutdown: false,
         };
         records.push(Record::BrokerRegistration(registered.to_record()));
-        records.extend(features::first_level(settings, image, command));
+        let newcomer = [(command.broker, command.feature.max)];
+        records.extend(features::first_level(settings, image, newcomer.into()));
     }
     Decision {
         records,

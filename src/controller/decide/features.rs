@@ -4,37 +4,36 @@
 //!   Until then everything is written in the oldest form.
 //! - Later only an operator changes it. It never passes what a registered broker works with, alive or not.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_metadata::image::{Assignments, FeatureRange};
 use ottla_metadata::record::{
     CLIENT_METRICS_SINCE, FEATURE, FEATURE_MAX, FEATURE_MIN, GROUP_CONFIGS_SINCE,
-    KEPT_TOPICS_SINCE, REASSIGNMENTS_SINCE, Record, SECURITY_SINCE, TRANSACTIONS_SINCE,
+    KEPT_TOPICS_SINCE, NODES_SINCE, REASSIGNMENTS_SINCE, Record, SECURITY_SINCE,
+    TRANSACTIONS_SINCE,
 };
-use ottla_metadata::{ConfigResource, MetadataImage, TRANSACTION_TOPIC};
+use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, TRANSACTION_TOPIC};
 
 use crate::command::{
-    FeatureChange, FeatureError, FeatureErrorKind, FeatureUpdate, RegisterBroker, UpdateFeatures,
+    FeatureChange, FeatureError, FeatureErrorKind, FeatureUpdate, UpdateFeatures,
 };
 use crate::decide::{Decision, Settings};
 
-/// The level that a new cluster begins with, once this registration makes its first nodes complete.
+/// The level that a new cluster begins with, once the registered brokers and these nodes are all of its first nodes. Each comes with
+/// the highest level that it knows.
 pub(super) fn first_level(
     settings: &Settings,
     image: &MetadataImage,
-    command: &RegisterBroker,
+    mut nodes: BTreeMap<BrokerId, u16>,
 ) -> Option<Record> {
-    let others = || {
-        let all = image.brokers().iter();
-        all.filter(|broker| broker.id != command.broker)
-    };
-    let is_complete = others().count() + 1 >= settings.founder_count;
-    if image.feature_level() > 0 || !is_complete {
+    if image.feature_level() > 0 {
         return None;
     }
-    let known = others().map(|broker| broker.feature.max);
-    let level = known.fold(FEATURE_MAX.min(command.feature.max), u16::min);
-    Some(level_of(level))
+    for broker in image.brokers().iter() {
+        nodes.entry(broker.id).or_insert(broker.feature.max);
+    }
+    let is_complete = nodes.len() >= settings.founder_count;
+    is_complete.then(|| level_of(nodes.into_values().fold(FEATURE_MAX, u16::min)))
 }
 
 /// Sets levels, all or none.
@@ -85,12 +84,8 @@ fn update_one(
     if lacks(own) {
         return Err(FeatureErrorKind::NotKnown { range: own });
     }
-    let mut brokers = image.brokers().iter();
-    if let Some(broker) = brokers.find(|broker| lacks(broker.feature)) {
-        return Err(FeatureErrorKind::NotSupported {
-            broker: broker.id,
-            range: broker.feature,
-        });
+    if let Some((broker, range)) = ranges(image).find(|(_, range)| lacks(*range)) {
+        return Err(FeatureErrorKind::NotSupported { broker, range });
     }
     if wanted == current {
         return Ok(Vec::new());
@@ -107,6 +102,9 @@ fn update_one(
                 && change == FeatureChange::SafeDowngrade
             {
                 return Err(FeatureErrorKind::LosesTransactions);
+            }
+            if let Some((node, _)) = image.nodes().next().filter(|_| wanted < NODES_SINCE) {
+                return Err(FeatureErrorKind::HasNodeRecord { node });
             }
             let count = moving(image);
             if count > 0 && wanted < REASSIGNMENTS_SINCE {
@@ -148,6 +146,25 @@ fn update_one(
     }
     records.push(level_of(wanted));
     Ok(records)
+}
+
+/// The levels that each node supports.
+fn ranges(image: &MetadataImage) -> impl Iterator<Item = (BrokerId, FeatureRange)> {
+    let controllers = image.nodes().filter(|(_, node)| !node.is_broker);
+    let controllers = controllers.map(|(id, node)| {
+        (
+            id,
+            FeatureRange {
+                min: node.feature_min,
+                max: node.feature_max,
+            },
+        )
+    });
+    image
+        .brokers()
+        .iter()
+        .map(|broker| (broker.id, broker.feature))
+        .chain(controllers)
 }
 
 /// The facts that forget every deletion.

@@ -360,6 +360,7 @@ impl<Q, P> Driver<Q, P> {
             | Command::CreatePartitions(_)
             | Command::AlterConfigs(_)
             | Command::UpdateFeatures(_)
+            | Command::AlterNodes(_)
             | Command::AllocateProducerIds { .. } => Why::Operator,
         }
     }

@@ -116,6 +116,10 @@ pub(super) fn estimated_size(record: &Record) -> usize {
                 .map(|one| one.salt.len() + one.stored_key.len() + one.server_key.len());
             user.len() + keys.unwrap_or(0)
         }
+        Record::Node { value, .. } => value
+            .as_ref()
+            .and_then(|it| it.rack.as_ref())
+            .map_or(0, String::len),
         Record::Administrator { user } => user.as_ref().map_or(0, String::len),
         Record::Acl { acl, .. } => acl.name.len() + acl.principal.len() + acl.host.len(),
         Record::Quota { entity, .. } => entity

@@ -94,11 +94,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     fn next_deadline(&self) -> Option<MonoMillis> {
-        if !self.is_active() {
-            return None;
-        }
-        let session = self.watch.sessions.next_deadline(&self.publisher.image());
-        Some(session.map_or(self.balance_at, |session| session.min(self.balance_at)))
+        self.is_active()
+            .then(|| self.expire_at.min(self.balance_at))
     }
 
     /// Has leaderships brought back, from time to time, and looks after brokers that leave.
@@ -160,7 +157,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
 
     /// Has the broker fenced whose session ended first, if one did.
     fn expire(&mut self) {
-        if !self.is_active() {
+        if !self.is_active() || self.expire_at > clock::mono() {
             return;
         }
         let (now, image) = (clock::mono(), self.publisher.image());
@@ -171,6 +168,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             }
         }
         let expired = sessions.take_expired(now, &image);
+        self.expire_at = sessions.next_deadline(&image).unwrap_or(MonoMillis::MAX);
         if let Some((broker, epoch)) = expired {
             self.fence(broker, epoch);
         }
@@ -206,6 +204,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     fn probed(&mut self, probed: Probed) {
         let (now, image) = (clock::mono(), self.publisher.image());
         let (admitted, gone) = self.watch.take(now, &image, probed);
+        self.expire_at = MonoMillis::ZERO;
         self.put_back(admitted);
         if let Some(Suspect { broker, epoch }) = gone.filter(|_| self.is_active()) {
             self.watch.sessions.fenced_by_probe(now, broker, epoch);

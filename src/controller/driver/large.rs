@@ -40,6 +40,7 @@ pub(super) fn is_large(settings: &Settings, image: &MetadataImage, command: &Com
         // Brokers send these in small batches.
         Command::AlterPartition(_)
         | Command::AssignReplicas(_)
+        | Command::AlterNodes(_)
         | Command::AllocateProducerIds { .. } => 0,
         _ => image.topics().partition_count(),
     };

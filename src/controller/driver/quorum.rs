@@ -1,7 +1,10 @@
 //! What the driver asks of the quorum: narrow, so that tests can stand in for it.
 
+use std::pin::Pin;
+
 use ottla_metadata::BrokerId;
-use ottla_raft::{BarrierError, Leadership, ProposeError, Raft};
+use ottla_raft::members::{Order, OrderError};
+use ottla_raft::{BarrierError, Leadership, NodeId, ProposeError, Raft};
 use tokio::sync::watch;
 
 /// Why the quorum did not carry something out.
@@ -81,7 +84,7 @@ impl RaftQuorum {
     }
 }
 
-fn broker(node: ottla_raft::NodeId) -> Option<BrokerId> {
+fn broker(node: NodeId) -> Option<BrokerId> {
     i32::try_from(node.0).ok().and_then(BrokerId::from_wire)
 }
 
@@ -137,6 +140,16 @@ impl Quorum for RaftQuorum {
 pub trait QuorumView: std::fmt::Debug + Send + Sync {
     /// A picture of this moment.
     fn metrics(&self) -> ottla_raft::Metrics;
+
+    /// Who leads. On a running node this costs the same however many members there are.
+    fn leader(&self) -> Option<BrokerId> {
+        self.metrics().leader.and_then(broker)
+    }
+
+    /// Carries out an operator's order on the leader, and returns once its result is committed.
+    fn order(&self, _: Order) -> Pin<Box<dyn Future<Output = Result<(), OrderError>> + Send>> {
+        Box::pin(async { Err(OrderError::NotLeader) })
+    }
 }
 
 /// The quorum that a running node belongs to.
@@ -151,5 +164,9 @@ impl std::fmt::Debug for RaftView {
 impl QuorumView for RaftView {
     fn metrics(&self) -> ottla_raft::Metrics {
         self.0.metrics()
+    }
+
+    fn leader(&self) -> Option<BrokerId> {
+        self.0.leader().and_then(broker)
     }
 }

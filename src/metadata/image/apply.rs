@@ -120,6 +120,12 @@ impl MetadataImage {
             }
             Record::BrokerChange(change) => self.brokers.change(change),
             Record::BrokerRemoval { broker, epoch } => self.brokers.remove(*broker, *epoch),
+            Record::Node { node, value } => {
+                let node =
+                    crate::BrokerId::from_wire(*node).ok_or(RecordError::Field("node id"))?;
+                self.nodes.set(node, value.as_ref());
+                Ok(())
+            }
             Record::Topic { id, name } => self.topics.create(topic_id(id)?, name),
             Record::Partition {
                 topic,

@@ -60,10 +60,12 @@ impl BrokerImage {
     }
 
     /// Its address on a listener.
+    ///
+    /// A node that is only a controller has no inter-broker listener. Its empty name selects the first endpoint, which is the broker's own.
     pub fn endpoint(&self, listener: &str) -> Option<&EndpointRecord> {
         self.endpoints
             .iter()
-            .find(|endpoint| endpoint.listener == listener)
+            .find(|endpoint| endpoint.listener == listener || listener.is_empty())
     }
 
     fn from_record(record: &BrokerRegistration) -> Result<Self, RecordError> {

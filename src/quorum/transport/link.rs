@@ -18,9 +18,9 @@ use std::time::Duration;
 use ottla_raft::{DirectoryId, NodeId};
 use tokio::sync::watch;
 
-use crate::config::Peer;
+use crate::metadata::BrokerId;
 use crate::net::peer::{PeerConnection, PeerError, PeerLimits};
-use crate::quorum::hello::{Hello, HelloError};
+use crate::quorum::hello::{Expected, Hello, HelloError};
 use crate::quorum::node_id;
 use crate::quorum::roster::{Roster, Verdict};
 use crate::security::ClientSecurity;
@@ -77,7 +77,8 @@ pub(in crate::quorum) enum OpenError {
     /// The address is known only from the membership, and the node there does not expect this one.
     #[error(
         "the node at {address}, an address stored in the metadata, was started with other --peers than this node and is not \
-         called. This is expected in a copy of a running cluster. Otherwise give all nodes the same --peers"
+         called. This is expected in a copy of a running cluster. Otherwise give all nodes the same --peers, or give this \
+         node --join"
     )]
     Foreign { address: String },
     /// This node is a copy, and `--peers` names a node of the original.
@@ -165,7 +166,7 @@ impl Link {
         let Some(addressee) = self.addressee else {
             return Ok(connection);
         };
-        let (hello, peers) = introduced(&connection, address).await?;
+        let (hello, expected) = introduced(&connection, address, self.roster.own).await?;
         let found = Identity {
             node: node_id(hello.node),
             directory: DirectoryId(*hello.directory.as_bytes()),
@@ -174,7 +175,7 @@ impl Link {
         if found != addressee {
             return Err(OpenError::Other { address, found });
         }
-        match self.roster.judge(&address, &hello, peers.as_deref()) {
+        match self.roster.judge(&address, &hello, &expected) {
             Verdict::Foreign => Err(OpenError::Foreign { address }),
             Verdict::OursUnlessTwinAt(twin) if self.finds_twin(&twin, &hello).await => {
                 Err(OpenError::Twin { address, twin })
@@ -188,7 +189,7 @@ impl Link {
         let Ok(connection) = self.connect(address).await else {
             return false;
         };
-        let answer = introduced(&connection, address).await;
+        let answer = introduced(&connection, address, None).await;
         answer.is_ok_and(|(other, _)| self.roster.is_twin(&other, member.cluster))
     }
 
@@ -202,18 +203,19 @@ impl Link {
     }
 }
 
-/// Who the other end says it is, and its `--peers`.
+/// Who the other end says it is, and where it expects the other nodes.
 async fn introduced(
     connection: &PeerConnection,
     address: &str,
-) -> Result<(Hello, Option<Vec<Peer>>), OpenError> {
-    // An answer needs nothing to be known of who asks.
-    let answer = exchange(connection, PrivateApi::Hello, b"", HELLO_WITHIN).await;
+    asker: Option<BrokerId>,
+) -> Result<(Hello, Expected), OpenError> {
+    let asker = BrokerId::to_wire(asker).to_be_bytes();
+    let answer = exchange(connection, PrivateApi::Hello, &asker, HELLO_WITHIN).await;
     let answer = answer.map_err(|source| OpenError::Silent {
         address: address.to_owned(),
         source,
     })?;
-    Hello::decode_with_peers(&answer).map_err(|source| OpenError::Unknown {
+    Hello::decode_answer(&answer).map_err(|source| OpenError::Unknown {
         address: address.to_owned(),
         source,
     })
@@ -249,7 +251,7 @@ fn is_of_use(opening: &Opening) -> bool {
 }
 
 /// The parts of `host:port`; an IPv6 address stands in brackets. What is neither can't be resolved, and says so.
-fn host_port(address: &str) -> (&str, u16) {
+pub(crate) fn host_port(address: &str) -> (&str, u16) {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     let host = host.strip_prefix('[').unwrap_or(host);
     let host = host.strip_suffix(']').unwrap_or(host);

@@ -186,6 +186,12 @@ impl LogDir {
         self.identity.lock().other.get(key).cloned()
     }
 
+    /// Reads `meta.properties` of a directory that is not started. Returns `None` if it cannot, and leaves the reason to [`LogDir::start`].
+    pub fn peek(fs: &dyn Fs, dir: &Path) -> Option<MetaProperties> {
+        let stored = Stored::read(fs, dir).ok()?;
+        MetaProperties::decode(&stored.restored().or(stored.file)?).ok()
+    }
+
     /// Writes such a key, durably. Blocks for a sync unless it says so already.
     ///
     /// # Errors

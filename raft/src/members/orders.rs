@@ -1,0 +1,187 @@
+//! What an operator can ask of the quorum, and when it is refused. Pure.
+
+use super::seats::voters;
+use super::{Seating, is_healthy, is_near, is_possible};
+use crate::metrics::Metrics;
+use crate::types::{DirectoryId, NodeId};
+
+/// An operator's request to the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// Makes an observer a voter.
+    Add {
+        /// The observer.
+        node: NodeId,
+        /// The directory that it must have, if the operator named one.
+        directory: Option<DirectoryId>,
+    },
+    /// Makes a voter an observer.
+    Remove {
+        /// The voter.
+        node: NodeId,
+        /// The directory that it must have, if the operator named one.
+        directory: Option<DirectoryId>,
+    },
+    /// Lets another voter lead.
+    Transfer {
+        /// The next leader. `None` leaves the choice to the present one.
+        to: Option<NodeId>,
+    },
+}
+
+/// Why an order was not carried out. Nothing has changed, except after [`OrderError::OutcomeUnknown`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OrderError {
+    /// Another node leads, or none.
+    #[error(
+        "the quorum's leader has changed or has no majority: check `ottla quorum status` and try again"
+    )]
+    NotLeader,
+    /// A node may run a release that does not know the order.
+    #[error("this needs feature level 9: upgrade all nodes and run `ottla cluster upgrade`")]
+    Unsupported,
+    /// The voters are changing.
+    #[error(
+        "another change of the voters is in progress: try again when `ottla quorum status` shows its result"
+    )]
+    InProgress,
+    /// The order was begun, and may still take effect.
+    #[error(
+        "the change was begun but is not confirmed: `ottla quorum status` shows whether it has taken effect"
+    )]
+    OutcomeUnknown,
+    /// The membership does not name the node.
+    #[error("node {0} is not a member of the quorum: check the id, or start the node with --join")]
+    NotAMember(NodeId),
+    /// The membership names the node with another directory.
+    #[error("node {0} has another directory id: `ottla quorum status` shows it")]
+    OtherDirectory(NodeId),
+    /// The node votes.
+    #[error("node {0} is already a voter")]
+    AlreadyVoter(NodeId),
+    /// The node does not vote.
+    #[error("node {0} is not a voter")]
+    NotAVoter(NodeId),
+    /// The node may not vote.
+    #[error(
+        "node {0} cannot be a controller: start it with `controller` in --roles, or recommission it if it is being decommissioned"
+    )]
+    NotAController(NodeId),
+    /// The node is down or lags.
+    #[error(
+        "node {0} does not answer or has not caught up: start it, and try again when `ottla quorum status` shows no lag"
+    )]
+    Behind(NodeId),
+    /// Too few of the remaining voters answer.
+    #[error(
+        "the voters that answer would not be a majority after this change: start or remove the voters that are down, or add another voter first"
+    )]
+    CostsMajority,
+    /// No other voter can lead.
+    #[error("no other voter is running and has caught up: start or add one first")]
+    NoSuccessor,
+}
+
+impl Order {
+    /// Checks the order against the leader's `metrics`, and returns the node that it is about.
+    ///
+    /// # Errors
+    /// The reason for refusing it.
+    pub fn check(self, metrics: &Metrics, seating: &Seating) -> Result<NodeId, OrderError> {
+        let refuse_if = |is_wrong, error| if is_wrong { Err(error) } else { Ok(()) };
+        let (node, directory) = match self {
+            Self::Add { node, directory } | Self::Remove { node, directory } => (node, directory),
+            Self::Transfer { to: Some(node) } => (node, None),
+            Self::Transfer { to: None } => {
+                return seating.successor(metrics).ok_or(OrderError::NoSuccessor);
+            }
+        };
+        let member = metrics
+            .voters
+            .get(&node)
+            .or_else(|| metrics.observers.get(&node));
+        let member = member.ok_or(OrderError::NotAMember(node))?;
+        refuse_if(
+            directory.is_some_and(|it| it != member.directory),
+            OrderError::OtherDirectory(node),
+        )?;
+        refuse_if(metrics.voter_sets.len() > 1, OrderError::InProgress)?;
+        let is_behind = !is_healthy(metrics, node) || !is_near(metrics, node);
+        let mut after = voters(metrics);
+        match self {
+            Self::Add { .. } => {
+                refuse_if(!after.insert(node), OrderError::AlreadyVoter(node))?;
+                refuse_if(
+                    !seating.may_be_controller(node),
+                    OrderError::NotAController(node),
+                )?;
+                refuse_if(is_behind, OrderError::Behind(node))?;
+            }
+            Self::Remove { .. } => {
+                refuse_if(!after.remove(&node), OrderError::NotAVoter(node))?;
+                // Removals that are stored but not carried out yet count too.
+                after.retain(|voter| !seating.withdrawn.contains(voter));
+            }
+            Self::Transfer { .. } => {
+                refuse_if(!after.contains(&node), OrderError::NotAVoter(node))?;
+                refuse_if(!seating.may_vote(node), OrderError::NotAController(node))?;
+                refuse_if(is_behind, OrderError::Behind(node))?;
+            }
+        }
+        refuse_if(!is_possible(metrics, &after), OrderError::CostsMajority)?;
+        let needs_successor = !after.contains(&metrics.node);
+        refuse_if(
+            needs_successor && seating.successor(metrics).is_none(),
+            OrderError::NoSuccessor,
+        )?;
+        Ok(node)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::seats::tests::{cluster, nodes};
+    use super::super::tests::silence;
+    use super::*;
+
+    #[test]
+    fn orders_that_would_harm_the_quorum_are_refused() {
+        let (mut metrics, mut seating) = cluster(3, 6);
+        silence(&mut metrics, 3);
+        silence(&mut metrics, 5);
+        seating.brokers_only = nodes(&[6]);
+        let directory = None;
+        let add = |id| Order::Add {
+            node: NodeId(id),
+            directory,
+        };
+        let remove = |id| Order::Remove {
+            node: NodeId(id),
+            directory,
+        };
+        let transfer = |to: Option<u64>| Order::Transfer { to: to.map(NodeId) };
+        for (order, expected) in [
+            (add(2), Err(OrderError::AlreadyVoter(NodeId(2)))),
+            (add(4), Ok(4)),
+            (add(5), Err(OrderError::Behind(NodeId(5)))),
+            (add(6), Err(OrderError::NotAController(NodeId(6)))),
+            (add(7), Err(OrderError::NotAMember(NodeId(7)))),
+            (remove(2), Err(OrderError::CostsMajority)),
+            (remove(3), Ok(3)),
+            (remove(4), Err(OrderError::NotAVoter(NodeId(4)))),
+            (transfer(None), Ok(2)),
+            (transfer(Some(3)), Err(OrderError::Behind(NodeId(3)))),
+        ] {
+            assert_eq!(
+                order.check(&metrics, &seating),
+                expected.map(NodeId),
+                "{order:?}"
+            );
+        }
+        let (alone, seating) = cluster(1, 1);
+        assert_eq!(
+            remove(1).check(&alone, &seating),
+            Err(OrderError::CostsMajority)
+        );
+    }
+}

@@ -1,0 +1,276 @@
+//! Decides which members vote, given their roles, their racks and the operator's orders. Pure.
+//!
+//! - The number of voters never falls by itself. A voter that is dead, or may no longer be a controller, keeps its vote until
+//!   another node can take it in the same change.
+//! - A node that has joined gets a vote only from an operator, as a replacement, or while there are fewer than three voters.
+//! - An order is stored before it is carried out, so the next leader finishes what this one began.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Change, Leaving, Seen, is_healthy, is_near, is_possible, next_change};
+use crate::metrics::Metrics;
+use crate::types::NodeId;
+
+/// Below this number of voters, every node that may be a controller gets a vote.
+const VOTERS_MIN: usize = 3;
+
+/// What the leader knows about the nodes besides the membership.
+#[derive(Clone, Debug, Default)]
+pub struct Seating {
+    /// The nodes that are being decommissioned.
+    pub leaving: Leaving,
+    /// The nodes that may not be controllers.
+    pub brokers_only: BTreeSet<NodeId>,
+    /// The nodes that are not in their own `--peers`.
+    pub joined: BTreeSet<NodeId>,
+    /// The nodes that get a vote as soon as they have caught up.
+    pub promised: BTreeSet<NodeId>,
+    /// Whether promises can be stored.
+    pub can_promise: bool,
+    /// The nodes that an operator has removed from the voters.
+    pub withdrawn: BTreeSet<NodeId>,
+    /// The nodes that have been silent for so long that they are to be replaced.
+    pub dead: BTreeSet<NodeId>,
+    /// The rack of each node that has one.
+    pub racks: BTreeMap<NodeId, String>,
+}
+
+/// What the leader does next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// It changes the membership.
+    Change(Change),
+    /// It changes [`Seating::promised`], in one entry.
+    Promise {
+        /// The node whose promise ends.
+        from: Option<NodeId>,
+        /// The node that gets a promise.
+        to: Option<NodeId>,
+    },
+    /// It lets this voter lead, because it is to lose its own vote.
+    Transfer(NodeId),
+}
+
+impl Seating {
+    /// The next step, if one is due. `metrics` are the leader's, and `seen` are the nodes that have just introduced themselves.
+    pub fn next_step(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
+        let own = || {
+            self.promise(metrics, seen)
+                .or_else(|| self.withdrawal(metrics))
+                .or_else(|| self.promotion(metrics))
+                .or_else(|| self.replacement(metrics))
+        };
+        let own = (metrics.voter_sets.len() == 1).then(own).flatten();
+        own.or_else(|| {
+            let mut leaving = self.leaving.clone();
+            let is_held_back = |node: &&NodeId| {
+                self.joined.contains(node) || !self.may_vote(**node) || !self.promised.is_empty()
+            };
+            leaving
+                .votes
+                .extend(metrics.observers.keys().filter(is_held_back));
+            next_change(metrics, seen, &leaving).map(Step::Change)
+        })
+    }
+
+    /// The voter that should lead instead of the leader whose `metrics` these are.
+    pub fn successor(&self, metrics: &Metrics) -> Option<NodeId> {
+        let others = metrics.voters.keys().copied();
+        let fit = others.filter(|node| *node != metrics.node && self.is_fit(metrics, *node));
+        fit.max_by_key(|node| metrics.replicas.get(node).map(|replica| replica.log_end))
+    }
+
+    pub(super) fn may_be_controller(&self, node: NodeId) -> bool {
+        self.leaving.may_vote(node) && !self.brokers_only.contains(&node)
+    }
+
+    pub(super) fn may_vote(&self, node: NodeId) -> bool {
+        self.may_be_controller(node) && !self.withdrawn.contains(&node)
+    }
+
+    fn is_fit(&self, metrics: &Metrics, node: NodeId) -> bool {
+        self.may_vote(node) && is_healthy(metrics, node) && is_near(metrics, node)
+    }
+
+    /// The observer that would best complement `voters`: one from the rack that has the fewest of them.
+    fn candidate(&self, metrics: &Metrics, voters: &BTreeSet<NodeId>) -> Option<NodeId> {
+        let observers = metrics.observers.keys().copied();
+        let fit =
+            observers.filter(|node| self.is_fit(metrics, *node) && !self.promised.contains(node));
+        fit.min_by_key(|node| {
+            let rack = self.racks.get(node);
+            let neighbours = voters.iter().filter(|voter| self.racks.get(voter) == rack);
+            (neighbours.count(), self.joined.contains(node))
+        })
+    }
+
+    /// Reserves the vote of a node whose disk was replaced, and ends promises that are kept or cannot be kept.
+    fn promise(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
+        let has_new_disk = |node: NodeId| {
+            let voter = metrics.voters.get(&node);
+            let mut seen = seen.iter().filter(|seen| seen.node == node);
+            seen.any(|seen| voter.is_some_and(|voter| voter.directory != seen.member.directory))
+        };
+        for &node in &self.promised {
+            let from = Some(node);
+            if metrics.voters.contains_key(&node) {
+                if is_healthy(metrics, node) && !has_new_disk(node) {
+                    return Some(Step::Promise { from, to: None });
+                }
+            } else if self.dead.contains(&node) || !self.may_vote(node) {
+                let to = self.candidate(metrics, &voters(metrics));
+                return Some(Step::Promise { from, to });
+            }
+        }
+        // Among an odd number of voters from --peers, the node gets its vote back anyway.
+        if !self.can_promise || (self.joined.is_empty() && metrics.voters.len() % 2 == 1) {
+            return None;
+        }
+        let mut replaced = metrics
+            .voters
+            .keys()
+            .copied()
+            .filter(|node| has_new_disk(*node));
+        let to =
+            replaced.find(|node| !self.promised.contains(node) && !self.withdrawn.contains(node));
+        to.map(|_| Step::Promise { from: None, to })
+    }
+
+    fn withdrawal(&self, metrics: &Metrics) -> Option<Step> {
+        self.withdrawn.iter().find_map(|node| {
+            let mut after = voters(metrics);
+            after.remove(node).then(|| self.change_to(metrics, after))?
+        })
+    }
+
+    fn promotion(&self, metrics: &Metrics) -> Option<Step> {
+        let mut after = voters(metrics);
+        let mut waiting = self.promised.difference(&after).copied();
+        let promised = waiting.find(|node| self.is_fit(metrics, *node));
+        let is_short = after.union(&self.promised).count() < VOTERS_MIN;
+        let joined = || {
+            self.candidate(metrics, &after)
+                .filter(|node| is_short && self.joined.contains(node))
+        };
+        let node = promised.or_else(joined)?;
+        after.insert(node);
+        is_possible(metrics, &after).then_some(Step::Change(Change::Voters(after)))
+    }
+
+    fn replacement(&self, metrics: &Metrics) -> Option<Step> {
+        // A decommissioned voter needs no replacement if an odd number of voters remains.
+        let is_odd = metrics.voters.len() % 2 == 1;
+        let is_unfit = |node: &&NodeId| {
+            self.dead.contains(node)
+                || self.brokers_only.contains(node)
+                || (is_odd && !self.leaving.may_vote(**node))
+        };
+        metrics.voters.keys().filter(is_unfit).find_map(|node| {
+            // A promise would otherwise be passed on as well, and add a voter.
+            if self.promised.contains(node) {
+                let from = Some(*node);
+                return self
+                    .dead
+                    .contains(node)
+                    .then_some(Step::Promise { from, to: None });
+            }
+            let mut after = voters(metrics);
+            after.remove(node);
+            after.insert(self.candidate(metrics, &after)?);
+            self.change_to(metrics, after)
+        })
+    }
+
+    fn change_to(&self, metrics: &Metrics, after: BTreeSet<NodeId>) -> Option<Step> {
+        if !is_possible(metrics, &after) {
+            None
+        } else if after.contains(&metrics.node) {
+            Some(Step::Change(Change::FewerVotes(after)))
+        } else {
+            self.successor(metrics).map(Step::Transfer)
+        }
+    }
+}
+
+pub(super) fn voters(metrics: &Metrics) -> BTreeSet<NodeId> {
+    metrics.voters.keys().copied().collect()
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::super::tests::{leader_of, seen, silence};
+    use super::*;
+
+    pub(crate) fn nodes(ids: &[u64]) -> BTreeSet<NodeId> {
+        ids.iter().copied().map(NodeId).collect()
+    }
+
+    /// Node 1 leads `count` healthy nodes. The first `voter_count` vote, and the others have joined.
+    pub(crate) fn cluster(voter_count: u64, count: u8) -> (Metrics, Seating) {
+        let mut metrics = leader_of(count);
+        metrics.observers = metrics.voters.split_off(&NodeId(voter_count + 1));
+        metrics.voter_sets = vec![voters(&metrics)];
+        let seating = Seating {
+            joined: metrics.observers.keys().copied().collect(),
+            can_promise: true,
+            ..Seating::default()
+        };
+        (metrics, seating)
+    }
+
+    #[test]
+    fn joined_nodes_vote_only_while_there_are_fewer_than_three_voters() {
+        let (metrics, seating) = cluster(3, 7);
+        assert_eq!(seating.next_step(&metrics, &[seen(4, 4), seen(5, 5)]), None);
+        let (metrics, mut seating) = cluster(2, 5);
+        (seating.brokers_only, seating.withdrawn) = (nodes(&[3]), nodes(&[4]));
+        let promoted = Step::Change(Change::Voters(nodes(&[1, 2, 5])));
+        assert_eq!(seating.next_step(&metrics, &[]), Some(promoted));
+    }
+
+    #[test]
+    fn dead_voters_are_replaced_one_at_a_time_from_the_emptiest_rack() {
+        let (mut metrics, mut seating) = cluster(5, 7);
+        let racks = ["a", "b", "a", "c", "b", "a", "c"].map(str::to_owned);
+        seating.racks = (1..).map(NodeId).zip(racks).collect();
+        silence(&mut metrics, 4);
+        silence(&mut metrics, 5);
+        assert_eq!(seating.next_step(&metrics, &[]), None);
+        seating.dead = nodes(&[4, 5]);
+        let replaced = Step::Change(Change::FewerVotes(nodes(&[1, 2, 3, 5, 7])));
+        assert_eq!(seating.next_step(&metrics, &[]), Some(replaced));
+        seating.brokers_only = nodes(&[6, 7]);
+        assert_eq!(seating.next_step(&metrics, &[]), None);
+    }
+
+    #[test]
+    fn a_leader_hands_over_before_it_loses_its_vote() {
+        let (mut metrics, mut seating) = cluster(4, 4);
+        silence(&mut metrics, 4);
+        seating.withdrawn = nodes(&[1]);
+        assert_eq!(
+            seating.next_step(&metrics, &[]),
+            Some(Step::Transfer(NodeId(3)))
+        );
+    }
+
+    #[test]
+    fn the_vote_of_a_replaced_disk_is_kept_for_its_node() {
+        let (metrics, mut seating) = cluster(3, 4);
+        let (from, to) = (None, Some(NodeId(3)));
+        assert_eq!(
+            seating.next_step(&metrics, &[seen(3, 9)]),
+            Some(Step::Promise { from, to })
+        );
+        seating.promised = nodes(&[3]);
+        let (mut metrics, _) = cluster(2, 4);
+        silence(&mut metrics, 3);
+        assert_eq!(seating.next_step(&metrics, &[]), None);
+        seating.dead = nodes(&[3]);
+        let (from, to) = (to, Some(NodeId(4)));
+        assert_eq!(
+            seating.next_step(&metrics, &[]),
+            Some(Step::Promise { from, to })
+        );
+    }
+}

@@ -1,0 +1,77 @@
+//! Hands the leadership to a chosen voter. openraft 0.9 has no such operation.
+//!
+//! The leader holds back new commands, waits until the voter has its whole log, and asks it to stand for election at once. That
+//! is an ordinary election, so safety does not depend on anything in this file.
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use crate::archive::VoteRecord;
+use crate::members::OrderError;
+use crate::node::{Inner, Raft};
+use crate::types::NodeId;
+
+/// The longest time for which commands are held back.
+const TRANSFER_WITHIN: Duration = Duration::from_secs(3);
+
+impl Raft {
+    /// Lets the voter `to` lead, and returns once it does.
+    ///
+    /// # Errors
+    /// This node does not lead, or the voter did not take over in time.
+    pub async fn transfer(&self, to: NodeId) -> Result<(), OrderError> {
+        let transferred = timeout(TRANSFER_WITHIN, self.hand_over(to)).await;
+        transferred.unwrap_or(Err(OrderError::OutcomeUnknown))
+    }
+
+    async fn hand_over(&self, to: NodeId) -> Result<(), OrderError> {
+        let inner = &*self.inner;
+        let _no_commands = inner.proposing.write().await;
+        let is_leader = |leader| leader == Some(inner.config.node);
+        let mut metrics = inner.engine.metrics();
+        let caught_up = metrics.wait_for(|now| {
+            let matching = now.replication.as_ref().and_then(|all| *all.get(&to)?);
+            !is_leader(now.current_leader) || matching.map(|id| id.index) >= now.last_log_index
+        });
+        let vote = caught_up.await.map_err(|_| OrderError::NotLeader)?.vote;
+        // This also restarts the election timers of the other voters, so that the chosen one comes first.
+        self.barrier().await.map_err(|_| OrderError::NotLeader)?;
+        if to == inner.config.node {
+            return Ok(());
+        }
+        let member = self.metrics().voters.remove(&to);
+        let member = member.ok_or(OrderError::NotAVoter(to))?;
+        if !inner.network.ask_to_stand(to, &member, &vote).await {
+            return Err(OrderError::OutcomeUnknown);
+        }
+        let mut leadership = self.leadership();
+        let next =
+            leadership.wait_for(|now| now.term.0 > vote.leader_id.term && now.leader.is_some());
+        let has_won = next.await.is_ok_and(|next| next.leader == Some(to));
+        has_won.then_some(()).ok_or(OrderError::OutcomeUnknown)
+    }
+}
+
+impl Inner {
+    /// Stands for election at the request of the leader that has `vote`. Returns whether this node does.
+    pub(crate) fn stand_for(&self, vote: VoteRecord) -> bool {
+        let is_current = self.engine.server_metrics().borrow().vote == vote.into();
+        if !is_current || !self.standing().may_stand() || self.elections.is_unfit() {
+            return false;
+        }
+        self.elections.silence.begin_anew();
+        let (engine, timing) = (self.engine.clone(), self.config.timing);
+        tokio::spawn(async move {
+            // These calls fail only if the engine has stopped.
+            drop(engine.trigger().elect().await);
+            // With three voters, the old leader's vote is enough. The others refuse theirs until their leases have ended.
+            sleep(timing.lease + timing.spread / 10).await;
+            let now = engine.server_metrics().borrow().vote;
+            if !now.committed && now.leader_id.term == vote.term.saturating_add(1) {
+                drop(engine.trigger().elect().await);
+            }
+        });
+        true
+    }
+}

@@ -1,0 +1,169 @@
+//! How a node enters its cluster, and which roles it has there.
+
+use std::fmt;
+use std::time::Duration;
+
+use ottla_metadata::BrokerId;
+
+use crate::listener::{conflict, host_port, parse_peers, parse_servers};
+use crate::node::Typed;
+use crate::{ConfigError, Listener, Peer};
+
+const VOTERS: &str = "controller.quorum.voters";
+const SERVERS: &str = "controller.quorum.bootstrap.servers";
+const JOIN: &str = "controller.quorum.join";
+pub(super) const LISTEN: &str = "controller.quorum.listen";
+pub(super) const ADVERTISE: &str = "controller.quorum.advertise";
+
+/// What a node does in its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Roles {
+    /// It stores partitions and serves clients.
+    pub is_broker: bool,
+    /// It may vote in the quorum and lead it.
+    pub is_controller: bool,
+}
+
+impl Roles {
+    const BOTH: Self = Self {
+        is_broker: true,
+        is_controller: true,
+    };
+}
+
+impl fmt::Display for Roles {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match (self.is_broker, self.is_controller) {
+            (true, false) => "broker",
+            (false, true) => "controller",
+            _ => "broker,controller",
+        })
+    }
+}
+
+/// The settings of a node's membership in the quorum, besides `--peers`.
+#[derive(Clone, Debug, Default)]
+pub struct MembershipConfig {
+    /// The quorum listeners of a running cluster. A node that has them never creates a cluster.
+    pub join: Vec<Peer>,
+    /// Whether the node joins without an id, and is to be given one.
+    pub needs_id: bool,
+    /// The address of the quorum listener, if `controller.quorum.listen` gives it.
+    pub listen: Option<(String, u16)>,
+    /// The address at which other nodes reach that listener, if one is given.
+    pub advertised: Option<Peer>,
+    /// How long a voter may be silent before it is replaced.
+    pub replace_after: Duration,
+    /// Why the node has both roles although `process.roles` names one. Earlier releases ran such settings that way.
+    pub roles_overruled: Option<&'static str>,
+}
+
+/// What `listeners` and `advertised.listeners` say about a node's roles and its quorum listener.
+pub(super) struct Listening<'a> {
+    /// Whether a client listener was given, other than by default.
+    pub(super) has_clients: bool,
+    pub(super) has_quorum: bool,
+    pub(super) advertised: Option<&'a Listener>,
+}
+
+impl MembershipConfig {
+    /// Also returns the node's roles, and its `--peers` unless it joins.
+    pub(super) fn resolve(
+        typed: &Typed<'_>,
+        id: BrokerId,
+        listening: &Listening<'_>,
+    ) -> Result<(Self, Roles, Vec<Peer>), ConfigError> {
+        let text = |key| typed.text(key).unwrap_or_default();
+        let (voters, servers) = (
+            parse_peers(&text(VOTERS))?,
+            parse_servers(SERVERS, &text(SERVERS))?,
+        );
+        // Voters have ids, so they say more than servers do.
+        let mut peers = if voters.is_empty() { servers } else { voters };
+        let mut join = parse_servers(JOIN, &text(JOIN))?;
+        if !join.is_empty() && !peers.is_empty() {
+            let reason = format!(
+                "--join enters a running cluster, and --peers ({VOTERS} or {SERVERS}) names the nodes that create one: give only one of them"
+            );
+            return Err(conflict(JOIN, reason));
+        }
+        let listen = Some(text(LISTEN)).filter(|given| !given.is_empty());
+        let listen = listen.map(|given| {
+            host_port(&given).ok_or_else(|| conflict(LISTEN, format!("{given} is not host:port")))
+        });
+        let listen = listen.transpose()?;
+        let has_id =
+            typed.0.fixed.text("node.id").is_some() || typed.number::<u32>("broker.id").is_some();
+        let needs_id = !join.is_empty() && !has_id;
+
+        let is_alone = peers.is_empty() && join.is_empty() && listen.is_none();
+        let is_listed = |peer: &Peer| peer.id.map_or(listening.has_quorum, |it| it == id);
+        let names = typed.items("process.roles");
+        let has = |role: &str| names.is_empty() || names.iter().any(|name| name == role);
+        let asked = Roles {
+            is_broker: has("broker"),
+            is_controller: has("controller"),
+        };
+        let roles_overruled = match (asked.is_broker, asked.is_controller) {
+            (true, false) if is_alone => Some("it names no controllers: give it --join"),
+            (true, false) if peers.iter().any(is_listed) => {
+                Some("it is one of the nodes in --peers: give it --join instead")
+            }
+            (false, true) if listening.has_clients => {
+                Some("it has a client listener: remove --listen")
+            }
+            (false, true) if is_alone && !listening.has_quorum => {
+                Some("no broker could reach it: give it --peers or --join")
+            }
+            _ => None,
+        };
+        let roles = roles_overruled.map_or(asked, |_| Roles::BOTH);
+        if !roles.is_controller {
+            join.append(&mut peers);
+        }
+        check_peers(&peers, id, listening.has_quorum || listen.is_some())?;
+        let config = Self {
+            join,
+            needs_id,
+            listen,
+            advertised: advertised(&text(ADVERTISE), listening.advertised)?,
+            replace_after: typed.millis("controller.quorum.replace.after.ms"),
+            roles_overruled,
+        };
+        Ok((config, roles, peers))
+    }
+}
+
+fn advertised(given: &str, listener: Option<&Listener>) -> Result<Option<Peer>, ConfigError> {
+    let mut given = parse_servers(ADVERTISE, given)?;
+    if given.len() > 1 {
+        return Err(conflict(ADVERTISE, "give one address".to_owned()));
+    }
+    let listener = listener.filter(|it| !it.is_wildcard() && it.port > 0);
+    Ok(given.pop().or_else(|| {
+        listener.map(|it| Peer {
+            id: None,
+            host: it.host.clone(),
+            port: it.port,
+        })
+    }))
+}
+
+fn check_peers(peers: &[Peer], id: BrokerId, has_listener: bool) -> Result<(), ConfigError> {
+    if !peers.is_empty() && peers.iter().all(|peer| peer.id.is_some_and(|it| it != id)) {
+        let reason = format!(
+            "this node's id {id} is not among the peers: add it there, enter a running cluster with --join instead, or set \
+             process.roles=broker if the peers are this broker's controllers"
+        );
+        return Err(conflict(VOTERS, reason));
+    }
+    // An address without an id does not say whose it is, so it does not say where to listen either.
+    if peers.iter().any(|peer| peer.id.is_none()) && !has_listener {
+        let reason = format!(
+            "this node may be a controller, but has no listener for the quorum: add CONTROLLER://:PORT to listeners and set \
+             controller.listener.names=CONTROLLER, set process.roles=broker, or name the nodes with their ids in {VOTERS} (--peers)"
+        );
+        return Err(conflict(SERVERS, reason));
+    }
+    Ok(())
+}

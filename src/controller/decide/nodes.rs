@@ -1,0 +1,118 @@
+//! Keeps the records of nodes. A record that equals the default is not stored.
+
+use ottla_metadata::node::NodeRecord;
+use ottla_metadata::record::{NODES_SINCE, Record};
+use ottla_metadata::{BrokerId, MetadataImage};
+
+use crate::command::{AlterNodes, NodeError};
+use crate::decide::{Decision, Settings, features};
+
+/// Assigned ids are higher than this, as in Kafka, so that they do not collide with the ids that people choose later.
+const CHOSEN_ID_MAX: i32 = 1000;
+
+/// The outcome is the id that was reserved, if one was asked for.
+pub(super) fn alter(
+    settings: &Settings,
+    image: &MetadataImage,
+    command: &AlterNodes,
+) -> Decision<Result<Option<BrokerId>, NodeError>> {
+    match facts(settings, image, command) {
+        Ok((records, id)) => Decision::last(records, Ok(id)),
+        Err(error) => Decision::last(Vec::new(), Err(error)),
+    }
+}
+
+fn facts(
+    settings: &Settings,
+    image: &MetadataImage,
+    command: &AlterNodes,
+) -> Result<(Vec<Record>, Option<BrokerId>), NodeError> {
+    let records = match command {
+        AlterNodes::Begin(founders) => {
+            Vec::from_iter(features::first_level(settings, image, founders.clone()))
+        }
+        _ if image.feature_level() == 0 => return Err(NodeError::NotBegun),
+        _ if image.feature_level() < NODES_SINCE => return Err(NodeError::Level),
+        AlterNodes::Describe(node, value) => describe(image, *node, value)?,
+        AlterNodes::Reserve(above, value) => {
+            let node = unused_id(image, *above).ok_or(NodeError::NoIdLeft)?;
+            return Ok((describe(image, node, value)?, Some(node)));
+        }
+        AlterNodes::Seats(seats) => {
+            let seats = seats.iter();
+            seats
+                .filter_map(|&(node, seat)| {
+                    set(
+                        image,
+                        node,
+                        NodeRecord {
+                            seat,
+                            ..stored(image, node)
+                        },
+                    )
+                })
+                .collect()
+        }
+        AlterNodes::Forget(node) => Vec::from_iter(set(image, *node, NodeRecord::default())),
+    };
+    Ok((records, None))
+}
+
+fn describe(
+    image: &MetadataImage,
+    node: BrokerId,
+    value: &NodeRecord,
+) -> Result<Vec<Record>, NodeError> {
+    let mut records = Vec::new();
+    if !value.is_broker {
+        let level = image.feature_level();
+        if !(value.feature_min..=value.feature_max).contains(&level) {
+            return Err(NodeError::Feature(level));
+        }
+        let kept = image.deletions().iter().filter_map(|it| it.topic.as_ref());
+        let mut kept = kept.flat_map(|topic| topic.partitions());
+        let registration = image.brokers().find(node);
+        if image.has_any_replica(node)
+            || (registration.is_some() && kept.any(|(_, it)| it.has_replica(node)))
+        {
+            return Err(NodeError::HasReplicas(node));
+        }
+        // It was a broker before, and would count as one that is down.
+        records.extend(registration.map(|old| Record::BrokerRemoval {
+            broker: node.get(),
+            epoch: old.epoch.get(),
+        }));
+    }
+    let seat = stored(image, node).seat;
+    records.extend(set(
+        image,
+        node,
+        NodeRecord {
+            seat,
+            ..value.clone()
+        },
+    ));
+    Ok(records)
+}
+
+/// An id above those of all known nodes, including the decommissioned ones.
+fn unused_id(image: &MetadataImage, above: BrokerId) -> Option<BrokerId> {
+    let brokers = image.brokers().iter().map(|broker| broker.id);
+    let known = brokers
+        .chain(image.nodes().map(|(id, _)| id))
+        .chain(image.configs().brokers());
+    let highest = known.fold(above, BrokerId::max).get().max(CHOSEN_ID_MAX);
+    BrokerId::from_wire(highest.checked_add(1)?)
+}
+
+fn stored(image: &MetadataImage, node: BrokerId) -> NodeRecord {
+    image.node(node).cloned().unwrap_or_default()
+}
+
+fn set(image: &MetadataImage, node: BrokerId, value: NodeRecord) -> Option<Record> {
+    let value = Some(value).filter(|value| *value != NodeRecord::default());
+    (image.node(node) != value.as_ref()).then(|| Record::Node {
+        node: node.get(),
+        value,
+    })
+}

@@ -1,0 +1,105 @@
+//! What a node that is only a controller does in place of a broker's registration, heartbeats and connections.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_raft::Raft;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+use super::{Ending, Endings};
+use crate::broker::Broker;
+use crate::broker::controller_channel::{Carry as _, CarryClass};
+use crate::metadata::Publisher;
+use crate::net::peers::{Called, Encode, Peers};
+use crate::quorum::{Admission, Carriers, member_of};
+use crate::security::principal;
+use crate::wire::api::ApiKey;
+use crate::wire::relay::RelayCall;
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+/// Returns once the leader has admitted this node, and its metadata are as new as the leader's were then.
+pub(super) async fn admitted(metadata: Publisher, mut admission: watch::Receiver<Admission>) {
+    let mut versions = metadata.versions();
+    let granted = admission
+        .wait_for(|it| matches!(it, Admission::Granted(..)))
+        .await
+        .map(|it| *it);
+    if let Ok(Admission::Granted(_, version)) = granted {
+        while metadata.load().version() < version && versions.changed().await.is_ok() {}
+    }
+}
+
+/// Notes each answer of the leader as a contact with the controller, and ends the node when it is decommissioned.
+pub(super) async fn keep_contact(
+    broker: Arc<Broker>,
+    mut admission: watch::Receiver<Admission>,
+    endings: Endings,
+) {
+    admission.mark_changed();
+    while admission.changed().await.is_ok() {
+        match *admission.borrow_and_update() {
+            Admission::Granted(sent, _) => broker.heard_controller(sent),
+            Admission::Decommissioned => endings.end(Ending::Decommissioned),
+            Admission::Pending => {}
+        }
+    }
+}
+
+/// Sends the controller's requests to brokers through their quorum listeners. As in Kafka, a controller's settings then need no
+/// credentials for the inter-broker listener.
+#[derive(Clone, Debug)]
+pub(super) struct RelayedPeers {
+    pub(super) raft: Raft,
+    pub(super) metadata: Publisher,
+    pub(super) carriers: Carriers,
+    pub(super) runtime: Handle,
+}
+
+impl Peers for RelayedPeers {
+    fn call(&self, address: (String, u16), _: ApiKey, encode: Encode) -> Called {
+        // A task of its own, so that a caller that gives up leaves no half frame on the connection.
+        let task = self.runtime.spawn(self.clone().relay(address, encode));
+        Box::pin(async {
+            Ok(task
+                .await
+                .map_err(|_| "this node stops".to_owned())??
+                .into())
+        })
+    }
+}
+
+impl RelayedPeers {
+    async fn relay(self, (host, port): (String, u16), encode: Encode) -> Result<Vec<u8>, String> {
+        let image = self.metadata.image();
+        let endpoints = image
+            .brokers()
+            .iter()
+            .filter_map(|broker| Some((broker, broker.endpoints.first()?)));
+        let found = endpoints
+            .filter(|(_, it)| it.host == host && it.port == port)
+            .max_by_key(|(broker, _)| broker.epoch);
+        let (broker, endpoint) = found.ok_or("no broker has this address")?;
+        let peer =
+            member_of(self.raft.metrics(), broker.id).ok_or("it is no member of the quorum")?;
+        let frame = encode(0)
+            .map_err(|error| error.to_string())?
+            .into_bytes()
+            .unwrap_or_default();
+        let call = RelayCall {
+            listener: endpoint.listener.as_str().into(),
+            principal: principal::NODE.into(),
+            client: SocketAddr::from(([0, 0, 0, 0], 0)),
+            frame: frame.get(size_of::<i32>()..).unwrap_or_default(),
+        };
+        let body = call.encode().ok_or("the request is too large")?;
+        let answer = self
+            .carriers
+            .carry(&peer, CarryClass::Relay, &body, ANSWER_WITHIN)
+            .await;
+        let answer = Some(answer.map_err(|error| error.to_string())?).filter(|it| !it.is_empty());
+        answer.ok_or_else(|| "it does not serve this request now".to_owned())
+    }
+}

@@ -1,0 +1,175 @@
+//! Completes the settings of a node that was not told its id or the address of its quorum listener.
+//!
+//! A former member that has neither `--peers` nor `--join` listens at its old address only if that address is on this machine and
+//! its client address is unchanged. Otherwise it could be a restored copy, which must not reach the original.
+
+use std::net::{TcpListener, ToSocketAddrs};
+
+use ottla_storage::fs::Fs;
+use ottla_storage::log_dir::LogDir;
+
+use super::{Endings, StartError, hostname, names};
+use crate::config::{Bracketed, Endpoint, NodeConfig};
+use crate::metadata::{BrokerId, Publisher};
+use crate::net::{Listener, SocketOptions};
+use crate::quorum::{Joining, host_port};
+use crate::security::Security;
+
+/// The key in `meta.properties` of the node's addresses, separated by commas: where other nodes reach its quorum listener, where
+/// that listens, and where brokers reach it.
+pub(super) const ADDRESSES: &str = "ottla.quorum.addresses";
+/// Connections of other nodes that wait to be accepted. All brokers connect to a new leader at once.
+const BACKLOG: i32 = 1024;
+
+/// The quorum's listener.
+pub(super) struct QuorumListener {
+    pub(super) listener: Listener,
+    /// Where other nodes reach it, unless `--peers` says otherwise.
+    pub(super) address: String,
+    /// The rest of the value of [`ADDRESSES`].
+    pub(super) other_addresses: String,
+}
+
+/// Adds what the data directory or the cluster knows to the settings.
+pub(super) fn complete(
+    config: NodeConfig,
+    fs: &dyn Fs,
+    endings: &Endings,
+) -> Result<NodeConfig, StartError> {
+    if config.membership.needs_id {
+        let stored = config
+            .storage
+            .dirs
+            .iter()
+            .find_map(|dir| LogDir::peek(fs, dir)?.node_id);
+        let id = if let Some(id) = stored.and_then(BrokerId::from_wire) {
+            id
+        } else {
+            let (security, joining) = (
+                Security::start(&config, &Publisher::default())?,
+                Joining::new(&config, None),
+            );
+            let id = names::unless_ended(endings, joining.ask_for_id(&security.to_quorum))?;
+            tracing::info!("the cluster has given this node the id {id}");
+            id
+        };
+        return Ok(config.with_id(id).map_err(Box::new)?);
+    }
+    match stored_addresses(&config, fs).filter(|_| !config.is_clustered()) {
+        Some([address, listen, client])
+            if client == client_address(&config) && is_local(host_port(&address).0) =>
+        {
+            Ok(config
+                .with_quorum_listener(&listen, &address)
+                .map_err(Box::new)?)
+        }
+        _ => Ok(config),
+    }
+}
+
+fn stored_addresses(config: &NodeConfig, fs: &dyn Fs) -> Option<[String; 3]> {
+    let stored = LogDir::peek(fs, &config.metadata_dir)?
+        .other
+        .remove(ADDRESSES)?;
+    let parts: Vec<_> = stored.split(',').map(str::to_owned).collect();
+    parts.try_into().ok()
+}
+
+fn inter_broker_endpoint(config: &NodeConfig) -> Option<Endpoint> {
+    let mut endpoints = config
+        .advertised_endpoints(&hostname(), |it| it.port)
+        .into_iter();
+    endpoints.find(|it| it.listener == config.inter_broker_listener)
+}
+
+fn client_address(config: &NodeConfig) -> String {
+    inter_broker_endpoint(config)
+        .map(|it| address(&it.host, it.port))
+        .unwrap_or_default()
+}
+
+fn address(host: &str, port: u16) -> String {
+    format!("{}:{port}", Bracketed(host))
+}
+
+/// Whether a name or address is this machine's.
+fn is_local(host: &str) -> bool {
+    TcpListener::bind((host, 0)).is_ok()
+}
+
+/// Binds the quorum's listener, if the node has one.
+pub(super) fn bind_quorum(
+    config: &NodeConfig,
+    fs: &dyn Fs,
+    endings: &Endings,
+) -> Result<Option<QuorumListener>, StartError> {
+    let Some((host, port)) = config.quorum_address() else {
+        return Ok(None);
+    };
+    let (membership, given) = (&config.membership, address(host, port));
+    let (name, setting) = match &config.quorum_listener {
+        Some(listener) if membership.listen.is_none() => {
+            (listener.name.as_str(), format!("listeners={listener}"))
+        }
+        None if membership.listen.is_none() && membership.join.is_empty() => {
+            ("QUORUM", format!("--peers {}@{given}", config.node_id))
+        }
+        _ => ("QUORUM", format!("--quorum-listen {given}")),
+    };
+    let local = names::resolve(
+        (if host.is_empty() { "::" } else { host }, port),
+        &setting,
+        endings,
+    )?;
+    let options = SocketOptions {
+        backlog: BACKLOG,
+        ..SocketOptions::default()
+    };
+    let bind = |port| Listener::bind(name.to_owned(), (local.ip(), port).into(), options);
+    let preferred = (port == 0).then(|| preferred_port(config, fs)).flatten();
+    let listener = preferred
+        .and_then(|port| bind(port).ok())
+        .map_or_else(|| bind(port), Ok);
+    let listener = listener.map_err(|source| StartError::Bind { setting, source })?;
+    let port = listener.local_address().port();
+    let advertised = match &membership.advertised {
+        Some(given) => given.address(),
+        None if !local.ip().is_unspecified() => address(host, port),
+        None => address(
+            &inter_broker_endpoint(config).map_or_else(|| own_name(config), |it| it.host),
+            port,
+        ),
+    };
+    if config.peers.is_empty() {
+        tracing::info!("other nodes reach this node's quorum listener at {advertised}");
+    }
+    Ok(Some(QuorumListener {
+        listener,
+        address: advertised,
+        other_addresses: format!("{},{}", address(host, port), client_address(config)),
+    }))
+}
+
+/// The machine's name, or its loopback address if the cluster is reached there.
+fn own_name(config: &NodeConfig) -> String {
+    let seeds = config.membership.join.iter().chain(&config.peers);
+    let mut found = seeds
+        .take(1)
+        .filter_map(|seed| (seed.host.as_str(), 0).to_socket_addrs().ok()?.next());
+    found
+        .find(|it| it.ip().is_loopback())
+        .map_or_else(hostname, |it| it.ip().to_string())
+}
+
+/// The port that the node had before, or the one that its cluster uses. A node on the same machine as one of `--join` must not
+/// take that node's port while it is down.
+fn preferred_port(config: &NodeConfig, fs: &dyn Fs) -> Option<u16> {
+    let seeds = &config.membership.join;
+    let stored = stored_addresses(config, fs).map(|[_, listen, _]| host_port(&listen).1);
+    stored.or_else(|| {
+        seeds
+            .first()
+            .filter(|_| !seeds.iter().any(|seed| is_local(&seed.host)))
+            .map(|seed| seed.port)
+    })
+}

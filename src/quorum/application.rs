@@ -1,0 +1,202 @@
+//! The call with which a node asks the leader to admit it, and its answer. docs/formats/hello.md has the bytes.
+
+use uuid::Uuid;
+
+use super::hello::{Addresses, bytes_of, read_addresses, write_addresses};
+use crate::metadata::node::{NodeRecord, Seat};
+use crate::metadata::{BrokerId, ImageVersion};
+use crate::wire::reader::Reader;
+use crate::wire::writer::Writer;
+
+/// What a node wants.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Application {
+    /// To know which cluster the leader has.
+    Cluster,
+    /// An id for a node like this.
+    Id(NodeRecord),
+    /// To be a member.
+    Membership(Applicant),
+}
+
+/// A node as it wants to be known.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Applicant {
+    pub(super) node: BrokerId,
+    pub(super) directory: Uuid,
+    /// The incarnation of the cluster that its disk belongs to.
+    pub(super) quorum: Uuid,
+    pub(super) address: String,
+    /// Its seat is not sent.
+    pub(super) record: NodeRecord,
+}
+
+/// The answer to an application.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Ruling {
+    pub(super) cluster: Uuid,
+    pub(super) incarnation: Option<Uuid>,
+    pub(super) voters: Addresses,
+    pub(super) outcome: Outcome,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// A majority has confirmed the leader, whose metadata have this version.
+    Granted(ImageVersion),
+    /// The id that was reserved.
+    Id(BrokerId),
+    /// The node that answers does not lead, and names the address of the one that does.
+    Elsewhere(String),
+    /// It is not granted now, for a reason that the operator can read.
+    Wait(String),
+    /// The node was decommissioned.
+    Decommissioned,
+}
+
+impl Application {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut writer = Writer::new();
+        match self {
+            Self::Cluster => writer.i8(0),
+            Self::Id(record) => {
+                writer.i8(1);
+                write_record(&mut writer, record);
+            }
+            Self::Membership(applicant) => {
+                writer.i8(2);
+                writer.i32(applicant.node.get());
+                writer.uuid(applicant.directory);
+                writer.uuid(applicant.quorum);
+                writer.string(&applicant.address);
+                write_record(&mut writer, &applicant.record);
+            }
+        }
+        bytes_of(writer)
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let reader = &mut Reader::new(bytes);
+        Some(match reader.i8().ok()? {
+            0 => Self::Cluster,
+            1 => Self::Id(read_record(reader)?),
+            2 => Self::Membership(Applicant {
+                node: BrokerId::from_wire(reader.i32().ok()?)?,
+                directory: reader.uuid().ok()?,
+                quorum: reader.uuid().ok()?,
+                address: reader.string().ok()?.into_owned(),
+                record: read_record(reader)?,
+            }),
+            _ => return None,
+        })
+    }
+}
+
+fn write_record(writer: &mut Writer, record: &NodeRecord) {
+    for flag in [record.is_broker, record.is_controller, record.has_joined] {
+        writer.bool(flag);
+    }
+    writer.classic_nullable_str(record.rack.as_deref());
+    writer.u16(record.feature_min);
+    writer.u16(record.feature_max);
+}
+
+fn read_record(reader: &mut Reader<'_>) -> Option<NodeRecord> {
+    Some(NodeRecord {
+        is_broker: reader.bool().ok()?,
+        is_controller: reader.bool().ok()?,
+        has_joined: reader.bool().ok()?,
+        rack: reader.classic_nullable_str().ok()?.map(Into::into),
+        feature_min: reader.u16().ok()?,
+        feature_max: reader.u16().ok()?,
+        seat: Seat::Automatic,
+    })
+}
+
+impl Ruling {
+    /// The id of the answering node's incarnation of its cluster.
+    pub(super) fn quorum(&self) -> Uuid {
+        self.incarnation.unwrap_or(self.cluster)
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let (kind, number, text) = match &self.outcome {
+            Outcome::Granted(version) => (0, version.0.cast_signed(), ""),
+            Outcome::Id(id) => (1, id.get().into(), ""),
+            Outcome::Elsewhere(address) => (2, 0, address.as_str()),
+            Outcome::Wait(reason) => (3, 0, reason.as_str()),
+            Outcome::Decommissioned => (4, 0, ""),
+        };
+        let mut writer = Writer::new();
+        writer.uuid(self.cluster);
+        writer.uuid(self.incarnation.unwrap_or_default());
+        write_addresses(&mut writer, &self.voters);
+        writer.i8(kind);
+        writer.i64(number);
+        writer.string(text);
+        bytes_of(writer)
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let reader = &mut Reader::new(bytes);
+        Some(Self {
+            cluster: reader.uuid().ok()?,
+            incarnation: Some(reader.uuid().ok()?).filter(|id| !id.is_nil()),
+            voters: read_addresses(reader).ok()?,
+            outcome: match (reader.i8().ok()?, reader.i64().ok()?, reader.string().ok()?) {
+                (0, version, _) => Outcome::Granted(ImageVersion(version.cast_unsigned())),
+                (1, id, _) => Outcome::Id(BrokerId::from_wire(id.try_into().ok()?)?),
+                (2, _, address) => Outcome::Elsewhere(address.into_owned()),
+                (4, ..) => Outcome::Decommissioned,
+                (_, _, reason) => Outcome::Wait(reason.into_owned()),
+            },
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_are_those_of_the_page_and_may_grow() {
+        let node = BrokerId::from_wire(4).unwrap();
+        let application = Application::Membership(Applicant {
+            node,
+            directory: Uuid::from_bytes([0xd1; 16]),
+            quorum: Uuid::from_bytes([0xc1; 16]),
+            address: "h:1".to_owned(),
+            record: NodeRecord::default(),
+        });
+        let record = [1, 1, 0, 0xff, 0xff, 0, 0, 0, 0];
+        let mut bytes = [
+            &[2, 0, 0, 0, 4][..],
+            &[0xd1; 16],
+            &[0xc1; 16],
+            b"\0\x03h:1",
+            &record,
+        ]
+        .concat();
+        assert_eq!(application.encode(), bytes);
+        assert!((0..bytes.len()).all(|cut| Application::decode(&bytes[..cut]).is_none()));
+        bytes.push(7);
+        assert_eq!(Application::decode(&bytes), Some(application));
+
+        let ruling = Ruling {
+            cluster: Uuid::from_bytes([0xc1; 16]),
+            incarnation: None,
+            voters: Vec::new(),
+            outcome: Outcome::Id(node),
+        };
+        let bytes = [
+            &[0xc1; 16][..],
+            &[0; 20],
+            &[1],
+            &4_i64.to_be_bytes(),
+            &[0, 0],
+        ]
+        .concat();
+        assert_eq!(ruling.encode(), bytes);
+        assert_eq!(Ruling::decode(&bytes), Some(ruling));
+    }
+}

@@ -1,0 +1,49 @@
+//! Keeps what a node knows about addresses in step with the membership.
+
+use std::sync::Arc;
+
+use ottla_raft::Raft;
+
+use super::keeper::Keeper;
+use super::{ClusterIdentity, SAY_EVERY};
+
+/// Runs for as long as the node does.
+pub(super) async fn run(keeper: Arc<Keeper>, identity: Arc<dyn ClusterIdentity>) {
+    let connections = &keeper.asking.connections;
+    loop {
+        let metrics = keeper.raft.metrics();
+        connections.roster().follow(&metrics);
+        connections.keep_only(&metrics);
+        let is_alone = metrics.voters.len() == 1 && metrics.observers.is_empty();
+        if let Some(address) = connections.roster().address()
+            && let Err(error) = identity.note_address((!is_alone).then_some(&address))
+        {
+            tracing::warn!(%error, "could not store this node's address: its next start needs --peers or --join");
+        }
+        if !keeper.raft.membership_after(metrics.membership_at).await {
+            return;
+        }
+    }
+}
+
+/// Says why a member of a cluster that has no quorum listener will not hear from the others.
+pub(super) async fn say_if_cut_off(raft: Raft) {
+    let metrics = raft.metrics();
+    let members = metrics.voters.iter().chain(&metrics.observers);
+    let others = members.filter(|(node, _)| **node != metrics.node).take(5);
+    let others: Vec<_> = others
+        .map(|(node, it)| format!("{node}@{}", it.address))
+        .collect();
+    let others = others.join(",");
+    if others.is_empty() {
+        return;
+    }
+    loop {
+        tracing::warn!(
+            "this node's data belongs to a cluster with other nodes ({others}), but the node does not contact them: it has neither \
+             --peers nor --join, and is not known to be at its former address, so it could be a restored copy. Start it with \
+             --peers or --join. If the other voters are lost for good, see `ottla quorum recover --help`"
+        );
+        tokio::time::sleep(SAY_EVERY).await;
+    }
+}

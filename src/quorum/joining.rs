@@ -1,0 +1,376 @@
+//! A node's side of joining: it finds the leader, and applies to it whenever the cluster does not know it as it is.
+//!
+//! - A node applies only to addresses that the operator gave, and to stored members that the roster accepts. A restored copy
+//!   therefore does not reach its original.
+//! - A broker that the leader calls and knows correctly sends nothing. A node that is only a controller has no broker's
+//!   heartbeats, so it repeats its application instead.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_raft::Metrics;
+use ottla_storage::time::MonoMillis;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use super::application::{Applicant, Application, Outcome, Ruling};
+use super::hello::Hello;
+use super::keeper::Keeper;
+use super::transport::{Peers, Target};
+use super::{Said, member};
+use crate::clock;
+use crate::config::{NodeConfig, Peer};
+use crate::metadata::node::NodeRecord;
+use crate::metadata::record::{FEATURE_MAX, FEATURE_MIN};
+use crate::metadata::{BrokerId, ImageVersion};
+use crate::security::ClientSecurity;
+
+/// Between two attempts of a node that is not admitted, at first and at last.
+const RETRY_MIN: Duration = Duration::from_millis(50);
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// A member that no leader has called for this long looks for one. A shorter wait is not logged.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// How many observers are asked for the leader in one attempt, when no voter answers.
+const OBSERVERS_ASKED: usize = 3;
+
+/// The leader's last word about this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Admission {
+    Pending,
+    /// It granted an application that was sent at this time, and had metadata of this version.
+    Granted(MonoMillis, ImageVersion),
+    Decommissioned,
+}
+
+/// How a node describes itself, and where it applies.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Joining {
+    pub(super) record: NodeRecord,
+    /// The addresses of `--join`.
+    pub(super) seeds: Vec<Peer>,
+    /// The address of its quorum listener, unless `--peers` has another one.
+    pub(super) address: Option<String>,
+}
+
+impl Joining {
+    pub(crate) fn new(config: &NodeConfig, address: Option<String>) -> Self {
+        let seeds = config.membership.join.clone();
+        let mut record = NodeRecord {
+            is_broker: config.roles.is_broker,
+            is_controller: config.roles.is_controller,
+            has_joined: !seeds.is_empty(),
+            ..NodeRecord::default()
+        };
+        if !record.is_broker {
+            record.rack.clone_from(&config.rack);
+            (record.feature_min, record.feature_max) = (FEATURE_MIN, FEATURE_MAX);
+        }
+        Self {
+            record,
+            seeds,
+            address,
+        }
+    }
+
+    /// Has the cluster reserve an id for this node, however long that takes.
+    pub(crate) async fn ask_for_id(&self, security: &ClientSecurity) -> BrokerId {
+        let (connections, application) = (
+            Peers::new(None, &[], security),
+            Application::Id(self.record.clone()),
+        );
+        loop {
+            if let Outcome::Id(id) = insist(&connections, &self.seeds, None, &application)
+                .await
+                .outcome
+            {
+                return id;
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Keeps this node known to its cluster, for as long as it runs.
+    pub(super) async fn run(self, keeper: Arc<Keeper>, admission: watch::Sender<Admission>) {
+        let (mut retry, started) = (Retry::default(), Instant::now());
+        let connections = &keeper.asking.connections;
+        loop {
+            let (metrics, sent) = (keeper.raft.metrics(), clock::mono());
+            let Some(applicant) = self.applicant(&keeper, &metrics).await else {
+                return;
+            };
+            let is_leader = metrics.leader == Some(metrics.node);
+            let is_called = is_leader
+                || keeper
+                    .raft
+                    .since_leader()
+                    .unwrap_or_else(|| started.elapsed())
+                    < PATIENCE;
+            let is_known = is_called && is_known(&keeper, &metrics, &applicant);
+            let is_listed = !applicant.record.has_joined && applicant.record.is_broker;
+            let mut failure = None;
+            if !is_known || !self.record.is_broker {
+                let me = keeper.asking.doors.hello();
+                let application = Application::Membership(applicant);
+                let ruling = if is_leader {
+                    decided(keeper.rule(application).await)
+                } else {
+                    apply(
+                        connections,
+                        self.targets(&keeper, &metrics),
+                        Some(&me),
+                        &application,
+                    )
+                    .await
+                };
+                match ruling {
+                    Ok(Ruling {
+                        outcome: Outcome::Granted(version),
+                        voters,
+                        ..
+                    }) => {
+                        connections.roster().hear_of(voters);
+                        admission.send_replace(Admission::Granted(sent, version));
+                    }
+                    Ok(_) => {
+                        admission.send_replace(Admission::Decommissioned);
+                        failure = Some(Failure::Refused(format!(
+                            "this node was decommissioned: run `ottla broker recommission {}` to let it in again",
+                            me.node
+                        )));
+                    }
+                    Err(reason) => failure = Some(reason),
+                }
+            }
+            // A node of --peers already logs which voters are missing.
+            let failure =
+                failure.map(|it| (matches!(it, Failure::Refused(_)) || !is_listed).then_some(it));
+            if is_known && failure.is_none() {
+                retry = Retry::default();
+                sleep(LOOK_EVERY).await;
+            } else {
+                retry.wait(failure.flatten()).await;
+            }
+        }
+    }
+
+    /// This node as it is now. `None` if it has no quorum listener.
+    async fn applicant(&self, keeper: &Keeper, metrics: &Metrics) -> Option<Applicant> {
+        let (me, roster) = (
+            keeper.asking.doors.hello(),
+            keeper.asking.connections.roster(),
+        );
+        if roster.address().is_none() {
+            // Its peers have no ids, and one of them may be this node.
+            keeper.asking.ask_all().await;
+        }
+        if roster.address().is_none() {
+            let stored = own_member(metrics).map(|own| own.address.clone());
+            roster.set_address(
+                stored
+                    .filter(|it| roster.has(it))
+                    .or_else(|| self.address.clone())?,
+            );
+        }
+        let address = roster.address()?;
+        let has_joined = if roster.peers.is_empty() && self.seeds.is_empty() {
+            keeper.record(me.node).has_joined
+        } else {
+            !roster.has(&address)
+        };
+        Some(Applicant {
+            node: me.node,
+            directory: me.directory,
+            quorum: me.quorum()?,
+            address,
+            record: NodeRecord {
+                has_joined,
+                ..self.record.clone()
+            },
+        })
+    }
+
+    /// Whom to ask for the leader, the likeliest first.
+    fn targets(&self, keeper: &Keeper, metrics: &Metrics) -> Vec<Target> {
+        let mut voters: Vec<_> = metrics.voters.iter().collect();
+        voters.sort_by_key(|(id, _)| Some(**id) != metrics.leader);
+        let mut observers: Vec<_> = metrics.observers.iter().collect();
+        observers.sort_by_cached_key(|_| Uuid::new_v4());
+        let members = voters
+            .into_iter()
+            .chain(observers.into_iter().take(OBSERVERS_ASKED));
+        let members = members.filter(|(id, _)| **id != metrics.node);
+        let members = members.map(|(id, member)| {
+            Target::Member(ottla_raft::Peer {
+                id: *id,
+                member: member.clone(),
+            })
+        });
+        let roster = keeper.asking.connections.roster();
+        let is_listed = roster.address().is_some_and(|own| roster.has(&own));
+        let peers = roster
+            .peers
+            .iter()
+            .filter(|_| !is_listed || own_member(metrics).is_none());
+        let given = self
+            .seeds
+            .iter()
+            .chain(peers)
+            .map(|peer| Target::Address(peer.address()));
+        members.chain(given).collect()
+    }
+}
+
+fn own_member(metrics: &Metrics) -> Option<&ottla_raft::Member> {
+    metrics
+        .voters
+        .get(&metrics.node)
+        .or_else(|| metrics.observers.get(&metrics.node))
+}
+
+/// Whether this node's copies of the membership and the metadata describe it correctly.
+fn is_known(keeper: &Keeper, metrics: &Metrics, applicant: &Applicant) -> bool {
+    let wanted = member(applicant.directory, applicant.address.clone());
+    // The leader's --peers may have another name for a listed node's address.
+    let is_member = own_member(metrics).is_some_and(|own| {
+        *own == wanted || (own.directory == wanted.directory && !applicant.record.has_joined)
+    });
+    is_member && keeper.has_record_of(applicant)
+}
+
+/// Why an application was not granted.
+#[derive(Debug)]
+enum Failure {
+    /// No leader was reached.
+    Unanswered(String),
+    /// A node gave a reason that the operator has to know.
+    Refused(String),
+}
+
+/// Pauses between attempts, and logs the reason once they have failed for a while.
+#[derive(Default)]
+struct Retry {
+    since: Option<Instant>,
+    said: Said,
+}
+
+impl Retry {
+    async fn wait(&mut self, failure: Option<Failure>) {
+        let waited = self.since.get_or_insert_with(Instant::now).elapsed();
+        if let Some(Failure::Unanswered(reason) | Failure::Refused(reason)) =
+            failure.filter(|_| waited >= PATIENCE)
+        {
+            self.said.say(format!(
+                "waiting for the quorum's leader to admit this node: {reason}"
+            ));
+        }
+        sleep((waited / 4).clamp(RETRY_MIN, LOOK_EVERY)).await;
+    }
+}
+
+/// Repeats an application at these addresses until a leader grants it. `me` says which cluster that leader must have.
+pub(super) async fn insist(
+    connections: &Peers,
+    seeds: &[Peer],
+    me: Option<&Hello>,
+    application: &Application,
+) -> Ruling {
+    let mut retry = Retry::default();
+    loop {
+        let targets = seeds.iter().map(|seed| Target::Address(seed.address()));
+        match apply(connections, targets.collect(), me, application).await {
+            Ok(ruling) => return ruling,
+            Err(failure) => retry.wait(Some(failure)).await,
+        }
+    }
+}
+
+/// Tries one target after the other, and the leader that each names.
+async fn apply(
+    connections: &Peers,
+    targets: Vec<Target>,
+    me: Option<&Hello>,
+    application: &Application,
+) -> Result<Ruling, Failure> {
+    let (bytes, mut failures) = (application.encode(), Vec::new());
+    for target in targets {
+        let mut ruling = ask(connections, &target, me, &bytes).await;
+        if let Ok(Ruling {
+            outcome: Outcome::Elsewhere(leader),
+            voters,
+            ..
+        }) = &ruling
+        {
+            // Even without a leader, a candidate among these voters must be able to ask for this node's vote.
+            connections.roster().hear_of(voters.clone());
+            if !leader.is_empty() {
+                ruling = ask(connections, &Target::Address(leader.clone()), me, &bytes).await;
+            }
+        }
+        match ruling {
+            Ok(ruling) if !matches!(ruling.outcome, Outcome::Elsewhere(_)) => {
+                return decided(ruling);
+            }
+            Ok(_) => failures.insert(0, no_leader()),
+            Err(failure) => failures.push(failure),
+        }
+    }
+    let first = failures
+        .into_iter()
+        .min_by_key(|it| matches!(it, Failure::Unanswered(_)));
+    Err(first.unwrap_or_else(no_leader))
+}
+
+fn no_leader() -> Failure {
+    Failure::Unanswered("the quorum has no leader. Start a majority of its voters".to_owned())
+}
+
+fn decided(ruling: Ruling) -> Result<Ruling, Failure> {
+    match ruling.outcome {
+        Outcome::Wait(reason) => Err(Failure::Refused(reason)),
+        Outcome::Elsewhere(_) => Err(no_leader()),
+        _ => Ok(ruling),
+    }
+}
+
+async fn ask(
+    connections: &Peers,
+    target: &Target,
+    me: Option<&Hello>,
+    application: &[u8],
+) -> Result<Ruling, Failure> {
+    let address = target.address();
+    let answer = connections.apply(target, application).await.map_err(|error| {
+        Failure::Unanswered(format!(
+            "no quorum listener answers at {address} ({error}). Check that the node runs, that this is its quorum port (usually \
+             9093) and not its client port, and that both nodes have the same secret and TLS settings"
+        ))
+    })?;
+    let answer = answer.ok_or_else(|| {
+        Failure::Unanswered(format!(
+            "the node at {address} runs a release that cannot be joined: upgrade the cluster first"
+        ))
+    })?;
+    let ruling = Ruling::decode(&answer).ok_or_else(|| {
+        Failure::Unanswered(format!(
+            "the node at {address} is not in a cluster yet: its log says what it waits for"
+        ))
+    })?;
+    match me.filter(|me| me.quorum().is_some_and(|own| own != ruling.quorum())) {
+        None => Ok(ruling),
+        Some(me) if me.cluster == Some(ruling.cluster) => {
+            Err(Failure::Refused(other_incarnation(address)))
+        }
+        Some(_) => Err(Failure::Refused(format!(
+            "the node at {address} belongs to another cluster than this node's data: check --join and --data"
+        ))),
+    }
+}
+
+/// Says that the node at `address` and this one are on different sides of a recovery.
+pub(super) fn other_incarnation(address: &str) -> String {
+    format!(
+        "the node at {address} belongs to another incarnation of this cluster, because the quorum was recovered, and the two refuse \
+         each other. Stop the node that has the old metadata, and run `ottla quorum recover --rejoin` on it; see docs/recovery.md"
+    )
+}

@@ -1,0 +1,163 @@
+//! The leader's side of joining: it checks an application, stores the node's roles, and has the node added.
+//!
+//! - A node's record is committed before it becomes a member, so no leader takes it for one that is due a vote.
+//! - A member is not replaced or moved while its process answers.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::Keeper;
+use super::registry::AlterError;
+use crate::controller::command::{AlterNodes, NodeError};
+use crate::quorum::application::{Applicant, Application, Outcome, Ruling};
+use crate::quorum::{broker_id, member, node_id};
+
+impl From<AlterError> for Outcome {
+    fn from(error: AlterError) -> Self {
+        Self::Wait(error.to_string())
+    }
+}
+
+impl Keeper {
+    /// Answers an application that came over the network. The work runs where the quorum's connections live.
+    pub(in crate::quorum) async fn answer(self: Arc<Self>, application: &[u8]) -> Vec<u8> {
+        let Some(application) = Application::decode(application) else {
+            return Vec::new();
+        };
+        let runtime = self.runtime.clone();
+        let ruled = runtime.spawn(async move { self.rule(application).await.encode() });
+        ruled.await.unwrap_or_default()
+    }
+
+    pub(in crate::quorum) async fn rule(&self, application: Application) -> Ruling {
+        let (Ok(outcome) | Err(outcome)) = self.decide(application).await;
+        let me = self.asking.doors.hello();
+        Ruling {
+            cluster: me.cluster.unwrap_or_default(),
+            incarnation: me.incarnation,
+            voters: self.asking.connections.roster().members(None),
+            outcome,
+        }
+    }
+
+    async fn decide(&self, application: Application) -> Result<Outcome, Outcome> {
+        if self.raft.barrier().await.is_err() {
+            let mut metrics = self.raft.metrics();
+            let leader = metrics.leader.filter(|leader| *leader != metrics.node);
+            let leader = leader.and_then(|leader| metrics.voters.remove(&leader));
+            return Err(Outcome::Elsewhere(leader.unwrap_or_default().address));
+        }
+        match application {
+            Application::Cluster => {}
+            Application::Id(record) => {
+                let members = self
+                    .raft
+                    .metrics()
+                    .replicas
+                    .into_keys()
+                    .filter_map(broker_id);
+                let highest = members.fold(self.asking.doors.hello().node, Ord::max);
+                let reserved = self.alter(AlterNodes::Reserve(highest, record)).await?;
+                return Ok(Outcome::Id(
+                    reserved.ok_or(AlterError::Refused(NodeError::NoIdLeft))?,
+                ));
+            }
+            Application::Membership(applicant) => self.admit(applicant).await?,
+        }
+        let version = self
+            .registry
+            .as_ref()
+            .map(|it| it.metadata.load().version());
+        Ok(Outcome::Granted(version.unwrap_or_default()))
+    }
+
+    async fn admit(&self, applicant: Applicant) -> Result<(), Outcome> {
+        let (id, node) = (applicant.node, node_id(applicant.node));
+        if Some(applicant.quorum) != self.asking.doors.hello().quorum() {
+            return Err(Outcome::Wait("it belongs to another cluster".to_owned()));
+        }
+        let mut metrics = self.raft.metrics();
+        let known = metrics
+            .voters
+            .remove(&node)
+            .or_else(|| metrics.observers.remove(&node));
+        if known.is_none() && (self.leaving)().members.contains(&node) {
+            return Err(Outcome::Decommissioned);
+        }
+        let wanted = member(applicant.directory, applicant.address.clone());
+        let is_member = known.as_ref() == Some(&wanted);
+        let answered = metrics.replicas.get(&node).and_then(|it| it.since_answer);
+        if !is_member || answered.is_none_or(|since| since > super::APPLICATION_COUNTS_FOR) {
+            let pending = self.noted().applicants.get(&node).map(|(it, _)| it.clone());
+            let others = known.into_iter().chain(pending).map(|it| it.address);
+            self.check(&applicant, others.collect())
+                .await
+                .map_err(Outcome::Wait)?;
+        }
+        // The leader admits the nodes of its own --peers at any feature level.
+        let is_listed = self.asking.connections.roster().has(&applicant.address);
+        if !self.has_record_of(&applicant) || !(is_member || is_listed) {
+            let described = self
+                .alter(AlterNodes::Describe(id, applicant.record.clone()))
+                .await;
+            if matches!(described, Err(AlterError::Refused(NodeError::NotBegun)))
+                && !applicant.record.is_broker
+                && !applicant.record.has_joined
+            {
+                self.noted()
+                    .founders
+                    .insert(id, applicant.record.feature_max);
+                let founders = self.noted().founders.clone();
+                self.alter(AlterNodes::Begin(founders)).await?;
+            }
+            described?;
+        }
+        if is_member {
+            self.noted().applicants.remove(&node);
+        } else {
+            self.noted()
+                .applicants
+                .insert(node, (wanted, Instant::now()));
+            self.wake.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Checks that the applicant answers at its address, and that no other process with its id answers at one of `others`.
+    async fn check(&self, applicant: &Applicant, others: Vec<String>) -> Result<(), String> {
+        let (id, address, me) = (
+            applicant.node,
+            &applicant.address,
+            self.asking.doors.hello(),
+        );
+        let ask = |address: &String| self.asking.connections.ask_where(address.clone());
+        let problem = match ask(address).await {
+            Ok((hello, _)) if (hello.node, hello.directory) == (id, applicant.directory) => None,
+            Ok((hello, _)) => Some(format!(
+                "another process answers there as node {}",
+                hello.node
+            )),
+            Err(error) => Some(error.to_string()),
+        };
+        if let Some(problem) = problem {
+            return Err(format!(
+                "the leader, node {}, cannot reach this node at {address} ({problem}). Open that port to the other nodes, or give \
+                 an address that they can reach with --quorum-listen and --quorum-advertise",
+                me.node
+            ));
+        }
+        for other in others.iter().filter(|other| *other != address) {
+            // The old address may be another name for the applicant, which then lists its new address.
+            if let Ok((hello, members)) = ask(other).await
+                && (hello.node, hello.quorum()) == (id, me.quorum())
+                && !members.contains(&(id, address.clone()))
+            {
+                return Err(format!(
+                    "node {id} is already running at {other}. Stop that process, or give this node an empty data directory and another --id"
+                ));
+            }
+        }
+        Ok(())
+    }
+}

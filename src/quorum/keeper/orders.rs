@@ -1,0 +1,124 @@
+//! Carries out an operator's orders: it stores the node's seat, and waits until the leader, this one or the next, has acted on it.
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_raft::Metrics;
+use ottla_raft::members::{Order, OrderError};
+use tokio::time::{sleep, timeout};
+
+use super::Keeper;
+use super::registry::AlterError;
+use crate::controller::QuorumView;
+use crate::controller::command::AlterNodes;
+use crate::metadata::BrokerId;
+use crate::metadata::node::Seat;
+use crate::quorum::broker_id;
+
+/// Between two looks at whether an order has taken effect.
+pub(super) const CHECK_EVERY: Duration = Duration::from_millis(10);
+const ORDER_WITHIN: Duration = Duration::from_secs(15);
+/// A new leader has heard from every running member after this long.
+const HEARD_WITHIN: Duration = Duration::from_millis(600);
+
+/// The quorum as the rest of the node uses it.
+#[derive(Clone)]
+pub(crate) struct QuorumHandle(pub(in crate::quorum) Arc<Keeper>);
+
+impl fmt::Debug for QuorumHandle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.raft.fmt(f)
+    }
+}
+
+impl QuorumView for QuorumHandle {
+    fn metrics(&self) -> Metrics {
+        self.0.raft.metrics()
+    }
+
+    fn leader(&self) -> Option<BrokerId> {
+        self.0.raft.leader().and_then(broker_id)
+    }
+
+    fn order(&self, order: Order) -> Pin<Box<dyn Future<Output = Result<(), OrderError>> + Send>> {
+        let keeper = self.0.clone();
+        let done = self
+            .0
+            .runtime
+            .spawn(async move { timeout(ORDER_WITHIN, keeper.carry_out(order)).await.ok() });
+        Box::pin(async {
+            done.await
+                .ok()
+                .flatten()
+                .unwrap_or(Err(OrderError::OutcomeUnknown))
+        })
+    }
+}
+
+impl QuorumHandle {
+    /// Lets another voter lead if this node does, because it is about to stop.
+    pub(crate) async fn hand_over(self) {
+        let metrics = self.metrics();
+        let successor = self.0.seating().successor(&metrics);
+        let Some(to) = successor.filter(|_| metrics.leader == Some(metrics.node)) else {
+            return;
+        };
+        if self.0.raft.transfer(to).await.is_ok() {
+            tracing::info!("stopping: node {to} has taken over the quorum");
+        } else {
+            tracing::info!(
+                "stopping: node {to} did not take over the quorum, so the voters will elect a leader"
+            );
+        }
+    }
+}
+
+impl Keeper {
+    async fn carry_out(&self, order: Order) -> Result<(), OrderError> {
+        let _only_order = self.ordering.lock().await;
+        let check = async || {
+            self.raft
+                .barrier()
+                .await
+                .map_err(|_| OrderError::NotLeader)?;
+            order.check(&self.raft.metrics(), &self.seating())
+        };
+        let node = match check().await {
+            // Right after another change, a member may only seem to be behind.
+            Err(
+                OrderError::Behind(_)
+                | OrderError::CostsMajority
+                | OrderError::NoSuccessor
+                | OrderError::InProgress,
+            ) => {
+                sleep(HEARD_WITHIN).await;
+                check().await?
+            }
+            checked => checked?,
+        };
+        let seat = match order {
+            Order::Add { .. } => Seat::Promised,
+            Order::Remove { .. } => Seat::Withdrawn,
+            Order::Transfer { .. } => return self.raft.transfer(node).await,
+        };
+        let id = broker_id(node).ok_or(OrderError::NotAMember(node))?;
+        self.alter(AlterNodes::Seats(vec![(id, seat)]))
+            .await
+            .map_err(|error| match error {
+                AlterError::Refused(_) => OrderError::Unsupported,
+                AlterError::Unanswered(_) => OrderError::OutcomeUnknown,
+            })?;
+        self.wake.notify_one();
+        loop {
+            let metrics = self.raft.metrics();
+            let is_settled =
+                metrics.voter_sets.len() == 1 && metrics.membership_at <= metrics.applied;
+            if is_settled && metrics.voters.contains_key(&node) == (seat == Seat::Promised) {
+                return Ok(());
+            }
+            sleep(CHECK_EVERY).await;
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Reads and changes what the metadata say about the nodes, in the quorum's terms.
+
+use std::time::Duration;
+
+use ottla_raft::members::Seating;
+use ottla_raft::{Metrics, NodeId};
+
+use super::Keeper;
+use crate::controller::command::{AlterNodes, NodeError};
+use crate::controller::{ControllerError, ControllerHandle};
+use crate::metadata::node::{NodeRecord, Seat};
+use crate::metadata::record::NODES_SINCE;
+use crate::metadata::{BrokerId, Publisher};
+use crate::quorum::application::Applicant;
+use crate::quorum::node_id;
+
+/// The records of the nodes, and the controller that changes them.
+pub(crate) struct Registry {
+    pub(crate) metadata: Publisher,
+    pub(crate) controller: ControllerHandle,
+    /// How long a node may be silent before it is replaced as a voter, or forgotten.
+    pub(crate) replace_after: Duration,
+}
+
+/// Why the records may not have changed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AlterError {
+    #[error(transparent)]
+    Refused(#[from] NodeError),
+    #[error(transparent)]
+    Unanswered(#[from] ControllerError),
+}
+
+impl Registry {
+    pub(super) fn nodes(&self) -> Vec<NodeId> {
+        self.metadata
+            .load()
+            .nodes()
+            .map(|(id, _)| node_id(id))
+            .collect()
+    }
+
+    pub(super) fn seating(&self) -> Seating {
+        let image = self.metadata.load();
+        let those = |is_one: fn(&NodeRecord) -> bool| {
+            image
+                .nodes()
+                .filter(|(_, it)| is_one(it))
+                .map(|(id, _)| node_id(id))
+                .collect()
+        };
+        let racks = image
+            .brokers()
+            .iter()
+            .map(|broker| (broker.id, &broker.rack));
+        let racks = racks.chain(image.nodes().map(|(id, it)| (id, &it.rack)));
+        Seating {
+            brokers_only: those(|it| !it.is_controller),
+            joined: those(|it| it.has_joined),
+            promised: those(|it| it.seat == Seat::Promised),
+            can_promise: image.feature_level() >= NODES_SINCE,
+            withdrawn: those(|it| it.seat == Seat::Withdrawn),
+            racks: racks
+                .filter_map(|(id, rack)| Some((node_id(id), rack.clone()?)))
+                .collect(),
+            ..Seating::default()
+        }
+    }
+
+    /// Lets the dead observers go that are not brokers. Returns a node that has gone and still has a record.
+    pub(super) fn dismiss_absent(
+        &self,
+        metrics: &Metrics,
+        seating: &mut Seating,
+    ) -> Option<BrokerId> {
+        let (image, mut gone) = (self.metadata.load(), None);
+        for (id, record) in image.nodes() {
+            let node = node_id(id);
+            let is_needed = image.brokers().find(id).is_some()
+                || metrics.voters.contains_key(&node)
+                || record.seat == Seat::Promised;
+            if !is_needed
+                && (seating.dead.contains(&node) || seating.leaving.members.contains(&node))
+            {
+                seating.leaving.members.insert(node);
+                gone = gone.or_else(|| (!metrics.observers.contains_key(&node)).then_some(id));
+            }
+        }
+        gone
+    }
+}
+
+impl Keeper {
+    /// The record of a node in this node's copy of the metadata.
+    pub(in crate::quorum) fn record(&self, node: BrokerId) -> NodeRecord {
+        let registry = self.registry.as_ref();
+        registry
+            .and_then(|it| it.metadata.load().node(node).cloned())
+            .unwrap_or_default()
+    }
+
+    /// Whether the metadata describe a node as it describes itself.
+    pub(in crate::quorum) fn has_record_of(&self, applicant: &Applicant) -> bool {
+        let seat = applicant.record.seat;
+        applicant.record
+            == NodeRecord {
+                seat,
+                ..self.record(applicant.node)
+            }
+    }
+
+    pub(super) async fn alter(&self, command: AlterNodes) -> Result<Option<BrokerId>, AlterError> {
+        let registry = self.registry.as_ref().ok_or(NodeError::Level)?;
+        Ok(registry.controller.alter_nodes(command).await??)
+    }
+}
