@@ -44,7 +44,7 @@ pub(super) struct Keeper {
     registry: Option<Registry>,
     runtime: Handle,
     wake: Notify,
-    /// Held while an order is checked and carried out.
+    /// Held while an order is checked and stored.
     ordering: tokio::sync::Mutex<()>,
     noted: Mutex<Noted>,
 }
@@ -97,7 +97,11 @@ impl Keeper {
         loop {
             drop(timeout(LOOK_EVERY, self.wake.notified()).await);
             let (leader, me) = (self.raft.leader(), self.raft.node());
-            leaderless = leader.map_or(leaderless.saturating_add(1), |_| 0);
+            leaderless = if leader.is_some() {
+                0
+            } else {
+                leaderless.saturating_add(1)
+            };
             if leaderless % LOOK_COUNT_SAID == LOOK_COUNT_LEADERLESS {
                 self.say_who_is_missing().await;
             }
@@ -159,7 +163,7 @@ impl Keeper {
                 }
             }
             Step::Promise { from, to } => {
-                // An order that is being carried out may have changed these seats.
+                // An order that is being stored may change these seats.
                 let Ok(_no_order) = self.ordering.try_lock() else {
                     tokio::time::sleep(orders::CHECK_EVERY).await;
                     return Ok(());

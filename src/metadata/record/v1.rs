@@ -147,6 +147,7 @@ impl TryFrom<Newest> for Record {
             | Newest::TopicRestoration { .. }
             | Newest::TopicPurge { .. }
             | Newest::DeferredMarker { .. } => return Err(super::NO_KEPT_TOPICS),
+            Newest::Node { .. } => return Err(super::NO_NODES),
         })
     }
 }

@@ -77,7 +77,7 @@ impl QuorumHandle {
 
 impl Keeper {
     async fn carry_out(&self, order: Order) -> Result<(), OrderError> {
-        let _only_order = self.ordering.lock().await;
+        let only_order = self.ordering.lock().await;
         let check = async || {
             self.raft
                 .barrier()
@@ -110,6 +110,7 @@ impl Keeper {
                 AlterError::Refused(_) => OrderError::Unsupported,
                 AlterError::Unanswered(_) => OrderError::OutcomeUnknown,
             })?;
+        drop(only_order);
         self.wake.notify_one();
         loop {
             let metrics = self.raft.metrics();

@@ -297,7 +297,7 @@ mod tests {
     #[test]
     fn addresses_are_read_as_they_are_written() {
         for (host, written) in [("a.b", "a.b:1"), ("::1", "[::1]:1")] {
-            let peer = Peer {
+            let peer = crate::config::Peer {
                 id: None,
                 host: host.to_owned(),
                 port: 1,
