@@ -33,6 +33,7 @@ mod network;
 mod node;
 mod ports;
 mod progress;
+mod remains;
 mod repair;
 mod rpc;
 mod snapshot;
@@ -47,6 +48,7 @@ pub use error::{BarrierError, Fatal, InitializeError, MembershipError, ProposeEr
 pub use metrics::{Metrics, Replica};
 pub use node::Raft;
 pub use ports::{CallClass, CallFuture, StateMachine, Transport, TransportError};
+pub use remains::Remains;
 pub use types::{ClusterId, DirectoryId, Leadership, LogIndex, Member, NodeId, Peer, Term};
 
 /// A command that was applied on this node.

@@ -26,5 +26,5 @@ mod room_tests;
 mod suite_tests;
 
 pub(crate) use recovery::{set_aside, verify};
-pub(crate) use salvage::salvage;
+pub(crate) use salvage::{Intact, salvage};
 pub(crate) use store::LogStore;

@@ -114,7 +114,49 @@ pub(crate) fn newest(fs: &dyn Fs, dir: &Path) -> Result<Option<Current>, StartEr
     }
 }
 
-fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StartError + use<> {
+/// The index in the name of a snapshot.
+pub(crate) fn index_of(name: &str) -> Option<u64> {
+    name.strip_suffix(SUFFIX)?.parse().ok()
+}
+
+/// Writes a snapshot durably, and returns its path.
+pub(crate) fn store(
+    fs: &dyn Fs,
+    dir: &Path,
+    meta: &SnapshotRecord,
+    state: &[u8],
+) -> io::Result<PathBuf> {
+    let index = meta.last.map_or(0, |id| id.index);
+    let path = dir.join(format!("{index:020}{SUFFIX}"));
+    let unfinished = dir.join(UNFINISHED);
+    if let Err(error) = write(fs, &unfinished, &encode(meta, state)) {
+        // A full disk gets its space back; whatever else went wrong, the next writer cleans up.
+        let _ = fs.remove(&unfinished);
+        return Err(error);
+    }
+    fs.rename(&unfinished, &path)?;
+    fs.sync_dir(dir)?;
+    Ok(path)
+}
+
+fn remove_if_there(fs: &dyn Fs, path: &Path) -> io::Result<()> {
+    match fs.remove(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+fn write(fs: &dyn Fs, path: &Path, content: &[u8]) -> io::Result<()> {
+    remove_if_there(fs, path)?;
+    let file = fs.create(path)?;
+    file.write_at(0, content)?;
+    file.sync()
+}
+
+pub(crate) fn io_error(
+    action: &'static str,
+    path: &Path,
+) -> impl FnOnce(io::Error) -> StartError + use<> {
     let path = path.to_owned();
     move |source| StartError::Io {
         action,
@@ -253,40 +295,16 @@ impl Inner {
         {
             return Ok(());
         }
-        let index = meta.last_log_id.map_or(0, |id| id.index);
-        let path = self.dir.join(format!("{index:020}{SUFFIX}"));
-        let unfinished = self.dir.join(UNFINISHED);
-        let content = encode(&SnapshotRecord::from(&meta), &state);
-        if let Err(error) = self.write(&unfinished, &content) {
-            // A full disk gets its space back; whatever else went wrong, the next writer cleans up.
-            let _ = self.fs.remove(&unfinished);
-            return Err(error);
-        }
-        self.fs.rename(&unfinished, &path)?;
-        self.fs.sync_dir(&self.dir)?;
+        let path = store(&*self.fs, &self.dir, &SnapshotRecord::from(&meta), &state)?;
         let new = Current { meta, path, state };
         self.cover(Some(&new));
         let path = new.path.clone();
         let old = self.current().replace(new);
         if let Some(old) = old.filter(|old| old.path != path) {
-            self.remove_if_there(&old.path)?;
+            remove_if_there(&*self.fs, &old.path)?;
         }
         drop(writing);
         Ok(())
-    }
-
-    fn remove_if_there(&self, path: &Path) -> io::Result<()> {
-        match self.fs.remove(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
-    }
-
-    fn write(&self, path: &Path, content: &[u8]) -> io::Result<()> {
-        self.remove_if_there(path)?;
-        let file = self.fs.create(path)?;
-        file.write_at(0, content)?;
-        file.sync()
     }
 
     fn cover(&self, current: Option<&Current>) {

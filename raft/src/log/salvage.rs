@@ -20,9 +20,14 @@ use crate::types::NodeId;
 const ROOM: usize = 256 << 10;
 
 /// What the intact frames say.
-#[derive(Default)]
-struct Intact {
+#[derive(Debug, Default)]
+pub(crate) struct Intact {
+    /// The numbers of the segments.
+    numbers: Vec<u64>,
+    durable: Option<Durable>,
     entries: BTreeMap<u64, EntryRecord>,
+    /// The entries that preceded each loss of several frames.
+    earlier: Vec<BTreeMap<u64, EntryRecord>>,
     term: u64,
     /// The sequence numbers of the last intact frame, of the last intact entry and of the last lost frame; 0 if there is none.
     last_frame: u64,
@@ -38,15 +43,7 @@ pub(crate) fn salvage(
     snapshot: Option<&SnapshotRecord>,
     node: NodeId,
 ) -> io::Result<bool> {
-    let numbers = segment::numbers(&fs::list_if_there(fs, dir)?);
-    let mut intact = Intact::default();
-    for number in &numbers {
-        intact.scan(&fs::read_all(fs, &dir.join(segment::name(*number)))?);
-    }
-    let durable = Durable::read(fs, dir);
-    if let Some(durable) = durable {
-        intact.lose_before(durable.sequence);
-    }
+    let mut intact = Intact::read(fs, dir)?;
     let base = snapshot.and_then(|snapshot| snapshot.last);
     intact
         .entries
@@ -54,19 +51,62 @@ pub(crate) fn salvage(
     let membership = intact.membership().or_else(|| Some(&snapshot?.membership));
     let is_alone =
         membership.is_some_and(|it| matches!(&it.members[..], [one] if one.node == node.0));
-    if !is_alone || !intact.is_complete(base, durable) {
+    if !is_alone || !intact.is_complete(base) {
         return Ok(false);
     }
-    // Behind a gap in the numbers, so that the old segments stop counting at the moment the new one has its name.
-    let number = numbers.last().map_or(1, |last| last + 2);
-    let frames = intact.encode(number, base, node);
-    let size = u32::try_from(frames.len() + ROOM).map_err(|_| io::ErrorKind::FileTooLarge)?;
-    segment::create(fs, dir, &segment::name(number), size, &frames)?;
-    fs::set_aside(fs, dir, numbers.into_iter().map(segment::name))?;
+    intact.rewrite(fs, dir, base, node)?;
     Ok(true)
 }
 
 impl Intact {
+    pub(crate) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Self> {
+        let numbers = segment::numbers(&fs::list_if_there(fs, dir)?);
+        let mut intact = Self::default();
+        for number in &numbers {
+            intact.scan(&fs::read_all(fs, &dir.join(segment::name(*number)))?);
+        }
+        intact.numbers = numbers;
+        intact.durable = Durable::read(fs, dir);
+        if let Some(durable) = intact.durable {
+            intact.lose_before(durable.sequence);
+        }
+        Ok(intact)
+    }
+
+    /// Replaces the segments with one in which the entries follow `base`.
+    pub(crate) fn rewrite(
+        &self,
+        fs: &dyn Fs,
+        dir: &Path,
+        base: Option<LogIdRecord>,
+        node: NodeId,
+    ) -> io::Result<()> {
+        // Behind a gap in the numbers, so that the old segments stop counting at the moment the new one has its name.
+        let number = self.numbers.last().map_or(1, |last| last + 2);
+        let frames = self.encode(number, base, node);
+        let size = u32::try_from(frames.len() + ROOM).map_err(|_| io::ErrorKind::FileTooLarge)?;
+        segment::create(fs, dir, &segment::name(number), size, &frames)?;
+        fs::set_aside(fs, dir, self.numbers.iter().copied().map(segment::name))
+    }
+
+    /// Takes all entries out, as runs in the order of their writing. Frames that were lost between two runs may have replaced the
+    /// end of the earlier one.
+    pub(crate) fn take_runs(&mut self) -> Vec<BTreeMap<u64, EntryRecord>> {
+        let mut runs = std::mem::take(&mut self.earlier);
+        runs.push(std::mem::take(&mut self.entries));
+        runs
+    }
+
+    /// The highest term in any frame.
+    pub(crate) fn term(&self) -> u64 {
+        self.term
+    }
+
+    /// The index after the last entry that is known to have been synced.
+    pub(crate) fn synced_end(&self) -> u64 {
+        self.durable.map_or(0, |durable| durable.log_end)
+    }
+
     fn scan(&mut self, segment: &[u8]) {
         let mut position = 0;
         while position < segment.len() {
@@ -77,7 +117,7 @@ impl Intact {
             };
             // Several lost frames may have truncated the entries before them and written others in their place.
             if frame.sequence - self.last_frame > 2 {
-                self.entries.clear();
+                self.earlier.push(std::mem::take(&mut self.entries));
             }
             self.lose_before(frame.sequence);
             self.last_frame = frame.sequence;
@@ -114,7 +154,7 @@ impl Intact {
     }
 
     /// Whether the entries continue `base` without a gap, up to where the log ended.
-    fn is_complete(&self, base: Option<LogIdRecord>, durable: Option<Durable>) -> bool {
+    fn is_complete(&self, base: Option<LogIdRecord>) -> bool {
         let (mut term, mut log_end) = base.map_or((0, 0), |id| (id.term, id.index + 1));
         for EntryRecord { id, .. } in self.entries.values() {
             if id.index != log_end || id.term < term {
@@ -124,7 +164,7 @@ impl Intact {
         }
         let proves_the_end =
             |durable: Durable| durable.sequence > self.last_lost && durable.log_end == log_end;
-        self.last_entry > self.last_lost || durable.is_some_and(proves_the_end)
+        self.last_entry > self.last_lost || self.durable.is_some_and(proves_the_end)
     }
 
     fn encode(&self, number: u64, base: Option<LogIdRecord>, node: NodeId) -> Vec<u8> {

@@ -1,0 +1,196 @@
+//! Reads what is left of a quorum on a node that does not run, and begins a new quorum from it.
+//!
+//! - Every intact entry that continues the snapshot counts, whether or not this node knew it to be committed. The lost leader may
+//!   have acknowledged it.
+//! - The new snapshot is written first and has the highest index. After a crash, [`Remains::read`] therefore finds either the old
+//!   state or the new one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+
+use crate::archive::{
+    EntryRecord, LogIdRecord, MemberRecord, MembershipRecord, PayloadRecord, SnapshotRecord,
+};
+use crate::engine::Membership;
+use crate::error::StartError;
+use crate::fs::{self, Fs};
+use crate::log::Intact;
+use crate::node::{LOG, SNAPSHOTS};
+use crate::ports::StateMachine;
+use crate::repair;
+use crate::snapshot::{self, io_error};
+use crate::types::{LogIndex, Member, NodeId, Term};
+
+/// How far the first term of the new quorum lies above the last one that this node saw.
+const TERM_MARGIN: u64 = 1_000_000;
+
+/// What the files of a stopped node say of its quorum.
+#[derive(Debug)]
+pub struct Remains {
+    /// The last entry that the state includes. Of two nodes, the one with the greater value has the newer state.
+    pub last: Option<(Term, LogIndex)>,
+    /// How many later entries the node is known to have held. They are damaged, or follow a damaged one.
+    pub lost_count: u64,
+    /// The voters and observers of the latest membership that can be read.
+    pub members: BTreeMap<NodeId, Member>,
+    /// Those of them that vote.
+    pub voters: BTreeSet<NodeId>,
+    /// The damage for which a node would refuse the files.
+    pub damage: Vec<StartError>,
+    /// The index after every entry and snapshot in the files.
+    end: u64,
+    log: Intact,
+}
+
+impl Remains {
+    /// Feeds the intact part of the history in `dir` to an empty `machine`, and changes no file.
+    ///
+    /// # Errors
+    ///
+    /// A file cannot be read or is of a newer version, or the machine refuses the snapshot.
+    pub fn read(
+        fs: &dyn Fs,
+        dir: &Path,
+        machine: &mut dyn StateMachine,
+    ) -> Result<Self, StartError> {
+        let mut damage = Vec::new();
+        for problem in repair::verify(fs, dir) {
+            match problem {
+                StartError::Corrupt { .. } => damage.push(problem),
+                other => return Err(other),
+            }
+        }
+        let snapshots = dir.join(SNAPSHOTS);
+        let snapshot = restore(fs, &snapshots, machine)?;
+        let base = snapshot.as_ref().and_then(|snapshot| snapshot.last);
+        let mut membership = snapshot.map(|snapshot| snapshot.membership);
+
+        let mut log = Intact::read(fs, &dir.join(LOG)).map_err(io_error("read the log in", dir))?;
+        let names = snapshot::names(fs, &snapshots).map_err(io_error("list", &snapshots))?;
+        let covered = names.last().and_then(|name| snapshot::index_of(name));
+        let mut end = log.synced_end().max(covered.map_or(0, |index| index + 1));
+        let mut history = Vec::new();
+        for run in log.take_runs() {
+            let entries = run.into_values();
+            let later = entries.filter(|entry| entry.id.index >= after(base));
+            for (position, entry) in later.enumerate() {
+                end = end.max(entry.id.index + 1);
+                if let PayloadRecord::Membership(latest) = &entry.payload {
+                    membership = Some(latest.clone());
+                }
+                extend(&mut history, base, entry, position == 0);
+            }
+        }
+        for entry in &history {
+            if let PayloadRecord::Command(command) = &entry.payload {
+                machine.apply(LogIndex(entry.id.index), command);
+            }
+        }
+
+        let last = history.last().map(|entry| entry.id).or(base);
+        let membership = membership.map(Membership::from).unwrap_or_default();
+        let members = membership.nodes().map(|(id, it)| (*id, it.clone()));
+        Ok(Self {
+            last: last.map(|id| (Term(id.term), LogIndex(id.index))),
+            // What an undamaged log holds behind a gap is part of a torn write.
+            lost_count: if damage.is_empty() {
+                0
+            } else {
+                end.saturating_sub(after(last))
+            },
+            members: members.collect(),
+            voters: membership.voter_ids().collect(),
+            damage,
+            end,
+            log,
+        })
+    }
+
+    /// Replaces the files with those of a quorum whose only voter is `node` and whose history begins with the snapshot `state`. The
+    /// old files stay under names that end in `.aside`. Returns the position of that snapshot.
+    ///
+    /// The caller must first give the node another [`ClusterId`](crate::ClusterId), durably, and must keep it from starting until a
+    /// call has succeeded.
+    ///
+    /// # Errors
+    ///
+    /// The file system failed. Read the remains again, and repeat the call.
+    pub fn begin_anew(
+        &self,
+        fs: &dyn Fs,
+        dir: &Path,
+        node: NodeId,
+        member: Member,
+        state: &[u8],
+    ) -> io::Result<(Term, LogIndex)> {
+        let seen = self.log.term().max(self.last.map_or(0, |(term, _)| term.0));
+        let (term, index) = (seen.saturating_add(TERM_MARGIN), self.end);
+        let first = Some(LogIdRecord { term, index });
+        let meta = SnapshotRecord {
+            last: first,
+            membership_at: first,
+            membership: MembershipRecord {
+                voters: vec![vec![node.0]],
+                members: vec![MemberRecord {
+                    node: node.0,
+                    directory: member.directory.0,
+                    address: member.address,
+                }],
+            },
+            id: format!("{term}-{index}"),
+        };
+        let (snapshots, log) = (dir.join(SNAPSHOTS), dir.join(LOG));
+        for dir in [dir, &snapshots, &log] {
+            fs.create_dir(dir)?;
+        }
+        let old = snapshot::names(fs, &snapshots)?;
+        snapshot::store(fs, &snapshots, &meta, state)?;
+        fs::set_aside(fs, &snapshots, old)?;
+        self.log.rewrite(fs, &log, first, node)?;
+        Ok((Term(term), LogIndex(index)))
+    }
+}
+
+/// Restores the newest snapshot, unless it is damaged.
+fn restore(
+    fs: &dyn Fs,
+    dir: &Path,
+    machine: &mut dyn StateMachine,
+) -> Result<Option<SnapshotRecord>, StartError> {
+    let current = match snapshot::newest(fs, dir) {
+        Ok(Some(current)) => current,
+        Ok(None) | Err(StartError::Corrupt { .. }) => return Ok(None),
+        Err(error) => return Err(error),
+    };
+    let meta = SnapshotRecord::from(&current.meta);
+    let index = LogIndex(meta.last.map_or(0, |id| id.index));
+    let restored = machine.restore(index, current.state());
+    restored.map_err(|source| StartError::Restore {
+        path: current.path,
+        source,
+    })?;
+    Ok(Some(meta))
+}
+
+/// Puts `entry` in its place if it continues `history`. After lost frames, only an equal term proves that it does.
+fn extend(
+    history: &mut Vec<EntryRecord>,
+    base: Option<LogIdRecord>,
+    entry: EntryRecord,
+    is_after_loss: bool,
+) {
+    history.truncate(history.partition_point(|held| held.id.index < entry.id.index));
+    let held = history.last().map(|held| held.id);
+    let before = held.or(base);
+    let is_next =
+        entry.id.index == after(before) && before.is_none_or(|id| id.term <= entry.id.term);
+    let is_in_doubt = is_after_loss && held.is_some_and(|id| id.term != entry.id.term);
+    if is_next && !is_in_doubt {
+        history.push(entry);
+    }
+}
+
+fn after(id: Option<LogIdRecord>) -> u64 {
+    id.map_or(0, |id| id.index + 1)
+}
