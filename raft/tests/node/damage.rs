@@ -2,9 +2,11 @@
 
 use std::path::Path;
 
-use crate::common::{FIRST_SEGMENT, NODE, begin, config, lead, open, purge, runtime, segment};
+use crate::common::{
+    FIRST_SEGMENT, Journal, NODE, begin, config, lead, members, open, purge, runtime, segment,
+};
 use ottla_raft::inspect::{self, Item};
-use ottla_raft::{NodeId, Raft, StartError};
+use ottla_raft::{NodeId, Raft, Remains, StartError, StateMachine};
 use ottla_sim_disk::SimDisk;
 
 const DIR: &str = "/q";
@@ -132,5 +134,53 @@ fn a_node_whose_files_are_set_aside_starts_empty() {
         assert!(journal.commands().is_empty());
         let kept = format!("{FIRST_SEGMENT}.aside");
         assert_eq!(disk.read(Path::new(&kept)).unwrap(), before);
+    });
+}
+
+/// Begins a new quorum with the state that remains, and returns what was found.
+fn begin_anew(disk: &SimDisk) -> std::io::Result<Remains> {
+    let (fs, dir, mut journal) = (disk.mount(), Path::new(DIR), Journal::default());
+    let remains = Remains::read(&fs, dir, &mut journal).unwrap();
+    remains.begin_anew(
+        &fs,
+        dir,
+        NODE,
+        members()[&NODE].clone(),
+        &journal.snapshot(),
+    )?;
+    Ok(remains)
+}
+
+#[test]
+fn a_recovered_quorum_has_the_entries_before_the_damage_wherever_the_power_fails() {
+    runtime().block_on(async {
+        for is_purged in [false, true] {
+            let disk = written(is_purged).await;
+            let mut content = segment(&disk);
+            let fifth = content.windows(100).position(|bytes| bytes == [4; 100]);
+            content[fifth.unwrap()] ^= 1;
+            let damaged = with_segment(&disk, content);
+            for changes in 0.. {
+                let disk = damaged.fork();
+                disk.crash_in(changes, changes);
+                let first = begin_anew(&disk);
+                disk.call_off_crash();
+                if first.is_err() {
+                    begin_anew(&disk).unwrap();
+                }
+                disk.crash(changes);
+                let (raft, journal) = open(&disk).await.unwrap();
+                lead(&raft).await;
+                assert!(raft.metrics().term.0 > 1_000_000);
+                let intact: Vec<_> = (0..4).map(|n| vec![n; 100]).collect();
+                assert_eq!(journal.commands(), intact);
+                raft.shutdown().await;
+                if let Ok(remains) = first {
+                    assert_eq!(remains.lost_count, 2);
+                    assert!(changes > 5);
+                    break;
+                }
+            }
+        }
     });
 }
