@@ -41,6 +41,7 @@ mod repair;
 mod retain;
 mod start;
 mod stop;
+mod stopped;
 mod survey;
 mod worker;
 
@@ -54,6 +55,7 @@ pub use repair::{Repair, Repaired};
 pub use retain::NeedsLeader;
 pub use start::StartError;
 pub use stop::{CloseError, StopError};
+pub use stopped::{StoppedDir, StoredLog};
 
 /// Called once on the I/O thread with what became of a request.
 pub type Done<T> = Box<dyn FnOnce(T) + Send>;

@@ -49,6 +49,19 @@ pub(super) fn parked(topic: &str, log: LogId) -> String {
     format!("{topic}~{}", log.uuid().simple())
 }
 
+/// The topic's name in what [`parked`] may have made of it.
+pub(super) fn unparked(topic: &str) -> &str {
+    topic.split_once('~').map_or(topic, |(name, _)| name)
+}
+
+/// The name that a directory had before it was set aside, if it was. A second stray of one log has a number behind its name.
+pub(super) fn before_stray(name: &str) -> Option<&str> {
+    let (renamed, number) = name.rsplit_once(STRAY)?;
+    let is_last = number.is_empty() || number.strip_prefix('.')?.parse::<u32>().is_ok();
+    let (former, _) = renamed.rsplit_once('.')?;
+    (is_last && is_renamed(renamed, "")).then_some(former)
+}
+
 /// Whether [`renamed`] may have given a directory this name.
 pub(super) fn is_renamed(name: &str, suffix: &str) -> bool {
     parse_renamed(name, suffix).is_some()

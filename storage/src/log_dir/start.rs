@@ -101,10 +101,7 @@ impl LogDir {
         } = options;
         let at = |source| fault(&path, tuning.ballast_bytes, source);
         plain.create_dir(&path).map_err(at)?;
-        let lock = lock(&*plain, &path).map_err(|error| match error.kind() {
-            io::ErrorKind::WouldBlock => StartError::Locked { path: path.clone() },
-            _ => at(error),
-        })?;
+        let lock = lock(&*plain, &path, tuning.ballast_bytes)?;
         let watch = Arc::new(Watch::default());
         let health = Arc::new(Health::new(&path, Arc::clone(&events)));
         let watchers = (Arc::clone(&watch), Arc::clone(&health));
@@ -186,8 +183,18 @@ pub(super) fn fault(path: &Path, ballast_bytes: u64, source: io::Error) -> Start
     }
 }
 
-fn lock(fs: &dyn Fs, dir: &Path) -> io::Result<Arc<dyn File>> {
+pub(super) fn lock(
+    fs: &dyn Fs,
+    dir: &Path,
+    ballast_bytes: u64,
+) -> Result<Arc<dyn File>, StartError> {
     fs.lock(&dir.join(names::LOCK))
+        .map_err(|error| match error.kind() {
+            io::ErrorKind::WouldBlock => StartError::Locked {
+                path: dir.to_owned(),
+            },
+            _ => fault(dir, ballast_bytes, error),
+        })
 }
 
 /// Says of every log in the journal what can be said from the outside. Returns false if the directory of a log is missing.

@@ -1,0 +1,147 @@
+//! The data directory of a node that does not run, for tools. Opening it takes the node's lock, and repairs and removes nothing.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::identity::Identity;
+use super::start::{StartError, fault, lock};
+use super::{names, remove};
+use crate::fs::{File, Fs, OpenMode};
+use crate::ids::LeaderEpoch;
+use crate::journal::LogKey;
+use crate::meta_properties::{MetaProperties, guard};
+use crate::recovery::{OpenError, epochs, read_metadata};
+use crate::segment::{FileKind, Home};
+
+/// A locked data directory.
+#[derive(Debug)]
+pub struct StoppedDir {
+    fs: Arc<dyn Fs>,
+    path: PathBuf,
+    properties: MetaProperties,
+    _lock: Arc<dyn File>,
+}
+
+/// A log, as its own files describe it.
+#[derive(Clone, Debug)]
+pub struct StoredLog {
+    /// The topic's id and the partition.
+    pub key: LogKey,
+    /// The topic's name.
+    pub topic: String,
+    /// The size of its segments.
+    pub bytes: u64,
+    /// The last leader epoch in its checkpoint.
+    pub last_epoch: Option<LeaderEpoch>,
+    /// Whether it was set aside.
+    pub is_stray: bool,
+    dir: PathBuf,
+}
+
+impl StoppedDir {
+    /// Locks an existing directory until the result is dropped.
+    ///
+    /// # Errors
+    /// A node uses the directory, it belongs to another node, or it cannot be read.
+    pub fn open(fs: Arc<dyn Fs>, path: &Path, node_id: i32) -> Result<Self, StartError> {
+        let lock = lock(&*fs, path, 0)?;
+        Ok(Self {
+            properties: Identity::read(&*fs, path, node_id)?,
+            fs,
+            path: path.to_owned(),
+            _lock: lock,
+        })
+    }
+
+    /// Where it is.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// What `meta.properties` said when the directory was opened.
+    pub fn properties(&self) -> &MetaProperties {
+        &self.properties
+    }
+
+    /// Replaces `meta.properties` in one step, durably.
+    ///
+    /// # Errors
+    /// The file system failed.
+    pub fn write_properties(&self, properties: &MetaProperties) -> Result<(), StartError> {
+        guard::write(&*self.fs, &self.path, properties).map_err(at(&self.path))
+    }
+
+    /// Every log whose `partition.metadata` names its topic, including those that were set aside.
+    ///
+    /// # Errors
+    /// The file system failed.
+    pub fn logs(&self) -> Result<Vec<StoredLog>, StartError> {
+        let mut logs = Vec::new();
+        let entries = self.fs.list(&self.path).map_err(at(&self.path))?;
+        for entry in entries.iter().filter(|entry| entry.is_dir) {
+            let log = self.read_log(&entry.name);
+            logs.extend(log.map_err(at(&self.path.join(&entry.name)))?);
+        }
+        Ok(logs)
+    }
+
+    fn read_log(&self, name: &str) -> io::Result<Option<StoredLog>> {
+        let former = names::before_stray(name);
+        let Some((topic, partition)) = names::parse_log_dir_name(former.unwrap_or(name)) else {
+            return Ok(None);
+        };
+        let dir = self.path.join(name);
+        let log = match read_metadata(&*self.fs, &dir) {
+            Ok(Some(log)) => log,
+            Ok(None) | Err(OpenError::DamagedMetadata(_)) => return Ok(None),
+            Err(error) => return Err(io::Error::other(error)),
+        };
+        let mut bytes = 0;
+        for file in self.fs.list(&dir)? {
+            if matches!(FileKind::parse(&file.name), Some((_, FileKind::Log))) {
+                bytes += self
+                    .fs
+                    .open(&dir.join(file.name), OpenMode::Read)?
+                    .stat()?
+                    .len;
+            }
+        }
+        let epochs = epochs::read(&Home::new(Arc::clone(&self.fs), dir.clone()));
+        Ok(Some(StoredLog {
+            key: LogKey { log, partition },
+            topic: names::unparked(topic).to_owned(),
+            bytes,
+            last_epoch: epochs
+                .map_err(io::Error::other)?
+                .latest()
+                .map(|it| it.epoch),
+            is_stray: former.is_some(),
+            dir,
+        }))
+    }
+
+    /// Gives a stray the name of a log again, so that the next start scans it and takes it up.
+    ///
+    /// # Errors
+    /// The file system failed.
+    pub fn bring_back(&self, stray: &StoredLog) -> Result<(), StartError> {
+        let rename = |topic: &str| {
+            let name = names::log_dir_name(topic, stray.key.partition);
+            self.fs.rename(&stray.dir, &self.path.join(name))
+        };
+        let renamed = match rename(&stray.topic) {
+            Err(error) if remove::is_taken(&error) => {
+                rename(&names::parked(&stray.topic, stray.key.log))
+            }
+            renamed => renamed,
+        };
+        renamed
+            .and_then(|()| self.fs.sync_dir(&self.path))
+            .map_err(at(&stray.dir))
+    }
+}
+
+fn at(path: &Path) -> impl FnOnce(io::Error) -> StartError {
+    move |source| fault(path, 0, source)
+}
