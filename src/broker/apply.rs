@@ -130,9 +130,7 @@ fn is_here(here: Here<'_>, partition: &PartitionImage) -> bool {
 
 /// A partition of a topic that exists or is kept.
 fn existing_or_kept(image: &MetadataImage, key: ReplicaKey) -> Option<&Arc<PartitionImage>> {
-    let topic = image.topics().by_id(key.topic);
-    let topic = topic.or_else(|| image.deletions().kept(key.topic))?;
-    topic.partition(key.partition)
+    image.existing_or_kept(key.topic)?.partition(key.partition)
 }
 
 /// The replicas that these topics have here.

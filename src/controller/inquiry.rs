@@ -110,7 +110,7 @@ impl Inquiry {
         });
         let entry = Leaderless {
             partition: partition.clone(),
-            policy: Policy::of(settings, image, topic, self.chosen.is_some()),
+            policy: Policy::of(settings, image, topic, partition, self.chosen.is_some()),
             reports,
             since,
         };

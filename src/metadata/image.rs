@@ -17,6 +17,7 @@ mod load;
 mod nodes;
 mod partition;
 mod quotas;
+mod recovery;
 mod topics;
 mod users;
 
@@ -36,6 +37,7 @@ pub use deletions::{Deletion, DeletionsImage};
 pub use load::BrokerLoad;
 pub use partition::{PartitionImage, RecoveryState};
 pub use quotas::QuotasImage;
+pub use recovery::{QuorumRecovery, SurvivingLog};
 pub use topics::{TopicImage, TopicsImage, squashed_name};
 pub use users::UsersImage;
 

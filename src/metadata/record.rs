@@ -335,7 +335,7 @@ pub struct BrokerChange {
 }
 
 /// Everything about a partition.
-#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct PartitionState {
     /// Broker ids; the first one leads when it can.
     pub replicas: Vec<i32>,

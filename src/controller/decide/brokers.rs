@@ -368,6 +368,7 @@ pub(super) fn update_partitions(
                 let min_insync = settings.min_insync_replicas(image, topic);
                 (min_insync, settings.allows_unclean_election(image, topic))
             });
+            let is_unclean_allowed = is_unclean_allowed && !partition.awaits_survivors();
             let mut begun =
                 PartitionUpdate::new(partition, candidates, min_insync, is_unclean_allowed);
             update(&mut begun);

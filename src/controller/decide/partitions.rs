@@ -119,7 +119,7 @@ impl<'a> PartitionUpdate<'a> {
             partition,
             Candidates::new(image),
             settings.min_insync_replicas(image, topic),
-            settings.allows_unclean_election(image, topic),
+            settings.allows_unclean_election(image, topic) && !partition.awaits_survivors(),
         )
     }
 

@@ -8,6 +8,7 @@
 //! - The controller waits for every replica that was last known to hold all acknowledged records. It stops waiting if one of them
 //!   is intact and synced what it acknowledged, if the topic allows unclean elections, or if an operator asks.
 //! - Only the last two cases are recorded as an unclean election, which permits followers to cut committed records.
+//! - After a recovery of the quorum, the members are the surviving replicas, and only an operator ends the wait for them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -39,11 +40,14 @@ impl Policy {
         settings: &Settings,
         image: &MetadataImage,
         topic: &TopicImage,
+        partition: &PartitionImage,
         is_chosen: bool,
     ) -> Self {
+        let follows_topic = !partition.awaits_survivors();
         Self {
-            is_unclean_allowed: is_chosen || settings.allows_unclean_election(image, topic),
-            is_flushed: settings.is_set(image, topic, "flush.on.ack"),
+            is_unclean_allowed: is_chosen
+                || (follows_topic && settings.allows_unclean_election(image, topic)),
+            is_flushed: follows_topic && settings.is_set(image, topic, "flush.on.ack"),
         }
     }
 
@@ -182,7 +186,7 @@ pub(super) fn recover(
         else {
             continue;
         };
-        let policy = Policy::of(settings, image, topic, command.is_chosen);
+        let policy = Policy::of(settings, image, topic, partition, command.is_chosen);
         if let Some(leader) = winner(image, partition, policy, &logs.reports, logs.waited) {
             let place = (&**topic, logs.partition, &**partition);
             let elected = appoint(settings, image, place, leader, policy.is_unclean_allowed);

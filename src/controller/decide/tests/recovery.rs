@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use ottla_metadata::image::{QuorumRecovery, SurvivingLog};
+use ottla_metadata::snapshot;
 use ottla_storage::epoch_cache::EpochEntry;
-use ottla_storage::time::MonoMillis;
+use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::{LeaderEpoch, Offset};
 
 use super::*;
@@ -75,6 +77,18 @@ impl World {
 
     fn recover(&mut self, logs: &[Log], waited: Duration) -> Option<i32> {
         self.inquire(Inquiry::default(), logs, waited)
+    }
+
+    /// Node 1 recovers the quorum, and node 3 is lost.
+    fn recover_quorum(&mut self, logs: Vec<SurvivingLog>) {
+        let recovered = self.image.recovered(&QuorumRecovery {
+            node: broker(1),
+            lost: [broker(3)].into(),
+            logs,
+            internal_topics: Vec::new(),
+            now: WallMillis::from_millis(0),
+        });
+        self.image = snapshot::decode(&snapshot::encode(&recovered.unwrap()).unwrap()).unwrap();
     }
 
     fn is_election_chosen(&self) -> bool {
@@ -353,4 +367,56 @@ fn an_operator_elects_a_replica_even_while_the_partition_has_a_leader() {
     assert_eq!(partition.leader, Some(broker(2)));
     assert_eq!((&partition.isr, &partition.elr), (&ids(&[2]), &ids(&[])));
     assert!(world.is_election_chosen());
+}
+
+/// Broker 2 led in an epoch that the recovered metadata never saw.
+#[test]
+fn a_recovered_quorum_waits_for_every_survivor_and_for_no_lost_node() {
+    for settings in [&[][..], &[FLUSHED], &[UNCLEAN]] {
+        let mut world = world(settings);
+        world.recover_quorum(Vec::new());
+        assert_eq!(Vec::from_iter(world.image.lost_brokers()), ids(&[3]));
+        world.restart(1, true);
+        assert_eq!(world.recover(&[(1, 0, 50, true)], MUCH_LATER), None);
+        world.restart(2, false);
+        let logs = [(1, 0, 50, true), (2, 700, 90, true)];
+        assert_eq!(world.recover(&logs, GRACE), Some(2));
+        assert!(!world.is_election_chosen());
+    }
+}
+
+#[test]
+fn a_recovered_quorum_of_a_low_level_elects_the_last_leader_that_survived() {
+    let mut world = world(&[UNCLEAN]).before_repair();
+    world.recover_quorum(Vec::new());
+    world.restart(3, false);
+    assert_eq!(world.partition("t", 0).leader, None);
+    world.restart(1, false);
+    assert_eq!(world.partition("t", 0).leader, Some(broker(1)));
+}
+
+#[test]
+fn a_recovered_quorum_adopts_replicas_partitions_and_a_topic_whose_name_is_taken() {
+    let mut world = world(&[]);
+    let (known, other) = (world.topic("t").id(), TopicId::from_random(7).unwrap());
+    let log = |topic, partition| SurvivingLog {
+        node: broker(4),
+        directory: registration(4).directories[0],
+        name: "t".to_owned(),
+        topic,
+        partition: PartitionIndex::from_wire(partition).unwrap(),
+        last_epoch: LeaderEpoch::from_wire(5_000_000),
+    };
+    world.recover_quorum(vec![log(known, 0), log(known, 2), log(other, 0)]);
+    assert_eq!(world.partition("t", 0).last_known_elr, ids(&[1, 2, 4]));
+    world.join(registration(4));
+    for (name, index) in [("t", 1), ("t", 2), (&format!("t-{other}"), 0)] {
+        let partition = world.partition(name, index);
+        assert_eq!(partition.leader, Some(broker(4)));
+        assert!(partition.leader_epoch.get() > 6_000_000);
+    }
+    assert_eq!(
+        world.image.topic_overrides(other).unwrap()["retention.ms"],
+        "-1"
+    );
 }

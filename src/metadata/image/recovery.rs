@@ -1,0 +1,290 @@
+//! The image with which a new incarnation of the cluster begins (decision 0036).
+//!
+//! - The lost history may have used higher epochs and producer ids, so all of them jump.
+//! - It may have changed every ISR, so no partition keeps a leader, an ISR or an ELR. The replicas on surviving nodes become the last
+//!   known members, and the controller elects the one with the most complete log.
+//! - Only records of the image's own feature level are used.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ottla_storage::ids::{DirectoryId, LeaderEpoch};
+use ottla_storage::time::WallMillis;
+
+use crate::ids::{DIRECTORY_DAMAGED, DIRECTORY_UNASSIGNED};
+use crate::image::{
+    ASSIGNMENTS, Assignments, MetadataImage, PartitionImage, RecoveryState, Rejection, TopicImage,
+};
+use crate::node::Seat;
+use crate::record::{PartitionState, Record, Resource};
+use crate::{BrokerEpoch, BrokerId, PartitionIndex, TopicId};
+
+/// Leader and partition epochs jump by more than this, to a multiple of it.
+const EPOCH_MARGIN: i32 = 1_000_000;
+/// Broker epochs and producer ids jump by this much.
+const COUNTER_MARGIN: i64 = 1_000_000_000;
+/// A kept topic stays at least this long, because the lost history may have restored it.
+const KEPT_FOR: Duration = Duration::from_hours(30 * 24);
+/// This much of a name leaves room for the topic's id behind it.
+const RENAMED_LENGTH_MAX: usize = 200;
+
+/// The log of a partition on a surviving node.
+#[derive(Clone, Debug)]
+pub struct SurvivingLog {
+    /// The node.
+    pub node: BrokerId,
+    /// The data directory.
+    pub directory: DirectoryId,
+    /// The topic's name, as the log's directory has it.
+    pub name: String,
+    /// The topic.
+    pub topic: TopicId,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// The last leader epoch in the log, if it is known.
+    pub last_epoch: Option<LeaderEpoch>,
+}
+
+/// What a recovery knows besides the old image.
+#[derive(Clone, Debug)]
+pub struct QuorumRecovery {
+    /// The only voter of the new quorum.
+    pub node: BrokerId,
+    /// The nodes that will not come back with their data.
+    pub lost: BTreeSet<BrokerId>,
+    /// Logs that are to be replicas. Those that the old image does not know are adopted.
+    pub logs: Vec<SurvivingLog>,
+    /// The internal topics with their numbers of partitions, on which it depends where a coordinator looks for a key.
+    pub internal_topics: Vec<(&'static str, i32)>,
+    /// The time of the recovery.
+    pub now: WallMillis,
+}
+
+/// The logs of one topic, by partition.
+type Logs<'a> = BTreeMap<i32, Vec<&'a SurvivingLog>>;
+
+impl PartitionImage {
+    /// Whether the partition has had no leader since the quorum was recovered. Its last known members are then merely the replicas
+    /// that survived, and none of them is known to have been in sync.
+    pub fn awaits_survivors(&self) -> bool {
+        self.leader.is_none()
+            && self.recovery_state == RecoveryState::Recovering
+            && self.leader_epoch.get() % EPOCH_MARGIN == 0
+    }
+}
+
+impl MetadataImage {
+    /// The topic with this id, if it exists or is kept.
+    pub fn existing_or_kept(&self, id: TopicId) -> Option<&TopicImage> {
+        let topic = self.topics.by_id(id).or_else(|| self.deletions.kept(id));
+        topic.map(AsRef::as_ref)
+    }
+
+    /// The brokers that an earlier recovery gave up, and that have not registered since.
+    pub fn lost_brokers(&self) -> impl Iterator<Item = BrokerId> {
+        let lost = self.brokers.iter().filter(|it| it.incarnation.0.is_nil());
+        lost.map(|broker| broker.id)
+    }
+
+    /// The first image of the next incarnation.
+    ///
+    /// # Errors
+    /// An epoch has no room for its jump.
+    pub fn recovered(&self, recovery: &QuorumRecovery) -> Result<Self, Rejection> {
+        let mut logs: BTreeMap<TopicId, Logs<'_>> = BTreeMap::new();
+        for log in recovery.logs.iter().filter(|it| !self.is_purged(it.topic)) {
+            let of_topic = logs.entry(log.topic).or_default();
+            of_topic.entry(log.partition.get()).or_default().push(log);
+        }
+        let (mut records, none) = (Vec::new(), Logs::new());
+        for mut record in self.to_records() {
+            let mut added = Vec::new();
+            if let Record::Partition {
+                topic,
+                partition,
+                state,
+            } = &mut record
+                && let Some(known) =
+                    TopicId::from_wire(*topic).and_then(|id| self.existing_or_kept(id))
+            {
+                let logs = logs.get(&known.id()).unwrap_or(&none);
+                recovery.reset(state, logs.get(partition).map_or(&[], Vec::as_slice));
+                if usize::try_from(*partition + 1) == Ok(known.partition_count()) {
+                    added = recovery.new_partitions(known.id(), logs, *partition + 1, 0);
+                }
+            }
+            recovery.amend(&mut record);
+            records.push(record);
+            records.append(&mut added);
+        }
+        if self.assignments(recovery.node) == Assignments::Nothing {
+            // The only voter cannot be decommissioned.
+            records.push(Record::Config {
+                resource: Resource::Broker(recovery.node.get()),
+                key: ASSIGNMENTS.to_owned(),
+                value: None,
+            });
+        }
+        let mut image = Self::default();
+        image.apply_records(&records)?;
+        for (id, logs) in &logs {
+            if self.existing_or_kept(*id).is_none() {
+                image.apply_records(&recovery.new_topic(&image, *id, logs))?;
+            }
+        }
+        // Without any metadata, only the clock is sure to be above the counters, which an earlier recovery may have raised.
+        let floor = match self.version.0 {
+            0 => recovery.now.as_millis().saturating_mul(1000),
+            _ => 0,
+        };
+        let jump = |counter: i64| counter.max(floor).saturating_add(COUNTER_MARGIN);
+        let epoch = BrokerEpoch::from_wire(jump(self.next_broker_epoch.get()));
+        Ok(image.with_counters(
+            self.version,
+            self.rejected,
+            epoch.unwrap_or(self.next_broker_epoch),
+            jump(self.next_producer_id),
+        ))
+    }
+}
+
+impl QuorumRecovery {
+    fn is_lost(&self, node: i32) -> bool {
+        BrokerId::from_wire(node).is_some_and(|node| self.lost.contains(&node))
+    }
+
+    /// Changes the records that are not about partitions.
+    fn amend(&self, record: &mut Record) {
+        match record {
+            Record::BrokerRegistration(registration) => {
+                registration.fenced = true;
+                registration.in_controlled_shutdown = false;
+                if self.is_lost(registration.broker) {
+                    registration.incarnation = [0; 16];
+                }
+            }
+            Record::TopicDeletion { kept_until, .. } => {
+                *kept_until = self
+                    .now
+                    .saturating_add(KEPT_FOR)
+                    .as_millis()
+                    .max(*kept_until);
+            }
+            Record::Node {
+                node,
+                value: Some(value),
+            } if *node == self.node.get() => {
+                value.seat = Seat::Automatic;
+                value.is_controller = true;
+            }
+            _ => {}
+        }
+    }
+
+    /// Makes replicas of the partition's `logs`, and leaves it to an election by logs.
+    fn reset(&self, state: &mut PartitionState, logs: &[&SurvivingLog]) {
+        let bytes = |directory: DirectoryId| directory.uuid().into_bytes();
+        state
+            .directories
+            .resize(state.replicas.len(), bytes(DIRECTORY_UNASSIGNED));
+        for log in logs {
+            let holds_it = |named| logs.iter().any(|it| bytes(it.directory) == named);
+            let mut replicas = state.replicas.iter().zip(&mut state.directories);
+            match replicas.find(|(id, _)| **id == log.node.get()) {
+                Some((_, named)) if holds_it(*named) || *named == bytes(DIRECTORY_DAMAGED) => {}
+                Some((_, named)) => *named = bytes(log.directory),
+                None => {
+                    state.replicas.push(log.node.get());
+                    state.directories.push(bytes(log.directory));
+                }
+            }
+            state.leader_epoch = state
+                .leader_epoch
+                .max(log.last_epoch.map_or(0, LeaderEpoch::get));
+        }
+        // Below feature level 7 the first member leads, so the one that was most likely in sync comes first.
+        let ranked = [
+            &[state.leader][..],
+            &state.isr,
+            &state.elr,
+            &state.last_known_elr,
+            &state.replicas,
+        ];
+        let has_survivor = state.replicas.iter().any(|id| !self.is_lost(*id));
+        let mut members = Vec::new();
+        for id in ranked.concat() {
+            let counts = state.replicas.contains(&id) && !(has_survivor && self.is_lost(id));
+            if counts && !members.contains(&id) {
+                members.push(id);
+            }
+        }
+        // The image rejects a negative epoch.
+        let jump = |epoch: i32| {
+            (epoch / EPOCH_MARGIN + 2)
+                .checked_mul(EPOCH_MARGIN)
+                .unwrap_or(-1)
+        };
+        state.last_known_elr = members;
+        state.isr.clear();
+        state.elr.clear();
+        state.leader = BrokerId::to_wire(None);
+        state.leader_epoch = jump(state.leader_epoch);
+        state.partition_epoch = jump(state.partition_epoch);
+        state.recovering = true;
+    }
+
+    /// The partitions from `first` to the last that has a log, or to `count_min`. One without a log is placed like the last.
+    fn new_partitions(
+        &self,
+        topic: TopicId,
+        logs: &Logs<'_>,
+        first: i32,
+        count_min: i32,
+    ) -> Vec<Record> {
+        let Some((last, of_last)) = logs.last_key_value() else {
+            return Vec::new();
+        };
+        let partitions = (first..=(*last).max(count_min - 1)).map(|partition| {
+            let mut state = PartitionState::default();
+            self.reset(&mut state, logs.get(&partition).unwrap_or(of_last));
+            Record::Partition {
+                topic: topic.to_bytes(),
+                partition,
+                state,
+            }
+        });
+        partitions.collect()
+    }
+
+    /// Adopts a topic. Its settings are lost, so it gets ones under which no record expires.
+    fn new_topic(&self, image: &MetadataImage, id: TopicId, logs: &Logs<'_>) -> Vec<Record> {
+        let named = logs.values().flatten().next();
+        let mut name = named.map(|log| log.name.clone()).unwrap_or_default();
+        if image.topics.by_name(&name).is_some() || image.topics.colliding_name(&name).is_some() {
+            name = format!("{name:.RENAMED_LENGTH_MAX$}-{id}");
+        }
+        let internal = self.internal_topics.iter().find(|it| it.0 == name);
+        let settings: &[_] = match internal {
+            Some(_) => &[
+                ("cleanup.policy", "compact"),
+                ("unclean.leader.election.enable", "false"),
+            ],
+            None => &[
+                ("cleanup.policy", "delete"),
+                ("retention.ms", "-1"),
+                ("retention.bytes", "-1"),
+            ],
+        };
+        let mut records = vec![Record::Topic {
+            id: id.to_bytes(),
+            name,
+        }];
+        records.extend(self.new_partitions(id, logs, 0, internal.map_or(0, |it| it.1)));
+        records.extend(settings.iter().map(|&(key, value)| Record::Config {
+            resource: Resource::Topic(id.to_bytes()),
+            key: key.to_owned(),
+            value: Some(value.to_owned()),
+        }));
+        records
+    }
+}
