@@ -50,6 +50,7 @@ mod names;
 mod old_brokers;
 mod probe;
 mod quorum;
+pub(crate) mod recovery;
 mod systemd;
 mod upkeep;
 
@@ -140,6 +141,12 @@ pub enum StartError {
         dir: PathBuf,
         /// What it says.
         id: String,
+    },
+    /// The node's files may be partly of one incarnation and partly of another.
+    #[error("`ottla quorum recover` did not finish in {dir}: run the same command again")]
+    RecoveryUnfinished {
+        /// The directory of the quorum's log.
+        dir: PathBuf,
     },
     /// The metadata quorum.
     #[error(transparent)]

@@ -7,6 +7,7 @@
 
 mod application;
 mod bootstrap;
+mod census;
 mod damage;
 mod following;
 mod hello;
@@ -44,6 +45,7 @@ use hello::{Hello, PeersDigest};
 use keeper::Keeper;
 use transport::Peers;
 
+pub(crate) use census::{Presence, census};
 pub(crate) use joining::{Admission, Joining};
 pub(crate) use keeper::{QuorumHandle, Registry};
 pub(crate) use left_behind::LeftBehind;
@@ -183,8 +185,9 @@ pub enum QuorumError {
     Start(#[from] ottla_raft::StartError),
     /// The log is gone, and the disk still has its identity: with an empty log it would vote against what it has promised.
     #[error(
-        "{dir} held this node's part of the quorum's log, which is gone, and with it the topics' names and settings: restore \
-         it from a backup. A node copies it from other nodes only if --peers names at least three"
+        "{dir} held this node's part of the quorum's log, which is gone, and with it the topics' names and settings: run \
+         `ottla quorum recover` with this node's flags, after restoring a backup of it if you have one. A node copies it from \
+         other nodes only if it has --join, or if --peers names at least three"
     )]
     LogLost {
         /// Where it was.
@@ -193,7 +196,8 @@ pub enum QuorumError {
     /// The log or the snapshot is damaged, and there are too few other nodes to copy the metadata from.
     #[error(
         "{damage}. Changes to topics, settings and users that were stored there are lost; the partitions' records are not \
-         affected. Replace {dir} with a backup, or with a copy from another node of the cluster"
+         affected. Run `ottla quorum recover --dry-run` with this node's flags to see what can be saved from {dir}, or \
+         from a backup or another node's copy of it"
     )]
     LogDamaged {
         /// The quorum's directory.
@@ -588,7 +592,7 @@ impl Said {
 }
 
 /// A member as the quorum keeps it.
-fn member(directory: Uuid, address: String) -> Member {
+pub(crate) fn member(directory: Uuid, address: String) -> Member {
     Member {
         directory: DirectoryId(*directory.as_bytes()),
         address,
@@ -600,7 +604,7 @@ pub fn node_id(broker: BrokerId) -> NodeId {
     NodeId(u64::from(broker.get().unsigned_abs()))
 }
 
-fn broker_id(node: NodeId) -> Option<BrokerId> {
+pub(crate) fn broker_id(node: NodeId) -> Option<BrokerId> {
     BrokerId::from_wire(node.0.try_into().ok()?)
 }
 

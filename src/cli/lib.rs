@@ -61,6 +61,7 @@ use self::line::Line;
 use self::output::{OutputFormat, PipeClosed};
 
 pub use self::embedded::{Outcome, run_embedded};
+pub use self::quorum::recover as recovery;
 
 /// The exit code that says that the cluster is not healthy, as rpk's.
 const UNHEALTHY: u8 = 10;
@@ -216,6 +217,8 @@ pub struct Server<'a> {
     pub dumps: &'a [&'static str],
     /// Runs a node until it stops.
     pub run_node: &'a dyn Fn(NodeConfig) -> anyhow::Result<()>,
+    /// Prepares `ottla quorum recover`.
+    pub prepare_recovery: recovery::Prepare<'a>,
 }
 
 /// All commands and flags, as clap describes them.
@@ -266,6 +269,7 @@ pub fn run(arguments: Vec<OsString>, server: &Server<'_>) -> ExitCode {
     }
     let outcome = match cli.command {
         Command::Node(command) => node::run(command, server),
+        Command::Quorum(quorum::Command::Recover(options)) => recovery::run(*options, server),
         Command::Debug(command) => block_on(debug::run(command, server)),
         Command::Dev(options) => block_on(dev::run(options)),
         Command::Log(command) => log::run(&command),

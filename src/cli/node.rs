@@ -98,8 +98,7 @@ pub(super) fn run(command: Command, server: &Server<'_>) -> Result<()> {
     if let Some(parent) = start.parent {
         end_with(parent)?;
     }
-    let file = start.config_file.clone();
-    let config = NodeConfig::load(&Sources::with_process_env(start.settings()?, file))?;
+    let config = start.load()?;
     if let Some(reason) = config
         .membership
         .roles_overruled
@@ -141,6 +140,12 @@ fn end_with(parent: i32) -> Result<()> {
 }
 
 impl Start {
+    /// The node's settings, from these flags, the environment and the configuration file.
+    pub(super) fn load(&self) -> Result<NodeConfig> {
+        let sources = Sources::with_process_env(self.settings()?, self.config_file.clone());
+        Ok(NodeConfig::load(&sources)?)
+    }
+
     /// The flags as settings. Flags of their own come last: the last of one key wins.
     fn settings(&self) -> Result<Vec<(String, String)>> {
         let given = self.config.iter().cloned();

@@ -1,5 +1,7 @@
 //! `ottla quorum status`: who leads the metadata quorum and how far its members are.
 
+pub mod recover;
+
 use std::io::{self, Write};
 use std::time::Duration;
 
@@ -39,6 +41,13 @@ const USUAL_REASON: &str = "more than half of its voters must run and reach each
 pub(super) enum Command {
     /// Show the leader, the voters and the observers
     Status(Options),
+    /// Recover from a lost majority or a damaged quorum log, on a stopped node
+    ///
+    /// Stop all nodes, and run this on the surviving node that has the newest metadata, with the
+    /// flags that start that node. It becomes the only voter of a new quorum. Changes and records
+    /// that only the lost nodes had are gone, so begin with --dry-run. Other nodes that still have
+    /// data then need --rejoin. docs/recovery.md describes the procedure.
+    Recover(Box<recover::Options>),
 }
 
 #[derive(Debug, clap::Args)]
@@ -70,7 +79,9 @@ struct Member {
 }
 
 pub(super) async fn run(command: Command) -> Result<()> {
-    let Command::Status(Options { reporting }) = command;
+    let Command::Status(Options { reporting }) = command else {
+        bail!("this command needs a process of its own");
+    };
     let quorum = ask(&mut reporting.connect.client()?).await?;
     print(&quorum, reporting.format())
 }

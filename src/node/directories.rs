@@ -23,11 +23,13 @@ use crate::quorum::{ClusterIdentity, QuorumLog};
 use crate::replica::replicas::ReplicaMap;
 
 /// The key in `meta.properties` of the directory that holds the quorum's log.
-const QUORUM_LOG: &str = "ottla.quorum.log";
+pub(super) const QUORUM_LOG: &str = "ottla.quorum.log";
 /// The key in the same file of the id under which this node votes, once that is no longer the directory's id.
-const QUORUM_VOTER: &str = "ottla.quorum.voter";
+pub(super) const QUORUM_VOTER: &str = "ottla.quorum.voter";
 /// The key in the same file of the incarnation that a recovery of the quorum began.
-const QUORUM_INCARNATION: &str = "ottla.quorum.incarnation";
+pub(super) const QUORUM_INCARNATION: &str = "ottla.quorum.incarnation";
+/// The key in the same file that is present while `ottla quorum recover` changes the node.
+pub(super) const QUORUM_RECOVERY: &str = "ottla.quorum.recovery";
 
 /// The started directories, in the order of the configuration.
 #[derive(Debug)]
@@ -46,10 +48,7 @@ impl Directories {
         events: &Arc<ReplicaMap>,
     ) -> Result<Self, StartError> {
         let paths = &config.storage.dirs;
-        let metadata = paths.iter().position(|dir| *dir == config.metadata_dir);
-        let metadata = metadata.ok_or_else(|| StartError::MetadataDir {
-            dir: config.metadata_dir.clone(),
-        })?;
+        let metadata = metadata_position(config)?;
         survey(config, &**fs)?;
         let start = |path: &PathBuf| {
             let node_id = config.node_id.get();
@@ -80,6 +79,13 @@ impl Directories {
                     return Err(error);
                 }
             }
+        }
+        if let Some(marked) = dirs.iter().find(|dir| dir.note(QUORUM_RECOVERY).is_some()) {
+            for dir in &dirs {
+                end_unused(dir);
+            }
+            let dir = marked.path().to_owned();
+            return Err(StartError::RecoveryUnfinished { dir });
         }
         Ok(Self {
             metadata: dirs[metadata].clone(),
@@ -157,8 +163,20 @@ impl Directories {
     }
 }
 
-/// Refuses what a node may not have before anything is changed in any of its directories.
-fn survey(config: &NodeConfig, fs: &dyn Fs) -> Result<(), StartError> {
+/// Which of the data directories holds the quorum's log.
+pub(super) fn metadata_position(config: &NodeConfig) -> Result<usize, StartError> {
+    let position = config
+        .storage
+        .dirs
+        .iter()
+        .position(|dir| *dir == config.metadata_dir);
+    position.ok_or_else(|| StartError::MetadataDir {
+        dir: config.metadata_dir.clone(),
+    })
+}
+
+/// Refuses what a node may not have before anything is changed in any of its directories. Returns their cluster, if they have one.
+pub(super) fn survey(config: &NodeConfig, fs: &dyn Fs) -> Result<Option<String>, StartError> {
     let all = &config.storage.dirs;
     let mut first: Option<(&PathBuf, String)> = None;
     for dir in all {
@@ -176,7 +194,7 @@ fn survey(config: &NodeConfig, fs: &dyn Fs) -> Result<(), StartError> {
             None => first = Some((dir, cluster)),
         }
     }
-    Ok(())
+    Ok(first.map(|(_, cluster)| cluster))
 }
 
 /// A directory that is locked because this very node has it under another name is not another process's.
@@ -296,7 +314,7 @@ pub(super) fn cluster_id(cluster: Uuid) -> String {
     LogId::new(cluster).to_string()
 }
 
-fn parse(dir: &str, id: &str) -> Result<Uuid, StartError> {
+pub(super) fn parse(dir: &str, id: &str) -> Result<Uuid, StartError> {
     let parsed = id.parse::<LogId>().map_err(|_| StartError::ClusterId {
         dir: dir.into(),
         id: id.to_owned(),

@@ -37,12 +37,7 @@ pub(super) fn complete(
     endings: &Endings,
 ) -> Result<NodeConfig, StartError> {
     if config.membership.needs_id {
-        let stored = config
-            .storage
-            .dirs
-            .iter()
-            .find_map(|dir| LogDir::peek(fs, dir)?.node_id);
-        let id = if let Some(id) = stored.and_then(BrokerId::from_wire) {
+        let id = if let Some(id) = stored_id(&config, fs) {
             id
         } else {
             let (security, joining) = (
@@ -65,6 +60,12 @@ pub(super) fn complete(
         }
         _ => Ok(config),
     }
+}
+
+/// The node id in the data directories.
+pub(super) fn stored_id(config: &NodeConfig, fs: &dyn Fs) -> Option<BrokerId> {
+    let mut dirs = config.storage.dirs.iter();
+    BrokerId::from_wire(dirs.find_map(|dir| LogDir::peek(fs, dir)?.node_id)?)
 }
 
 fn stored_addresses(config: &NodeConfig, fs: &dyn Fs) -> Option<[String; 3]> {

@@ -98,8 +98,7 @@ impl Search {
             }
             said.say(format!(
                 "{problem}. Waiting for {OTHERS_MIN} other nodes with intact metadata, from which this node copies it: start \
-                 them. If only one node has intact metadata, stop all nodes and replace the directory `raft` of the others \
-                 with a copy of that node's"
+                 them. If a majority of the voters has lost its metadata, see `ottla quorum recover --help`"
             ));
             tokio::time::sleep(ASK_EVERY).await;
         }

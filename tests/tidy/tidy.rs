@@ -41,6 +41,7 @@ const PURE: &[&str] = &[
     "src/broker/repair/turns.rs",
     "src/broker/scrub/schedule.rs",
     "src/net/bucket.rs",
+    "src/node/recovery/plan.rs",
     "src/security/access/denials.rs",
     "src/security/authorizer",
     "src/security/messages.rs",

@@ -9,6 +9,7 @@ mod joining;
 mod kept;
 mod leaving;
 mod moves;
+mod recovery;
 
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::describe_cluster::DescribeClusterRequest;

@@ -3,7 +3,6 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
-use ottla_config::{NodeConfig, Sources};
 use serde::Serialize;
 
 use super::Start;
@@ -38,8 +37,7 @@ struct Setting {
 }
 
 pub(super) fn run(options: &Options) -> Result<()> {
-    let file = options.start.config_file.clone();
-    let config = NodeConfig::load(&Sources::with_process_env(options.start.settings()?, file))?;
+    let config = options.start.load()?;
     let settings = config.values.iter().map(|(key, value)| Setting {
         key: key.to_owned(),
         value: (!config.values.is_secret(key)).then(|| value.text.clone()),

@@ -92,7 +92,7 @@ fn a_node_with_damaged_quorum_files_keeps_its_partitions_and_votes_again() {
     lab.run("topic create after --replication-factor 2", "");
 }
 
-/// Two empty logs must not outvote the only intact one, and the way out that the nodes name must work.
+/// Two empty logs must not outvote the only intact one, and a copy of that one must let them start.
 #[test]
 fn two_damaged_nodes_wait_until_they_are_given_the_intact_log() {
     let mut lab = Lab::with_single_replicas(&[]);
@@ -135,7 +135,7 @@ fn a_single_node_recovers_what_it_can_and_otherwise_names_the_file() {
     let intact = fs::read(data.join(SEGMENT)).unwrap();
     flip_last_entry(&data);
     let refused = lab.commands[0].start().unwrap_err().to_string();
-    for word in [SEGMENT, "are lost", "backup"] {
+    for word in [SEGMENT, "are lost", "ottla quorum recover"] {
         assert!(refused.contains(word), "no {word:?} in: {refused}");
     }
     fs::write(data.join(SEGMENT), intact).unwrap();

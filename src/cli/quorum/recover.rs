@@ -1,0 +1,110 @@
+//! `ottla quorum recover`: the flags and the confirmation. The server does the work on the stopped node's files.
+
+mod report;
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use ottla_client::HostPort;
+use ottla_config::NodeConfig;
+
+pub use self::report::{
+    Inventory, ListedLog, Plan, Position, RecoveryReport, TopicPartitions, UnknownLogs,
+};
+use crate::node::Start;
+use crate::output::{OutputFormat, print};
+use crate::{Server, confirm, say};
+
+#[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each one is a flag")]
+pub(crate) struct Options {
+    /// Show what would be kept and what may be lost, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask; you confirm that the other voters are stopped for good
+    #[arg(short, long)]
+    yes: bool,
+    /// Let this node into a cluster that another node has recovered; give that node's quorum address
+    #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["survivor", "lost", "adopt", "adopt_all"])]
+    rejoin: Option<HostPort>,
+    /// The output of `--dry-run --json` on another node that still has its partitions (repeatable)
+    #[arg(long, value_name = "FILE")]
+    survivor: Vec<PathBuf>,
+    /// Nodes whose partitions are gone, in addition to the other voters
+    #[arg(long, value_name = "ID,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
+    lost: Vec<i32>,
+    /// Add the logs of these topics, given by name or id, to metadata that does not know them
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    adopt: Vec<String>,
+    /// Adopt all logs that the metadata does not know
+    #[arg(long, conflicts_with = "adopt")]
+    adopt_all: bool,
+    /// Print a table or JSON
+    #[arg(long, value_name = "FORMAT", default_value = "table")]
+    output: OutputFormat,
+    /// The same as --output json
+    #[arg(long, conflicts_with = "output")]
+    json: bool,
+    #[command(
+        flatten,
+        next_help_heading = "The node's own flags, as for `ottla node start`"
+    )]
+    start: Start,
+}
+
+/// What the operator has asked for. The fields are the command's flags.
+#[derive(Debug)]
+pub struct RecoveryRequest {
+    pub config: NodeConfig,
+    pub is_dry_run: bool,
+    pub rejoin: Option<String>,
+    pub survivors: Vec<Inventory>,
+    pub lost: Vec<i32>,
+    pub adopt: Vec<String>,
+    pub adopts_all: bool,
+}
+
+/// Carries a prepared recovery out. The node's directories stay locked until it is called or dropped.
+pub type Execute = Box<dyn FnOnce() -> Result<()>>;
+/// Reads a stopped node, and prepares its recovery without changing anything.
+pub type Prepare<'a> = &'a dyn Fn(RecoveryRequest) -> Result<(RecoveryReport, Execute)>;
+
+pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
+    let mut survivors = Vec::new();
+    for file in &options.survivor {
+        let name = file.display();
+        let text = std::fs::read_to_string(file).with_context(|| format!("read {name}"))?;
+        survivors.push(serde_json::from_str(&text).with_context(|| {
+            format!("{name} is not the output of `ottla quorum recover --dry-run --json`")
+        })?);
+    }
+    let (mut report, execute) = (server.prepare_recovery)(RecoveryRequest {
+        config: options.start.load()?,
+        is_dry_run: options.dry_run,
+        rejoin: options.rejoin.map(|address| address.to_string()),
+        survivors,
+        lost: options.lost,
+        adopt: options.adopt,
+        adopts_all: options.adopt_all,
+    })?;
+    if !options.dry_run {
+        if !options.yes {
+            let mut findings = Vec::new();
+            report.write_findings(&mut findings)?;
+            say(&String::from_utf8_lossy(&findings));
+            let question = match report.plan {
+                Some(_) => "Are all other voters stopped for good, and do you accept these losses?",
+                None => "Set this node's metadata aside?",
+            };
+            confirm::ask(question, "nothing was changed")?;
+        }
+        execute()?;
+        report.done = true;
+    }
+    let format = if options.json {
+        OutputFormat::Json
+    } else {
+        options.output
+    };
+    print(&report, format)
+}

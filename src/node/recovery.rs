@@ -1,0 +1,129 @@
+//! The work of `ottla quorum recover`: a stopped node begins a new incarnation of its cluster, or enters one (decision 0036).
+//!
+//! Everything is read and decided before the operator confirms, and nothing is written until then.
+
+mod disks;
+mod error;
+mod others;
+mod plan;
+
+use std::sync::{Arc, OnceLock};
+
+use ottla_cli::recovery::{Execute, Inventory, Position, RecoveryReport, RecoveryRequest};
+use ottla_raft::{Raft, Remains};
+use ottla_storage::journal::LogKey;
+use uuid::Uuid;
+
+use super::directories::cluster_id;
+use super::{Disks, StartError, identity};
+use crate::clock;
+use crate::controller::MetadataMachine;
+use crate::metadata::{MetadataImage, PartitionIndex, Publisher, TopicId, snapshot};
+use crate::quorum::{broker_id, member, node_id};
+use disks::StoppedNode;
+use error::RecoveryError;
+
+/// Returns what the request would do, and the function that does it.
+pub(crate) fn prepare(
+    mut request: RecoveryRequest,
+    disks: &Disks,
+) -> Result<(RecoveryReport, Execute), RecoveryError> {
+    if request.config.membership.needs_id
+        && let Some(id) = identity::stored_id(&request.config, &*disks.storage)
+    {
+        request.config = request
+            .config
+            .with_id(id)
+            .map_err(|error| StartError::Config(Box::new(error)))?;
+    }
+    let (config, fs) = (&request.config, disks.raft.clone());
+    let own = StoppedNode::open(config, disks)?;
+    let (remains, old) = read(&own, disks)?;
+    let mut report = RecoveryReport {
+        done: false,
+        damage: remains.damage.iter().map(ToString::to_string).collect(),
+        lost_entries: remains.lost_count,
+        warnings: Vec::new(),
+        plan: None,
+        inventory: Inventory {
+            cluster_id: cluster_id(own.cluster),
+            node: config.node_id.get(),
+            metadata: remains.last.map(|(term, index)| Position {
+                term: term.0,
+                index: index.0,
+            }),
+            logs: own.list_logs(),
+        },
+    };
+    if let Some(address) = &request.rejoin {
+        let incarnation = others::incarnation_at(config, &own, address)?;
+        // Any stray may have been adopted. The next start sets the others aside again.
+        let execute: Execute = Box::new(move || {
+            Ok(own.enter(incarnation, &|_| true, &|dir, _| {
+                Raft::set_aside(&*fs, dir).map(|()| false)
+            })?)
+        });
+        return Ok((report, execute));
+    }
+
+    let mut obstacles = others::obstacles(&request, &own, &remains)?;
+    obstacles.extend((!config.roles.is_controller).then_some(RecoveryError::NotAController));
+    if !request.is_dry_run && !obstacles.is_empty() {
+        return Err(obstacles.swap_remove(0));
+    }
+    let voters = remains
+        .voters
+        .iter()
+        .copied()
+        .filter_map(broker_id)
+        .collect();
+    let (new, plan) = plan::decide(&request, &report.inventory, (&old, &voters), clock::wall())?;
+    report.warnings = plan::warnings(&request, &report.inventory, &old, &plan);
+    report
+        .warnings
+        .extend(obstacles.iter().map(|obstacle| format!("{obstacle}.")));
+    report.plan = Some(plan);
+
+    let (state, node) = (snapshot::encode(&new)?, config.node_id);
+    let listed = config.peers.iter().find(|peer| peer.id == Some(node));
+    let stored = || Some(remains.members.get(&node_id(node))?.address.clone());
+    let address = listed
+        .map(crate::config::Peer::address)
+        .or_else(stored)
+        .unwrap_or_default();
+    let execute: Execute = Box::new(move || {
+        let is_replica = |key: LogKey| {
+            let index = PartitionIndex::from_wire(key.partition.cast_signed());
+            index.is_some_and(|index| {
+                plan::has_replica(&new, TopicId::new(key.log.uuid()), index, node)
+            })
+        };
+        Ok(own.enter(Uuid::new_v4(), &is_replica, &|dir, voter| {
+            remains.begin_anew(
+                &*fs,
+                dir,
+                node_id(node),
+                member(voter, address.clone()),
+                &state,
+            )?;
+            Ok(true)
+        })?)
+    });
+    Ok((report, execute))
+}
+
+fn read(own: &StoppedNode, disks: &Disks) -> Result<(Remains, Arc<MetadataImage>), RecoveryError> {
+    let (publisher, failure) = (Publisher::default(), Arc::new(OnceLock::new()));
+    let noted = failure.clone();
+    let mut machine = MetadataMachine::new(
+        publisher.clone(),
+        Box::new(move |error| {
+            noted.get_or_init(|| error.clone());
+        }),
+    );
+    let remains = Remains::read(&*disks.raft, &own.raft_dir(), &mut machine)?;
+    match failure.get() {
+        Some(error) => Err(RecoveryError::Entry(error.clone())),
+        None => Ok((remains, publisher.image())),
+    }
+}

@@ -1,0 +1,207 @@
+//! Decides which nodes are lost and which logs are adopted, and works out what a recovery costs. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_cli::recovery::{
+    Inventory, ListedLog, Plan, RecoveryRequest, TopicPartitions, UnknownLogs,
+};
+use ottla_storage::LeaderEpoch;
+use ottla_storage::time::WallMillis;
+
+use super::error::RecoveryError;
+use crate::controller::decide::check_name;
+use crate::metadata::image::{QuorumRecovery, SurvivingLog};
+use crate::metadata::record::REPAIR_SINCE;
+use crate::metadata::{
+    BrokerId, GROUP_TOPIC, MetadataImage, PartitionIndex, TRANSACTION_TOPIC, TopicId,
+};
+
+/// Adopting a partition creates all lower ones, so a wrong number in a report must not be believed.
+const PARTITION_MAX: u32 = 1_000_000;
+
+/// The recovered image, and its consequences.
+pub(super) fn decide(
+    request: &RecoveryRequest,
+    own: &Inventory,
+    (old, voters): (&MetadataImage, &BTreeSet<BrokerId>),
+    now: WallMillis,
+) -> Result<(MetadataImage, Plan), RecoveryError> {
+    let config = &request.config;
+    let mut lost: BTreeSet<_> = voters.iter().copied().chain(old.lost_brokers()).collect();
+    lost.extend(request.lost.iter().copied().filter_map(BrokerId::from_wire));
+    let (mut logs, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut unknown: BTreeMap<(TopicId, i32), UnknownLogs> = BTreeMap::new();
+    for inventory in [own].into_iter().chain(&request.survivors) {
+        let node = inventory.node;
+        let refused = |problem| RecoveryError::Survivor { node, problem };
+        if inventory.cluster_id != own.cluster_id {
+            return Err(refused("its report is of another cluster"));
+        } else if request.lost.contains(&node) {
+            return Err(refused("--lost names it too"));
+        } else if !seen.insert(node) {
+            return Err(refused("it is this node, or --survivor names it twice"));
+        }
+        lost.retain(|id| id.get() != node);
+        for listed in &inventory.logs {
+            let log = parse(node, listed).ok_or_else(|| RecoveryError::Log {
+                node,
+                name: format!("{}-{}", listed.topic, listed.partition),
+            })?;
+            if !is_replica(old, &log) && !old.is_purged(log.topic) {
+                let found = unknown
+                    .entry((log.topic, node))
+                    .or_insert_with(|| UnknownLogs {
+                        topic: listed.topic.clone(),
+                        topic_id: listed.topic_id.clone(),
+                        node,
+                        partitions: Vec::new(),
+                        bytes: 0,
+                        adopted_as: None,
+                    });
+                found.partitions.push(log.partition.get());
+                found.bytes = found.bytes.saturating_add(listed.bytes);
+            }
+            logs.push(log);
+        }
+    }
+    let adopted = adopted(request, old, &unknown)?;
+    logs.retain(|log| is_replica(old, log) || adopted.contains(&log.topic));
+    let recovery = QuorumRecovery {
+        node: config.node_id,
+        lost,
+        logs,
+        internal_topics: vec![
+            (GROUP_TOPIC, config.group.topic.partitions),
+            (TRANSACTION_TOPIC, config.transaction.topic.partitions),
+        ],
+        now,
+    };
+    let new = old.recovered(&recovery).map_err(RecoveryError::Image)?;
+    let mut plan = losses(old, &new, &recovery);
+    for ((id, _), mut found) in unknown {
+        let topic = new.existing_or_kept(id).filter(|_| adopted.contains(&id));
+        found.adopted_as = topic.map(|topic| topic.name().to_string());
+        found.partitions.sort_unstable();
+        found.partitions.dedup();
+        plan.unknown.push(found);
+    }
+    Ok((new, plan))
+}
+
+fn parse(node: i32, listed: &ListedLog) -> Option<SurvivingLog> {
+    let partition = Some(listed.partition).filter(|index| *index <= PARTITION_MAX)?;
+    check_name(&listed.topic).ok()?;
+    Some(SurvivingLog {
+        node: BrokerId::from_wire(node)?,
+        directory: listed.directory_id.parse().ok()?,
+        name: listed.topic.clone(),
+        topic: listed.topic_id.parse().ok()?,
+        partition: PartitionIndex::from_wire(partition.cast_signed())?,
+        last_epoch: listed.last_epoch.and_then(LeaderEpoch::from_wire),
+    })
+}
+
+fn is_replica(image: &MetadataImage, log: &SurvivingLog) -> bool {
+    has_replica(image, log.topic, log.partition, log.node)
+}
+
+pub(super) fn has_replica(
+    image: &MetadataImage,
+    topic: TopicId,
+    index: PartitionIndex,
+    node: BrokerId,
+) -> bool {
+    let partition = image
+        .existing_or_kept(topic)
+        .and_then(|topic| topic.partition(index));
+    partition.is_some_and(|partition| partition.has_replica(node))
+}
+
+/// The topics whose unknown logs the operator wants.
+fn adopted(
+    request: &RecoveryRequest,
+    old: &MetadataImage,
+    unknown: &BTreeMap<(TopicId, i32), UnknownLogs>,
+) -> Result<BTreeSet<TopicId>, RecoveryError> {
+    let is_named =
+        |logs: &UnknownLogs, name: &String| logs.topic == *name || logs.topic_id == *name;
+    for name in &request.adopt {
+        // A command that is repeated after a crash may have adopted the topic already.
+        let by_id = || old.topics().by_id(name.parse().ok()?);
+        let is_known = old.topics().by_name(name).or_else(by_id).is_some();
+        if !is_known && !unknown.values().any(|logs| is_named(logs, name)) {
+            return Err(RecoveryError::NothingToAdopt(name.clone()));
+        }
+    }
+    let wanted = unknown.iter().filter(|(_, logs)| {
+        request.adopts_all || request.adopt.iter().any(|name| is_named(logs, name))
+    });
+    Ok(wanted.map(|((id, _), _)| *id).collect())
+}
+
+fn losses(old: &MetadataImage, new: &MetadataImage, recovery: &QuorumRecovery) -> Plan {
+    let survives = |id: &BrokerId| !recovery.lost.contains(id);
+    let holders = new.topics().loads().map(|(id, _)| id);
+    let awaited = holders.filter(|id| survives(id) && *id != recovery.node);
+    let mut plan = Plan {
+        lost_nodes: recovery.lost.iter().map(|id| id.get()).collect(),
+        awaited_nodes: awaited.map(BrokerId::get).collect(),
+        ..Plan::default()
+    };
+    for topic in new.topics().iter_by_name() {
+        let known = old.topics().by_id(topic.id());
+        for (index, partition) in topic.partitions() {
+            let before = known.and_then(|known| known.partition(index));
+            let list = if before.is_some_and(|it| it.isr.iter().chain(&it.elr).any(survives)) {
+                &mut plan.in_sync
+            } else if partition.replicas.iter().any(survives) {
+                &mut plan.behind
+            } else {
+                &mut plan.lost
+            };
+            match list.last_mut().filter(|last| *last.topic == **topic.name()) {
+                Some(last) => last.partitions.push(index.get()),
+                None => list.push(TopicPartitions {
+                    topic: topic.name().to_string(),
+                    partitions: vec![index.get()],
+                }),
+            }
+        }
+    }
+    plan
+}
+
+/// What the operator should know before agreeing to the plan.
+pub(super) fn warnings(
+    request: &RecoveryRequest,
+    own: &Inventory,
+    old: &MetadataImage,
+    plan: &Plan,
+) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let newest = request.survivors.iter().max_by_key(|other| other.metadata);
+    if let Some(Inventory { node, .. }) = newest.filter(|other| other.metadata > own.metadata) {
+        warnings.push(format!(
+            "node {node} has newer metadata. You lose less if you recover there, or first replace this node's directory `raft` with a copy of that node's."
+        ));
+    }
+    let is_reported = |node: &i32| request.survivors.iter().any(|other| other.node == *node);
+    if !plan.awaited_nodes.iter().all(is_reported) {
+        warnings.push("some nodes that must rejoin were not given with --survivor, so their unknown logs are neither listed nor adopted.".to_owned());
+    }
+    if (1..REPAIR_SINCE).contains(&old.feature_level()) && !plan.awaited_nodes.is_empty() {
+        warnings.push(format!(
+            "below feature level {REPAIR_SINCE} the controller cannot compare logs. It elects the last known leader, or another replica that was in sync, and the other replicas set aside the records that it lacks."
+        ));
+    }
+    if plan.unknown.iter().any(|logs| logs.adopted_as.is_some()) {
+        warnings.push("an adopted topic keeps its records for ever, and may have fewer partitions and replicas than it had. Check it with `ottla topic describe` before producers use it.".to_owned());
+    }
+    for deletion in old.deletions().iter().filter(|it| it.topic.is_some()) {
+        warnings.push(format!(
+            "{} is a deleted topic in this metadata. If you had restored it, run `ottla topic restore` again.",
+            deletion.name
+        ));
+    }
+    warnings
+}

@@ -1,0 +1,63 @@
+//! Finds out who listens at quorum addresses, on behalf of a node that does not run.
+
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use uuid::Uuid;
+
+use super::transport::{Peers, host_port};
+use crate::metadata::BrokerId;
+use crate::security::ClientSecurity;
+
+const CONNECT_WITHIN: Duration = Duration::from_secs(3);
+
+/// What is at an address.
+#[derive(Debug)]
+pub(crate) enum Presence {
+    /// Nothing accepts a connection.
+    Nobody,
+    /// Something accepts connections and does not introduce itself, for this reason.
+    Unknown(String),
+    /// A node, with the fields of its `Hello`.
+    Node {
+        node: BrokerId,
+        directory: Uuid,
+        cluster: Option<Uuid>,
+        incarnation: Option<Uuid>,
+        is_initialized: bool,
+    },
+}
+
+/// Asks all addresses at once. The question changes nothing on the nodes.
+pub(crate) async fn census(
+    addresses: Vec<String>,
+    security: &ClientSecurity,
+) -> Vec<(String, Presence)> {
+    let (peers, mut asking) = (Peers::new(None, &[], security), JoinSet::new());
+    for address in addresses {
+        let peers = peers.clone();
+        asking.spawn(async move {
+            let presence = ask(&peers, &address).await;
+            (address, presence)
+        });
+    }
+    asking.join_all().await
+}
+
+async fn ask(peers: &Peers, address: &str) -> Presence {
+    let connecting = tokio::time::timeout(CONNECT_WITHIN, TcpStream::connect(host_port(address)));
+    if !matches!(connecting.await, Ok(Ok(_))) {
+        return Presence::Nobody;
+    }
+    match peers.ask_where(address.to_owned()).await {
+        Ok((hello, _)) => Presence::Node {
+            node: hello.node,
+            directory: hello.directory,
+            cluster: hello.cluster,
+            incarnation: hello.incarnation,
+            is_initialized: hello.is_initialized,
+        },
+        Err(error) => Presence::Unknown(error.to_string()),
+    }
+}
