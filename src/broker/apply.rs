@@ -21,7 +21,7 @@ use ottla_replica::{PartitionChange, ReplicaKey, Replicas};
 use ottla_storage::DirectoryId;
 use ottla_storage::journal::{LogKey, LogState};
 
-use super::{Broker, housekeeping};
+use super::{Broker, cordon, housekeeping};
 
 /// Whose replicas follow the metadata, and what it was told at start.
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +67,7 @@ pub async fn run(broker: Arc<Broker>, changes: Subscription) {
 
 async fn follow(broker: &Broker, mut changes: Subscription) {
     let mut is_first = true;
+    let mut level = None;
     while let Some(Published { delta, image }) = changes.next().await {
         let was_first = std::mem::take(&mut is_first);
         if was_first {
@@ -76,6 +77,10 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
         broker
             .recently_live
             .apply(ottla_telemetry::clock::mono(), &delta);
+        let is_other_level = level.replace(image.feature_level()) != Some(image.feature_level());
+        if is_other_level || is_about_broker(broker.id, &delta) {
+            cordon::apply(broker, &image);
+        }
         apply(broker.here(), &delta, &image);
         if is_about_broker(broker.id, &delta) {
             let live = LiveConfig::resolve(&broker.config_layers(&image, None));
@@ -242,14 +247,14 @@ fn tell_of_brokers(here: Here<'_>, delta: &MetadataDelta, now: ImageVersion) {
     }
 }
 
-/// Nor is a replica whose directory went.
+/// Nor is a replica whose directory went, or that has left the ISR because its disk is full.
 fn tell_of_directories(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     let tell = |topic: TopicId, index: PartitionIndex, partition: &PartitionImage| {
         if partition.leader != Some(here.id) {
             return;
         }
         for replica in partition.replicas.iter().filter(|id| **id != here.id) {
-            if !is_online(image, partition, *replica) {
+            if !is_online(image, partition, *replica) || image.waits_for_room(partition, *replica) {
                 let partition = index;
                 let key = ReplicaKey { topic, partition };
                 here.replicas.replica_gone(key, *replica, image.version());

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use ottla_controller::command::{
     AlterPartition, AlterPartitionError, AlterPartitionOne, AlteredPartition, AssignReplicas,
-    AssignedReplica, Heartbeat, RegisterBroker,
+    AssignedReplica, Heartbeat, RegisterBroker, ReportDirectories,
 };
 use ottla_controller::{ControllerError, ControllerHandle, QuorumView};
-use ottla_metadata::image::FeatureRange;
-use ottla_metadata::record::{EndpointRecord, FEATURE};
+use ottla_metadata::image::{DirectoryStates, FeatureRange};
+use ottla_metadata::record::{DIRECTORY_STATES_SINCE, EndpointRecord, FEATURE};
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, Incarnation, Publisher, TopicId};
 use ottla_storage::ids::DirectoryId;
 use ottla_wire::api::ControllerApi;
@@ -269,6 +269,7 @@ impl ControllerService {
         let Some((broker, epoch)) = named else {
             return refused(ErrorCode::StaleBrokerEpoch);
         };
+        self.report_directories(broker, epoch, request).await;
         let dirs = request.offline_log_dirs.iter().copied();
         let command = Heartbeat {
             broker,
@@ -291,6 +292,38 @@ impl ControllerService {
             // Either the broker is unknown, or it is registered with another epoch: in both cases it has to register.
             Ok(Err(_)) => refused(ErrorCode::StaleBrokerEpoch),
             Err(code) => refused(code),
+        }
+    }
+
+    /// Passes on the full and cordoned directories of a heartbeat if they are news. This is a command of its own, because the
+    /// heartbeat must succeed even if the quorum's disk is full too. The next heartbeat repeats a report that has failed.
+    async fn report_directories(
+        &self,
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+        request: &BrokerHeartbeatRequest,
+    ) {
+        let Some(cordoned) = &request.cordoned_log_dirs else {
+            return;
+        };
+        let ids = |named: &[Uuid]| named.iter().copied().map(DirectoryId::new).collect();
+        let states = DirectoryStates {
+            full: ids(&request.full_log_dirs),
+            cordoned: ids(cordoned),
+        };
+        let image = self.0.metadata.image();
+        if image.feature_level() < DIRECTORY_STATES_SINCE
+            || *image.directory_states(broker) == states
+        {
+            return;
+        }
+        let command = ReportDirectories {
+            broker,
+            epoch,
+            states,
+        };
+        if let Err(error) = self.0.controller.report_directories(command).await {
+            tracing::debug!(%broker, %error, "could not record the broker's full and cordoned directories");
         }
     }
 

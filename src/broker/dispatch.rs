@@ -285,12 +285,19 @@ fn is_answered_here(cx: &Context, body: &Body) -> bool {
     }
 }
 
-/// Passes the request on if the controller is elsewhere; without an answer from there, the handler here says why, and a
-/// body that is none closes the connection as it would there.
-async fn by_controller(mut cx: Context, body: Body) -> Reply {
-    if let Some(refusal) = handler::key_stores::refusal(&cx, &body).await {
+/// Has the controller answer a request. This broker itself checks and confirms the settings that name its files.
+async fn by_controller(cx: Context, body: Body) -> Reply {
+    if let Some(refusal) = handler::own_paths::refusal(&cx, &body).await {
         return refusal;
     }
+    let confirmation = handler::own_paths::confirmation(&cx, &body);
+    let reply = ask_controller(cx, body).await;
+    confirmation.await.unwrap_or(reply)
+}
+
+/// Passes the request on if the controller is elsewhere; without an answer from there, the handler here says why, and a
+/// body that is none closes the connection as it would there.
+async fn ask_controller(mut cx: Context, body: Body) -> Reply {
     match cx.broker.forwarded(&cx.connection, &body.frame).await {
         Some(Ok(answer)) => return passed_back(&cx, &answer),
         Some(Err(error)) => cx.unanswered = Some(error),

@@ -21,6 +21,7 @@ pub mod contact;
 pub mod context;
 pub mod controller_channel;
 pub mod controller_service;
+mod cordon;
 pub mod core;
 pub mod dispatch;
 mod error_code;

@@ -12,6 +12,7 @@ use ottla_metadata::BrokerEpoch;
 use ottla_storage::time::MonoMillis;
 
 mod driver;
+mod full_disks;
 
 pub use driver::{End, Lifecycle, Registration};
 

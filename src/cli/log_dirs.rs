@@ -17,6 +17,7 @@ pub(super) struct LogDir {
     pub(super) broker: i32,
     pub(super) path: String,
     pub(super) error: ErrorCode,
+    pub(super) is_cordoned: bool,
     /// `None` if the broker does not know.
     pub(super) free_bytes: Option<u64>,
     pub(super) total_bytes: Option<u64>,
@@ -89,6 +90,7 @@ impl LogDir {
             broker,
             path: result.log_dir.to_string(),
             error: result.error_code,
+            is_cordoned: result.is_cordoned,
             free_bytes: result.usable_bytes.try_into().ok(),
             total_bytes: result.total_bytes.try_into().ok(),
             ..Self::default()

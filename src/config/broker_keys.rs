@@ -227,6 +227,15 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         doc: "The first members of the quorum, `id@host:port,...`: a dialling hint once the cluster exists.",
     },
     ConfigKey {
+        name: "cordoned.log.dirs",
+        kind: Kind::List,
+        default: Some(""),
+        valid: Valid::Any,
+        update: Update::Dynamic,
+        effect: Effect::Used,
+        doc: "The data directories of this broker that take no new replicas, or * for all of them.",
+    },
+    ConfigKey {
         name: "default.replication.factor",
         kind: Kind::Int,
         default: None,

@@ -12,6 +12,7 @@
 //! The public items of this crate exist for ottla's own parts and tests.
 
 pub mod broker_keys;
+pub mod cordon;
 pub mod describe;
 pub mod file;
 pub mod group;

@@ -243,6 +243,7 @@ mod tests {
             let is_read_again = KEYS.contains(&key.name)
                 || synonyms.contains(&key.name)
                 || key.name == "producer.id.expiration.ms"
+                || key.name == crate::cordon::CORDONED_LOG_DIRS
                 // The controller looks at it with every decision.
                 || [ASSIGNMENTS, "balance.enable"].contains(&key.name);
             assert!(

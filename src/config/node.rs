@@ -6,6 +6,7 @@ use std::time::Duration;
 use ottla_metadata::BrokerId;
 use ottla_metadata::image::ASSIGNMENTS;
 
+use crate::cordon;
 use crate::group::{
     Assignor, ConsumerGroupConfig, CoordinatorTopicConfig, GroupConfig, MigrationPolicy,
 };
@@ -285,6 +286,8 @@ impl NodeConfig {
         config.check_zookeeper()?;
         config.check_inter_broker_protocol()?;
         check_groups(&config.group)?;
+        let cordoned = config.values.text(cordon::CORDONED_LOG_DIRS);
+        cordon::check(cordoned.unwrap_or_default(), &config.storage.dirs)?;
         Ok(config)
     }
 

@@ -109,7 +109,6 @@ static UNUSED_KEYS: &[ConfigKey] = &[
     unused("controller.quorum.request.timeout.ms", Kind::Int, Some("2000")),
     unused("controller.quorum.retry.backoff.ms", Kind::Int, Some("20")),
     unused("controller.socket.timeout.ms", Kind::Int, Some("30000")),
-    refused("cordoned.log.dirs", Kind::List, Some("")),
     unused("create.topic.policy.class.name", Kind::Class, None),
     unused("delegation.token.expiry.check.interval.ms", Kind::Long, Some("3600000")),
     unused("delegation.token.expiry.time.ms", Kind::Long, Some("86400000")),

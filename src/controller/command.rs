@@ -28,6 +28,7 @@ use ottla_storage::time::WallMillis;
 
 pub use directories::{
     AssignReplicaError, AssignReplicas, AssignedReplica, AssignedReplicas, ByDirectory,
+    ReportDirectories,
 };
 pub use elections::{ElectLeaders, ElectionError, ElectionKind, TopicElections};
 pub use features::{FeatureChange, FeatureError, FeatureErrorKind, FeatureUpdate, UpdateFeatures};
@@ -64,6 +65,8 @@ pub enum Command {
     AlterPartition(AlterPartition),
     /// Note in which directories a broker's replicas lie.
     AssignReplicas(AssignReplicas),
+    /// Note which of a broker's directories are full or cordoned.
+    ReportDirectories(ReportDirectories),
     /// Hear that a broker lives.
     Heartbeat(Heartbeat),
     /// Elect leaders.
@@ -106,6 +109,7 @@ impl Command {
             | Self::ChangeBroker(_)
             | Self::AlterPartition(_)
             | Self::AssignReplicas(_)
+            | Self::ReportDirectories(_)
             | Self::Heartbeat(_)
             | Self::AlterNodes(_)
             | Self::RecoverPartitions(_)
@@ -150,6 +154,8 @@ pub enum Outcome {
     AlterPartition(Result<AlteredPartitions, ChangeBrokerError>),
     /// Of [`Command::AssignReplicas`].
     AssignReplicas(Result<AssignedReplicas, ChangeBrokerError>),
+    /// Of [`Command::ReportDirectories`].
+    ReportDirectories(Result<(), ChangeBrokerError>),
     /// Of [`Command::Heartbeat`].
     Heartbeat(Result<HeartbeatAnswer, ChangeBrokerError>),
     /// Of [`Command::ElectLeaders`].
@@ -339,6 +345,14 @@ pub enum AssignmentError {
         /// The broker.
         broker: i32,
     },
+    /// The broker has no directory for a new replica.
+    #[error(
+        "Broker {broker} takes no new replicas, because all its log directories are cordoned: choose another broker, or change its cordoned.log.dirs."
+    )]
+    Cordoned {
+        /// The broker.
+        broker: i32,
+    },
     /// Partitions with different numbers of replicas.
     #[error(
         "The manual partition assignment includes a partition with {found} replica(s), but this is \
@@ -379,6 +393,16 @@ pub enum PlacementError {
     /// Every broker is fenced.
     #[error("All brokers are currently fenced.")]
     NobodyActive,
+    /// Too few brokers are left without the cordoned ones.
+    #[error(
+        "The target replication factor of {wanted} cannot be reached because {cordoned} broker(s) have all their log directories cordoned: add a broker, or change cordoned.log.dirs."
+    )]
+    Cordoned {
+        /// Replicas wanted.
+        wanted: usize,
+        /// Brokers that take no new replicas.
+        cordoned: usize,
+    },
     /// More replicas than brokers.
     #[error(
         "The target replication factor of {wanted} cannot be reached because only {registered} broker(s) are registered."

@@ -7,6 +7,7 @@
 mod brokers;
 mod configs;
 mod directories;
+mod directory_states;
 mod draw;
 mod elections;
 mod features;
@@ -219,6 +220,9 @@ pub fn decide(
         }
         Command::AssignReplicas(command) => {
             directories::assign(settings, image, command).map(Outcome::AssignReplicas)
+        }
+        Command::ReportDirectories(command) => {
+            directory_states::report(settings, image, command).map(Outcome::ReportDirectories)
         }
         Command::Heartbeat(command) => {
             heartbeat::hear(settings, image, command, sessions).map(Outcome::Heartbeat)

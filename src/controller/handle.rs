@@ -13,7 +13,7 @@ use crate::command::{
     CreateTopicError, CreateTopics, CreatedTopic, DeleteTopicError, DeleteTopics, DeletedTopic,
     ElectLeaders, ElectReplica, ElectReplicaError, FeatureError, Heartbeat, HeartbeatAnswer,
     KeptTopicError, NodeError, ProducerIdBlock, ReassignError, RegisterBroker, RegisterError,
-    SecurityError, TopicElections, UpdateFeatures,
+    ReportDirectories, SecurityError, TopicElections, UpdateFeatures,
 };
 use crate::{Command, Outcome};
 
@@ -247,6 +247,10 @@ typed! {
 typed! {
     /// Notes in which directories a broker's replicas lie.
     assign_replicas, AssignReplicas(AssignReplicas) -> Result<AssignedReplicas, ChangeBrokerError>
+}
+typed! {
+    /// Notes which of a broker's directories are full or cordoned.
+    report_directories, ReportDirectories(ReportDirectories) -> Result<(), ChangeBrokerError>
 }
 typed! {
     /// Tells that a broker lives, and what it wants.

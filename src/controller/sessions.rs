@@ -106,6 +106,9 @@ impl Sessions {
             Command::AlterPartition(change) => {
                 self.renew(now, change.broker, change.epoch);
             }
+            Command::ReportDirectories(report) => {
+                self.renew(now, report.broker, report.epoch);
+            }
             Command::AssignReplicas(report) => {
                 self.renew(now, report.broker, report.epoch);
             }
@@ -119,6 +122,7 @@ impl Sessions {
         let (broker, epoch) = match command {
             Command::Heartbeat(heartbeat) => (heartbeat.broker, heartbeat.epoch),
             Command::AlterPartition(change) => (change.broker, change.epoch),
+            Command::ReportDirectories(report) => (report.broker, report.epoch),
             Command::AssignReplicas(report) => (report.broker, report.epoch),
             _ => return,
         };

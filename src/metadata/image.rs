@@ -13,6 +13,7 @@ mod configs;
 pub(crate) mod cow_map;
 mod deletions;
 mod digest;
+mod directory_states;
 mod load;
 mod nodes;
 mod partition;
@@ -33,6 +34,7 @@ pub use configs::{
     CLUSTER_ID, ConfigResource, ConfigsImage, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS, Overrides,
 };
 pub use deletions::{Deletion, DeletionsImage};
+pub use directory_states::{DirectoryStates, Vacancy};
 pub use load::BrokerLoad;
 pub use partition::{PartitionImage, RecoveryState};
 pub use quotas::QuotasImage;
@@ -40,6 +42,7 @@ pub use topics::{TopicImage, TopicsImage, squashed_name};
 pub use users::UsersImage;
 
 use digest::Digest;
+use directory_states::DirectoryStatesImage;
 
 /// Everything the cluster has agreed on.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -55,6 +58,7 @@ pub struct MetadataImage {
     users: UsersImage,
     acls: AclsImage,
     quotas: QuotasImage,
+    directory_states: DirectoryStatesImage,
     next_broker_epoch: BrokerEpoch,
     next_producer_id: i64,
     brokers_and_acls_version: Stamp,
@@ -210,6 +214,9 @@ impl MetadataImage {
         if let Some(nodes) = self.nodes.digest() {
             digest.number(nodes);
         }
+        if let Some(states) = self.directory_states.digest() {
+            digest.number(states);
+        }
         digest.finish()
     }
 
@@ -223,6 +230,7 @@ impl MetadataImage {
         });
         let mut records: Vec<Record> = features.collect();
         self.brokers.to_records(&mut records);
+        records.extend(self.directory_states.records());
         self.deletions.to_records(&self.topics, &mut records);
         self.configs.to_records(&mut records);
         records.extend(self.security_records(true));

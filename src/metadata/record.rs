@@ -46,6 +46,8 @@ pub const REPAIR_SINCE: u16 = 7;
 pub const KEPT_TOPICS_SINCE: u16 = 8;
 /// The first level at which nodes can join, have a single role, and be added to or removed from the voters.
 pub const NODES_SINCE: u16 = 9;
+/// The first level at which the metadata name the directories that are full or cordoned.
+pub const DIRECTORY_STATES_SINCE: u16 = 9;
 
 /// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -179,6 +181,15 @@ pub enum Record {
         /// `None` removes the record.
         value: Option<NodeRecord>,
     },
+    /// These directories of a broker, and no others, take no new replicas. Since version 9.
+    DirectoryStates {
+        /// The broker.
+        broker: i32,
+        /// The directories whose disks have no room.
+        full: Vec<[u8; 16]>,
+        /// The directories that `cordoned.log.dirs` names.
+        cordoned: Vec<[u8; 16]>,
+    },
 }
 
 /// A transaction marker that could not be written, because its topic was deleted.
@@ -242,6 +253,8 @@ const NO_UNCLEAN_ELECTIONS: EncodeError = EncodeError::Unknown("records of uncle
 const NO_KEPT_TOPICS: EncodeError = EncodeError::Unknown("kept topics");
 /// Versions below [`NODES_SINCE`] cannot hold this record.
 const NO_NODES: EncodeError = EncodeError::Unknown("records of nodes");
+/// Versions below [`DIRECTORY_STATES_SINCE`] cannot hold this record.
+const NO_DIRECTORY_STATES: EncodeError = EncodeError::Unknown("full or cordoned directories");
 
 /// Refuses facts that readers of a level's format version do not know. Versions 4 and 6 to 9 only appended variants, so the others have the
 /// same bytes from version 2 on.
@@ -260,6 +273,10 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
     }
     if level < NODES_SINCE && records.iter().any(|it| matches!(it, Record::Node { .. })) {
         return Err(NO_NODES);
+    }
+    let has_states = |it: &Record| matches!(it, Record::DirectoryStates { .. });
+    if level < DIRECTORY_STATES_SINCE && records.iter().any(has_states) {
+        return Err(NO_DIRECTORY_STATES);
     }
     Ok(())
 }

@@ -36,6 +36,7 @@ pub(crate) struct Directories {
     /// Where somebody wants logs to be made of replicas that this broker did not have then.
     wished: Mutex<BTreeMap<ReplicaKey, DirectoryId>>,
     hanging: Mutex<BTreeSet<DirectoryId>>,
+    cordoned: Mutex<Vec<DirectoryId>>,
     /// What readers see of logs that were never written: many partitions share one.
     unwritten: Mutex<BTreeMap<Option<LeaderEpoch>, Weak<LogView>>>,
     pub(crate) damaged: Damaged,
@@ -116,6 +117,7 @@ impl Directories {
             planned: Mutex::default(),
             wished: Mutex::default(),
             hanging: Mutex::default(),
+            cordoned: Mutex::default(),
             unwritten: Mutex::default(),
             damaged: Damaged::default(),
             feature_level: AtomicU16::new(0),
@@ -155,6 +157,14 @@ impl Directories {
         let changed = known.symmetric_difference(&now).copied().collect();
         *known = now;
         changed
+    }
+
+    pub(crate) fn cordoned(&self) -> Vec<DirectoryId> {
+        lock(&self.cordoned).clone()
+    }
+
+    pub(crate) fn set_cordoned(&self, cordoned: Vec<DirectoryId>) {
+        *lock(&self.cordoned) = cordoned;
     }
 
     /// The directory that holds the log, if any does. Where several do, a disk was away for a while: the metadata know
@@ -238,10 +248,15 @@ impl Directories {
     /// The directory that somebody wished for, or the one with the fewest logs, made or planned, of those that take any.
     fn choose(&self, key: ReplicaKey) -> Option<DirectoryId> {
         let wished = lock(&self.wished).remove(&key);
-        let usable = self
-            .dirs
-            .iter()
-            .filter(|dir| dir.failure().is_none() && !dir.is_disk_full() && !self.hangs(dir.id()));
+        let online = self.dirs.iter().filter(|dir| dir.failure().is_none());
+        let mut cordoned = self.cordoned();
+        if online.clone().all(|dir| cordoned.contains(&dir.id())) {
+            // The controller assigned this replica before it knew of the cordon, and the replica needs a home.
+            cordoned.clear();
+        }
+        let usable = online.filter(|dir| {
+            !cordoned.contains(&dir.id()) && !dir.is_disk_full() && !self.hangs(dir.id())
+        });
         let count = |dir: &&Arc<LogDir>| dir.log_count() + lock(&self.planned).count(dir.id());
         let chosen = usable.clone().find(|dir| Some(dir.id()) == wished);
         let chosen = chosen.or_else(|| usable.min_by_key(count))?.id();

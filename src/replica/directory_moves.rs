@@ -72,6 +72,9 @@ pub enum MoveRefusal {
     /// The broker has no such replica. One that it gets later is made in the directory.
     #[error("the replica is not on this broker")]
     NoReplica,
+    /// `cordoned.log.dirs` names the directory.
+    #[error("the log directory is cordoned")]
+    Cordoned,
 }
 
 /// One request to move a replica.
@@ -242,7 +245,15 @@ impl Replicas {
         if all.iter().any(|dir| dir.failure().is_some()) {
             return Err(MoveRefusal::Offline);
         }
-        let Some(replica) = self.find(key.topic, key.partition) else {
+        let replica = self.find(key.topic, key.partition);
+        // Naming the directory that a replica is in cancels its move, which a cordon must not prevent.
+        let is_there = replica
+            .as_ref()
+            .is_some_and(|it| it.directory() == Some(to));
+        if !is_there && self.cordoned().contains(&to) {
+            return Err(MoveRefusal::Cordoned);
+        }
+        let Some(replica) = replica else {
             self.homes().wish(key, to);
             return Err(MoveRefusal::NoReplica);
         };

@@ -44,6 +44,7 @@ type Map = CowMap<ReplicaKey, Arc<Replica>>;
 pub struct ReplicaMap {
     all: ArcSwap<Map>,
     directory_lost: Notify,
+    directory_states_changed: Notify,
 }
 
 impl ReplicaMap {
@@ -73,8 +74,9 @@ impl LogEvents for ReplicaMap {
                 lost.for_each(|replica| replica.offline());
                 self.directory_lost.notify_one();
             }
-            // Each append asks the directory whether it has room.
-            DirectoryEvent::DiskFull | DirectoryEvent::SpaceBack => {}
+            DirectoryEvent::DiskFull | DirectoryEvent::SpaceBack => {
+                self.directory_states_changed.notify_one();
+            }
         }
     }
 }
@@ -262,6 +264,22 @@ impl Replicas {
     /// Returns once a directory was lost since the last time, for the one that tells the controller.
     pub async fn directory_lost(&self) {
         self.map.directory_lost.notified().await;
+    }
+
+    /// The directories that take no new replicas.
+    pub fn cordoned(&self) -> Vec<DirectoryId> {
+        self.directories.cordoned()
+    }
+
+    /// Keeps new replicas out of these directories, and out of no others.
+    pub fn set_cordoned(&self, cordoned: Vec<DirectoryId>) {
+        self.directories.set_cordoned(cordoned);
+        self.map.directory_states_changed.notify_one();
+    }
+
+    /// Returns once a disk has filled up or has room again, or the cordon was set, since this last returned.
+    pub async fn directory_states_changed(&self) {
+        self.map.directory_states_changed.notified().await;
     }
 
     /// What storage calls a partition.

@@ -35,6 +35,7 @@ const PURE: &[&str] = &[
     "src/controller/inquiry",
     "src/controller/sessions",
     "src/broker/lifecycle.rs",
+    "src/broker/lifecycle/full_disks.rs",
     "src/broker/client_metrics/",
     "src/broker/repair/ranges.rs",
     "src/broker/repair/search.rs",

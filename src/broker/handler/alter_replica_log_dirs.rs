@@ -79,6 +79,7 @@ fn begin(cx: &Context, to: Option<DirectoryId>, topic: &str, partition: i32) -> 
         Ok(()) => ErrorCode::None,
         Err(MoveRefusal::NoSuchDirectory) => ErrorCode::LogDirNotFound,
         Err(MoveRefusal::Offline) => ErrorCode::KafkaStorageError,
+        Err(MoveRefusal::Cordoned) => ErrorCode::InvalidReplicaAssignment,
         Err(MoveRefusal::NoReplica) => ErrorCode::ReplicaNotAvailable,
     }
 }

@@ -76,9 +76,13 @@ pub(crate) async fn handle<'r>(
         }
     }
     let dirs = cx.broker.replicas.directories().iter();
+    let cordoned = cx.broker.replicas.cordoned();
     let results = dirs.map(|dir| {
         let topics = topics_by_directory.remove(&dir.id());
-        describe(dir, topics.unwrap_or_default())
+        DescribeLogDirsResult {
+            is_cordoned: cordoned.contains(&dir.id()),
+            ..describe(dir, topics.unwrap_or_default())
+        }
     });
     DescribeLogDirsResponse {
         results: results.collect(),

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_controller::command::RegisterBroker;
-use ottla_metadata::BrokerEpoch;
 use ottla_metadata::image::Assignments;
 use ottla_metadata::record::FEATURE;
+use ottla_metadata::{BrokerEpoch, ImageVersion};
 use ottla_storage::DirectoryId;
 use ottla_storage::log_dir::LogDir;
 use ottla_telemetry::clock;
@@ -23,6 +23,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Interval, MissedTickBehavior};
 
+use super::full_disks::FullDisks;
 use super::{Effect, Event, Life, Standing, State};
 use crate::Broker;
 use crate::controller_channel::{ControllerChannel, Unanswered};
@@ -76,6 +77,7 @@ struct Driver {
     registration: Registration,
     life: Life,
     watchman: Watchman,
+    full_disks: FullDisks,
     looks: Interval,
     call: Option<Call>,
     events: mpsc::Receiver<Event>,
@@ -106,6 +108,7 @@ impl Lifecycle {
         };
         let driver = Driver {
             watchman,
+            full_disks: FullDisks::default(),
             looks,
             broker,
             channel,
@@ -192,6 +195,7 @@ impl Driver {
                 None => Called::Event(Event::Stop { patience: Duration::ZERO }),
             },
             () = self.broker.replicas.directory_lost() => self.directory_lost(),
+            () = self.broker.replicas.directory_states_changed() => Called::Event(Event::Urgent),
             _ = self.looks.tick() => self.look(),
             () = due => Called::Event(Event::Tick),
         }
@@ -267,10 +271,17 @@ impl Driver {
         }
     }
 
-    fn heartbeat(&self, want_fence: bool, want_shut_down: bool) -> BrokerHeartbeatRequest {
+    fn heartbeat(&mut self, want_fence: bool, want_shut_down: bool) -> BrokerHeartbeatRequest {
         let dirs = self.broker.replicas.directories().iter();
+        let full = dirs.clone().filter(|dir| dir.is_disk_full());
+        let full = self
+            .full_disks
+            .observe(clock::mono(), full.map(|dir| dir.id()));
         let offline = dirs.filter(|dir| dir.failure().is_some());
         let applied = *self.broker.applied.borrow();
+        // Before it has applied the metadata, the broker does not know of a cordon that was set at run time.
+        let cordoned = (applied > ImageVersion::default()).then(|| self.broker.replicas.cordoned());
+        let uuids = |ids: Vec<DirectoryId>| ids.into_iter().map(DirectoryId::uuid).collect();
         BrokerHeartbeatRequest {
             broker_id: self.broker.id.get(),
             broker_epoch: BrokerEpoch::to_wire(self.broker.epoch()),
@@ -278,7 +289,8 @@ impl Driver {
             want_fence,
             want_shut_down,
             offline_log_dirs: offline.map(|dir| dir.id().uuid()).collect(),
-            cordoned_log_dirs: None,
+            cordoned_log_dirs: cordoned.map(uuids),
+            full_log_dirs: uuids(full),
         }
     }
 }

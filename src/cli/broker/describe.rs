@@ -45,6 +45,8 @@ struct Directory {
     path: String,
     /// Kafka's name of what is wrong with it
     error: Option<&'static str>,
+    /// Whether `cordoned.log.dirs` keeps new replicas out of it
+    cordoned: bool,
     /// What its replicas take
     log_bytes: u64,
     /// Null if it is not known
@@ -107,6 +109,7 @@ async fn directories(client: &Client, id: i32) -> Option<(Vec<Directory>, Vec<To
         directories.push(Directory {
             path: dir.path,
             error: dir.error.is_error().then(|| dir.error.name()),
+            cordoned: dir.is_cordoned,
             log_bytes,
             free_bytes: dir.free_bytes,
             total_bytes: dir.total_bytes,
@@ -141,9 +144,10 @@ impl Report for Described {
         writeln!(out)?;
         let mut table = Table::new(&["DIRECTORY", "STATE", "LOGS", "FREE", "TOTAL"]);
         for one in directories {
+            let state = if one.cordoned { "cordoned" } else { "online" };
             table.row([
                 &one.path,
-                &one.error.unwrap_or("online"),
+                &one.error.unwrap_or(state),
                 &cell_bytes(one.log_bytes),
                 &optional(one.free_bytes.map(cell_bytes).as_ref()),
                 &optional(one.total_bytes.map(cell_bytes).as_ref()),

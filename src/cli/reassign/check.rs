@@ -27,6 +27,10 @@ pub(super) enum Obstacle {
     Decommissioned(i32),
     #[error("broker {0} has no working directory {1}: `ottla broker describe {0}` shows them")]
     NoDirectory(i32, String),
+    #[error(
+        "{0} is cordoned and takes no new replicas: change the plan or the broker's cordoned.log.dirs"
+    )]
+    Cordoned(String),
     #[error("broker {0} is fenced: start it first")]
     Fenced(i32),
     #[error("{place} has {} free, and the plan brings it {}", bytes(*free), bytes(*needed))]
@@ -53,9 +57,11 @@ impl Obstacle {
     pub(super) const fn code(&self) -> ErrorCode {
         match self {
             Self::NoPartition => ErrorCode::UnknownTopicOrPartition,
-            Self::NoReplicas | Self::Twice(_) | Self::NoBroker(_) | Self::Decommissioned(_) => {
-                ErrorCode::InvalidReplicaAssignment
-            }
+            Self::NoReplicas
+            | Self::Twice(_)
+            | Self::NoBroker(_)
+            | Self::Decommissioned(_)
+            | Self::Cordoned(_) => ErrorCode::InvalidReplicaAssignment,
             Self::NoDirectory(..) => ErrorCode::LogDirNotFound,
             Self::Fenced(_) => ErrorCode::BrokerNotAvailable,
             Self::Full { .. } => ErrorCode::KafkaStorageError,
@@ -66,6 +72,13 @@ impl Obstacle {
 
 /// A broker, or one of its directories.
 type Disk<'a> = (i32, Option<&'a str>);
+
+fn name_of((id, path): Disk<'_>) -> String {
+    match path {
+        None => format!("broker {id}"),
+        Some(path) => format!("{path} of broker {id}"),
+    }
+}
 
 /// The first obstacle of each partition that has one; those that can't be forced come first.
 pub(super) fn obstacles(layout: &Layout, targets: &[Target]) -> BTreeMap<Name, Obstacle> {
@@ -136,6 +149,17 @@ fn check_names(layout: &Layout, now: &Located, target: &Target) -> Result<(), Ob
             return Err(Obstacle::NoDirectory(id, path.to_owned()));
         }
     }
+    for disk @ (id, path) in filled(layout, now, target) {
+        let is_cordoned = match path {
+            None => layout.is_cordoned(id),
+            Some(path) => {
+                directories::find(&layout.dirs, id, path).is_some_and(|dir| dir.is_cordoned)
+            }
+        };
+        if is_cordoned {
+            return Err(Obstacle::Cordoned(name_of(disk)));
+        }
+    }
     named.first().map(drop).ok_or(Obstacle::NoReplicas)
 }
 
@@ -160,19 +184,13 @@ fn check_in_sync(layout: &Layout, now: &Located, target: &Target) -> Result<(), 
 }
 
 fn check_room(layout: &Layout, (id, path): Disk<'_>, needed: u64) -> Result<(), Obstacle> {
-    let (place, free) = match path {
-        None => (format!("broker {id}"), layout.free_bytes(id)),
-        Some(path) => {
-            let dir = directories::find(&layout.dirs, id, path);
-            (
-                format!("{path} of broker {id}"),
-                dir.and_then(|dir| dir.free_bytes),
-            )
-        }
+    let free = match path {
+        None => layout.free_bytes(id),
+        Some(path) => directories::find(&layout.dirs, id, path).and_then(|dir| dir.free_bytes),
     };
     match free {
         Some(free) if free <= needed => Err(Obstacle::Full {
-            place,
+            place: name_of((id, path)),
             free,
             needed,
         }),

@@ -108,11 +108,21 @@ impl Layout {
         })
     }
 
-    /// What is free in the directories of a broker that work; `None` if it does not say.
+    /// What is free in the directories of a broker that work and are not cordoned; `None` if it does not say.
     pub(super) fn free_bytes(&self, broker: i32) -> Option<u64> {
-        let dirs = self.dirs.iter().filter(|dir| dir.broker == broker);
+        let dirs = self
+            .dirs
+            .iter()
+            .filter(|dir| dir.broker == broker && !dir.is_cordoned);
         dirs.filter_map(|dir| dir.free_bytes)
             .reduce(u64::saturating_add)
+    }
+
+    /// Whether all working directories of a broker are cordoned.
+    pub(super) fn is_cordoned(&self, broker: i32) -> bool {
+        let dirs = self.dirs.iter().filter(|dir| dir.broker == broker);
+        let mut working = dirs.filter(|dir| !dir.error.is_error()).peekable();
+        working.peek().is_some() && working.all(|dir| dir.is_cordoned)
     }
 
     /// The brokers as places for replicas. With `only` the others have to give theirs up.
@@ -134,7 +144,7 @@ impl Layout {
         let places = self.brokers.iter().filter_map(|(id, broker)| {
             let room = if broker.is_decommissioned || (!only.is_empty() && !only.contains(id)) {
                 Room::Leaving
-            } else if broker.is_fenced || self.free_bytes(*id) == Some(0) {
+            } else if broker.is_fenced || self.is_cordoned(*id) || self.free_bytes(*id) == Some(0) {
                 Room::Closed
             } else {
                 Room::Open

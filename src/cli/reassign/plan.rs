@@ -195,7 +195,7 @@ pub(super) fn targets(
     let moves = ottla_balance::plan(&layout.places(only)?, &movable, extent).map_err(|error| {
         let (topic, index) = name(error.partition);
         anyhow!(
-            "{topic}-{index}: {error}; brokers that are fenced, full or decommissioned get none"
+            "{topic}-{index}: {error}; brokers that are fenced, full, cordoned or decommissioned get none"
         )
     })?;
     let targets = moves.into_iter().map(|one| {

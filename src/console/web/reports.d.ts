@@ -17,7 +17,7 @@ export interface About { documentation: string; used: boolean; is_integer: boole
 export interface Partition { partition: number; leader: number | null; replicas: number[]; isr: number[]; log_start_offset: number | null; high_watermark: number | null; bytes: number | null }
 export interface Description { name: string; configs: Setting[]; partitions: Partition[] }
 export interface Broker { id: number; rack: string | null; host: string; port: number; state: string; assignments: string; controller: boolean; leaders: number; replicas: number }
-export interface Directory { path: string; error: string | null; log_bytes: number; free_bytes: number | null; total_bytes: number | null }
+export interface Directory { path: string; error: string | null; cordoned: boolean; log_bytes: number; free_bytes: number | null; total_bytes: number | null }
 export interface Offsets { start_offset: number; end_offset: number }
 export interface DamagedReplica { topic: string; partition: number; broker: number; state: string; missing: Offsets[]; lost: Offsets[] }
 export interface Voter { id: number; role: string; lag: number | null; address: string | null }

@@ -1,7 +1,19 @@
 //! What brokers say of the directories that their replicas lie in.
 
+use ottla_metadata::image::DirectoryStates;
 use ottla_metadata::{BrokerEpoch, BrokerId, TopicId};
 use ottla_storage::ids::DirectoryId;
+
+/// A broker reports which of its directories are full or cordoned.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReportDirectories {
+    /// The broker.
+    pub broker: BrokerId,
+    /// Its registration.
+    pub epoch: BrokerEpoch,
+    /// Replaces its previous report.
+    pub states: DirectoryStates,
+}
 
 /// A broker says where some of its replicas lie.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -127,6 +127,12 @@ pub enum FeatureErrorKind {
         /// How many brokers.
         count: usize,
     },
+    /// At the lower level, the controller would place replicas on cordoned brokers.
+    #[error("Broker {broker} has cordoned log directories: remove its cordoned.log.dirs first.")]
+    Cordoned {
+        /// The first such broker.
+        broker: BrokerId,
+    },
     /// A release that works at the lower level would not know how to go on with moves of partitions.
     #[error("{count} partitions move to other brokers: let the moves end, or cancel them.")]
     Moving {

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_config::key::{Effect, Kind, list_items};
 use ottla_config::subscription::SubscriptionError;
 use ottla_config::topic_keys::{self, TopicKey};
@@ -18,7 +19,7 @@ use ottla_metadata::image::{
     ASSIGNMENTS, Assignments, BrokerImage, CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS,
 };
 use ottla_metadata::record::{
-    CLIENT_METRICS_SINCE, GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE, Record,
+    CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE, Record,
 };
 use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, Overrides, PartitionImage};
 
@@ -148,6 +149,19 @@ fn alter_one(
         ConfigResource::Group(_) => group_keys::check(&new, &settings.consumer_groups)?,
         ConfigResource::ClientMetrics(_) => subscription::check(&new)?,
     };
+    let (level, needed) = (image.feature_level(), DIRECTORY_STATES_SINCE);
+    let cordon = new.get(CORDONED_LOG_DIRS);
+    if level < needed
+        && cordon.is_some_and(|it| !it.is_empty())
+        && cordon != old.get(CORDONED_LOG_DIRS)
+    {
+        let what = "Cordoned log directories";
+        return Err(AlterConfigsError::Level {
+            what,
+            needed,
+            level,
+        });
+    }
     let facts = difference(&resource, &old, &new);
     let assignments = new.get(ASSIGNMENTS);
     let are_limited =
@@ -321,6 +335,8 @@ fn current_list(
             let entry: &TopicKey = topic_keys::find(key)?;
             (entry.key.kind, layers.topic_value(entry).0)
         }
+        // The controller's own directories say nothing about those of another broker.
+        ConfigResource::Broker(_) if key == CORDONED_LOG_DIRS => (Kind::List, None),
         ConfigResource::Broker(_) | ConfigResource::Cluster => {
             let entry = broker_keys::find(key)?;
             (entry.kind, layers.broker_value(&entry).0)
@@ -368,7 +384,7 @@ fn check_broker_values(
         if !key.is_dynamic() {
             return Err(AlterConfigsError::ReadOnly { key: name.clone() });
         }
-        if !is_one_broker && name == ASSIGNMENTS {
+        if !is_one_broker && [ASSIGNMENTS, CORDONED_LOG_DIRS].contains(&name.as_str()) {
             return Err(AlterConfigsError::OnlyPerBroker { key: name.clone() });
         }
         if is_one_broker

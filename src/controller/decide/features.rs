@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_metadata::image::{Assignments, FeatureRange};
 use ottla_metadata::record::{
-    CLIENT_METRICS_SINCE, FEATURE, FEATURE_MAX, FEATURE_MIN, GROUP_CONFIGS_SINCE,
-    KEPT_TOPICS_SINCE, NODES_SINCE, REASSIGNMENTS_SINCE, Record, SECURITY_SINCE,
-    TRANSACTIONS_SINCE,
+    CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, FEATURE, FEATURE_MAX, FEATURE_MIN,
+    GROUP_CONFIGS_SINCE, KEPT_TOPICS_SINCE, NODES_SINCE, REASSIGNMENTS_SINCE, Record,
+    SECURITY_SINCE, TRANSACTIONS_SINCE,
 };
 use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, TRANSACTION_TOPIC};
 
@@ -105,6 +105,13 @@ fn update_one(
             }
             if let Some((node, _)) = image.nodes().next().filter(|_| wanted < NODES_SINCE) {
                 return Err(FeatureErrorKind::HasNodeRecord { node });
+            }
+            let mut brokers = image.brokers().iter().map(|broker| broker.id);
+            if wanted < DIRECTORY_STATES_SINCE
+                && let Some(broker) =
+                    brokers.find(|id| !image.directory_states(*id).cordoned.is_empty())
+            {
+                return Err(FeatureErrorKind::Cordoned { broker });
             }
             let count = moving(image);
             if count > 0 && wanted < REASSIGNMENTS_SINCE {

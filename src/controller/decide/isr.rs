@@ -144,7 +144,7 @@ impl Alteration<'_> {
                 let is_seen = epoch == -1 || epoch == found.epoch.get();
                 found.is_active() && is_seen && is_online
             });
-            if !is_eligible {
+            if !is_eligible || self.image.waits_for_room(partition, broker) {
                 return Err(AlterPartitionError::IneligibleReplica { broker });
             }
         }

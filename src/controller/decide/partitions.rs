@@ -7,6 +7,7 @@
 //! - The ELR holds who left the ISR below the minimum with everything acknowledged (KIP-966): as the
 //!   high watermark stands still there, it can lead without loss. ottla always works so.
 //! - A damaged replica leads only if no intact member of the ISR or the ELR can. While another replica leads, it is in neither.
+//! - A replica on a full disk yields to an in-sync replica with room, and leaves the ISR unless the minimum needs it (decision 0022).
 //! - From feature level 7 on, `recovery` chooses the leader of a partition that has several replicas and no eligible one.
 
 use ottla_config::MinInsyncReplicas;
@@ -15,6 +16,7 @@ use ottla_metadata::image::{Assignments, RecoveryState};
 use ottla_metadata::record::{PartitionChange, REPAIR_SINCE};
 use ottla_metadata::{
     BrokerId, BrokerImage, MetadataImage, PartitionImage, PartitionIndex, TopicId, TopicImage,
+    is_internal,
 };
 use ottla_storage::ids::DirectoryId;
 
@@ -264,8 +266,11 @@ impl<'a> PartitionUpdate<'a> {
             None => {
                 self.eject_damaged();
                 self.complete_reassignment();
+                self.eject_full();
                 self.settle_elr();
-                self.elect();
+                if !self.keeps_full_coordinator(topic) {
+                    self.elect();
+                }
             }
         }
         let old = self.old;
@@ -367,6 +372,44 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
+    fn is_full(&self, broker: BrokerId) -> bool {
+        self.candidates
+            .image
+            .is_full(broker, self.directory_of(broker))
+    }
+
+    /// Whether a replica with room can lead.
+    fn has_room(&self) -> bool {
+        let mut replicas = self.replicas.iter();
+        replicas.any(|id| self.is_valid(*id) && !self.is_full(*id))
+    }
+
+    /// Takes full replicas out of the ISR, the leader last, so that commits do not wait for them. Going below the minimum would
+    /// help no writer, and would freeze the high watermark of a new leader short of records that are already committed.
+    fn eject_full(&mut self) {
+        while self.isr.len() > self.min_isr() {
+            let full = self.isr.iter().copied().filter(|id| self.is_full(*id));
+            match full.min_by_key(|id| self.leader == Some(*id)) {
+                Some(id) if self.has_room() => self.leave_isr(id),
+                _ => return,
+            }
+        }
+    }
+
+    /// A coordinator still appends on a full disk, but a follower does not. If the ISR cannot do without the full leader of an
+    /// internal topic, another leader could therefore commit nothing.
+    fn keeps_full_coordinator(&self, topic: TopicId) -> bool {
+        let stays = |id: BrokerId| {
+            self.is_full(id)
+                && self.isr.contains(&id)
+                && self.is_acceptable(id)
+                && self.candidates.is_wanted(id)
+        };
+        let topics = self.candidates.image.topics();
+        self.leader.is_some_and(stays)
+            && topics.by_id(topic).is_some_and(|it| is_internal(it.name()))
+    }
+
     /// All target replicas must be in sync, not only the joining ones (KAFKA-15665). They must also be intact, because a replica
     /// that the move removes may hold the only copy of a damaged range.
     fn complete_reassignment(&mut self) {
@@ -456,14 +499,16 @@ impl<'a> PartitionUpdate<'a> {
 
     fn elect(&mut self) {
         let is_wanted = |id: &BrokerId| self.candidates.is_wanted(*id);
+        let is_fit = |id: BrokerId| self.is_valid(id) && !(self.is_full(id) && self.has_room());
         let first = self.replicas.first().copied();
-        let preferred = first.filter(|first| self.is_first_preferred && self.is_valid(*first));
-        let stays = self.leader.filter(|leader| self.is_valid(*leader));
+        let preferred = first.filter(|first| self.is_first_preferred && is_fit(*first));
+        let stays = self.leader.filter(|leader| is_fit(*leader));
         let wanted = preferred
             .filter(is_wanted)
             .or_else(|| stays.filter(is_wanted))
-            .or_else(|| self.first(|update, id| update.is_valid(id) && is_wanted(&id)));
-        if let Some(leader) = wanted.or(stays).or_else(|| self.first(Self::can_lead)) {
+            .or_else(|| self.first(|_, id| is_fit(id) && is_wanted(&id)));
+        let fit = wanted.or(stays).or_else(|| self.first(|_, id| is_fit(id)));
+        if let Some(leader) = fit.or_else(|| self.first(Self::can_lead)) {
             self.take_lead(leader);
         } else if let Some(unclean) = self.unclean_winner() {
             self.lead_uncleanly(unclean);

@@ -1,6 +1,7 @@
 //! Where replicas go: striped over racks, then over the brokers of each rack.
 //!
 //! - The replicas of a partition are distinct; a fenced broker never comes first.
+//! - A cordoned broker gets no replica. A full one gets a replica only if the other brokers are too few.
 //! - Racks are used before one is used again; leaders spread evenly over unfenced brokers.
 //!
 //! semantics: each partition takes its leader from the next rack that has an unfenced broker and goes
@@ -9,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_metadata::image::Assignments;
+use ottla_metadata::image::{Assignments, Vacancy};
 use ottla_metadata::{BrokerId, MetadataImage};
 
 use crate::command::PlacementError;
@@ -52,6 +53,8 @@ struct Rack {
 #[derive(Debug)]
 pub(super) struct Placer {
     racks: Vec<Rack>,
+    full: Ring,
+    cordoned_count: usize,
     start: usize,
     unfenced_count: usize,
     until_shuffle: usize,
@@ -61,13 +64,34 @@ impl Placer {
     /// A placer over the brokers that are not shutting down, and are to have replicas. One that is to lead nothing counts
     /// as fenced if another one can lead.
     pub(super) fn new(image: &MetadataImage, draw: &mut Draw) -> Self {
-        let mut brokers = image.brokers().iter();
-        let has_leaders = brokers
-            .any(|broker| broker.is_active() && image.assignments(broker.id) == Assignments::All);
+        let active = |vacancy| {
+            let brokers = image.brokers().iter();
+            brokers
+                .filter(move |broker| broker.is_active() && image.vacancy(broker.id) == vacancy)
+                .map(|broker| image.assignments(broker.id))
+        };
+        // If every disk is full, topics can still be created, and are spread as usual.
+        let has_room = active(Vacancy::Open).any(|it| it != Assignments::Nothing);
+        let best = if has_room {
+            Vacancy::Open
+        } else {
+            Vacancy::Full
+        };
+        let has_leaders = active(best).any(|it| it == Assignments::All);
+        let (mut full, mut cordoned_count) = (Ring::default(), 0);
         let mut racks: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         for broker in image.brokers().iter() {
             let assignments = image.assignments(broker.id);
             if broker.in_controlled_shutdown || assignments == Assignments::Nothing {
+                continue;
+            }
+            let vacancy = image.vacancy(broker.id);
+            if vacancy == Vacancy::Cordoned {
+                cordoned_count += 1;
+                continue;
+            }
+            if vacancy == Vacancy::Full && has_room {
+                full.brokers.push(broker.id);
                 continue;
             }
             let rack = racks.entry(broker.rack.as_deref()).or_default();
@@ -88,14 +112,20 @@ impl Placer {
         let start = draw.position(racks.len());
         Self {
             racks,
+            full,
+            cordoned_count,
             start,
             unfenced_count,
             until_shuffle: unfenced_count,
         }
     }
 
-    /// Brokers that can hold a replica.
+    /// The brokers that count for the default replication factor. A full disk or a cordon must not lower it for good.
     pub(super) fn broker_count(&self) -> usize {
+        self.striped_count() + self.full.brokers.len() + self.cordoned_count
+    }
+
+    fn striped_count(&self) -> usize {
         let of = |rack: &Rack| rack.unfenced.brokers.len() + rack.fenced.brokers.len();
         self.racks.iter().map(of).sum()
     }
@@ -105,10 +135,17 @@ impl Placer {
         if replication_factor == 0 {
             return Err(PlacementError::NotPositive);
         }
+        let (registered, cordoned) = (self.broker_count(), self.cordoned_count);
+        let is_short = self.unfenced_count == 0 || replication_factor > registered - cordoned;
+        if is_short && cordoned > 0 && replication_factor <= registered {
+            return Err(PlacementError::Cordoned {
+                wanted: replication_factor,
+                cordoned,
+            });
+        }
         if self.unfenced_count == 0 {
             return Err(PlacementError::NobodyActive);
         }
-        let registered = self.broker_count();
         if replication_factor > registered {
             return Err(PlacementError::TooFewBrokers {
                 wanted: replication_factor,
@@ -141,12 +178,15 @@ impl Placer {
         }
         // The leader's rack has had its turn of the first round already.
         let mut at = leader_rack;
-        while replicas.len() < replication_factor {
+        let striped = replication_factor.min(self.striped_count());
+        while replicas.len() < striped {
             at = at.wrapping_add(1) % self.racks.len();
             if let Some(rack) = self.racks.get_mut(at) {
                 replicas.extend(rack.unfenced.take().or_else(|| rack.fenced.take()));
             }
         }
+        replicas.extend((striped..replication_factor).filter_map(|_| self.full.take()));
+        self.full.next_partition();
         self.start = self.start.wrapping_add(1);
         for rack in &mut self.racks {
             rack.unfenced.next_partition();

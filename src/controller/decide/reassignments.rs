@@ -70,7 +70,7 @@ fn alter_one(
     };
     let mut update = PartitionUpdate::of(settings, image, topic, partition);
     if let Some(target) = &wanted.replicas {
-        let target = check_brokers(image, target)?;
+        let target = check_brokers(image, target, &partition.replicas)?;
         let (from, to) = (factor(partition), target.len());
         if from != to && !allows_other_factor {
             return Err(ReassignError::OtherFactor { from, to });

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use ottla_balance::{Extent, Movable, Place, Room, plan};
 use ottla_config::{Layers, broker_keys};
-use ottla_metadata::image::Assignments;
+use ottla_metadata::image::{Assignments, Vacancy};
 use ottla_metadata::record::{REASSIGNMENTS_SINCE, Record};
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage};
 
@@ -90,7 +90,7 @@ fn moves<'a>(
     extent: Extent,
     sizes: Option<&LogSizes>,
 ) -> Result<Vec<Moved<'a>>, AlterConfigsError> {
-    let places = places(image);
+    let places = places(image, &[Vacancy::Open]);
     let leaves = |id: &BrokerId| {
         places
             .get(id)
@@ -128,7 +128,11 @@ fn moves<'a>(
                 .unwrap_or(0),
         });
     let movable: Vec<_> = movable.collect();
-    let planned = plan(&places, &movable, extent).map_err(|error| {
+    // Replicas that have nowhere else to go are assigned to full brokers, and wait there for room.
+    let with_full = || self::places(image, &[Vacancy::Open, Vacancy::Full]);
+    let planned =
+        plan(&places, &movable, extent).or_else(|_| plan(&with_full(), &movable, Extent::Needed));
+    let planned = planned.map_err(|error| {
         let partition = all.get(error.partition);
         let partition = partition.map(|(topic, index, ..)| format!("{}-{index}", topic.name()));
         AlterConfigsError::NoRoom {
@@ -145,7 +149,7 @@ fn moves<'a>(
 }
 
 /// Every broker that is registered, and those that were unregistered while they were leaving.
-fn places(image: &MetadataImage) -> BTreeMap<BrokerId, Place> {
+fn places(image: &MetadataImage, usable: &[Vacancy]) -> BTreeMap<BrokerId, Place> {
     let gone = image.leaving().map(|id| {
         let (rack, room) = (None, Room::Leaving);
         (id, Place { rack, room })
@@ -153,7 +157,7 @@ fn places(image: &MetadataImage) -> BTreeMap<BrokerId, Place> {
     let places = image.brokers().iter().map(|broker| {
         let room = match image.assignments(broker.id) {
             Assignments::Nothing => Room::Leaving,
-            _ if broker.is_active() => Room::Open,
+            _ if broker.is_active() && usable.contains(&image.vacancy(broker.id)) => Room::Open,
             _ => Room::Closed,
         };
         let rack = broker.rack.clone();

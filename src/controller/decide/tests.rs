@@ -16,6 +16,7 @@ mod brokers;
 mod configs;
 mod damage;
 mod directories;
+mod directory_states;
 mod elections;
 mod features;
 mod heartbeat;

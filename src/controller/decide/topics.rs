@@ -5,7 +5,7 @@
 
 use ottla_config::{Overrides, TopicConfig};
 use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
-use ottla_metadata::image::{Assignments, ConfigResource, TopicImage};
+use ottla_metadata::image::{Assignments, ConfigResource, TopicImage, Vacancy};
 use ottla_metadata::record::{PartitionState, Record};
 use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId, is_internal};
 use ottla_storage::ids::DirectoryId;
@@ -249,10 +249,11 @@ fn assigned(
     Ok(placed)
 }
 
-/// The chosen replicas of a partition, if there are such brokers.
+/// The chosen replicas of a partition, if there are such brokers. A cordoned broker must be among the `current` ones.
 pub(super) fn check_brokers(
     image: &MetadataImage,
     brokers: &[i32],
+    current: &[BrokerId],
 ) -> Result<Vec<BrokerId>, AssignmentError> {
     if brokers.is_empty() {
         return Err(AssignmentError::Empty);
@@ -273,6 +274,9 @@ pub(super) fn check_brokers(
         if image.assignments(id) == Assignments::Nothing {
             return Err(AssignmentError::Leaving { broker: *broker });
         }
+        if image.vacancy(id) == Vacancy::Cordoned && !current.contains(&id) {
+            return Err(AssignmentError::Cordoned { broker: *broker });
+        }
         replicas.push(id);
     }
     Ok(replicas)
@@ -285,7 +289,7 @@ fn check_assignment(
     brokers: &[i32],
     replication_factor: Option<usize>,
 ) -> Result<Vec<BrokerId>, AssignmentError> {
-    let replicas = check_brokers(image, brokers)?;
+    let replicas = check_brokers(image, brokers, &[])?;
     if let Some(expected) = replication_factor.filter(|expected| *expected != replicas.len()) {
         return Err(AssignmentError::ReplicationFactor {
             found: replicas.len(),
@@ -320,7 +324,7 @@ pub(super) fn only_directory(image: &MetadataImage, broker: BrokerId) -> Option<
     }
 }
 
-/// The fact of a new partition: in sync is who is active, the first of them leads.
+/// The fact of a new partition: the active replicas are in sync, except full ones if another has room. The first of them leads.
 fn new_partition(
     image: &MetadataImage,
     topic: TopicId,
@@ -331,7 +335,11 @@ fn new_partition(
         .iter()
         .copied()
         .filter(|id| image.brokers().is_active(*id));
-    let isr: Vec<BrokerId> = active.collect();
+    let mut isr: Vec<BrokerId> = active.collect();
+    let has_room = |id: &BrokerId| image.vacancy(*id) != Vacancy::Full;
+    if isr.iter().any(has_room) {
+        isr.retain(has_room);
+    }
     let directories = replicas.iter().map(|replica| {
         let only = only_directory(image, *replica);
         only.unwrap_or(DIRECTORY_UNASSIGNED).uuid().into_bytes()

@@ -61,6 +61,7 @@ enum Why {
     Leader,
     LetIn,
     Directory,
+    Room,
     Preferred,
     Recovery,
     Operator,
@@ -226,6 +227,7 @@ impl Consequences {
                 | Why::Leader
                 | Why::LetIn
                 | Why::Directory
+                | Why::Room
                 | Why::Preferred
                 | Why::Recovery
                 | Why::Operator => &fences.asked,
@@ -298,6 +300,7 @@ impl Consequences {
             Why::Directory => {
                 "a directory failed, hangs, or is back, or a replica is damaged or repaired"
             }
+            Why::Room => "a disk is full, or has room again",
             Why::Preferred => "preferred replicas lead",
             Why::Recovery => {
                 "the replicas have described their logs, and the most complete one leads"
@@ -343,6 +346,7 @@ impl<Q, P> Driver<Q, P> {
             Command::RegisterBroker(_) => Why::Restart,
             Command::AlterPartition(_) => Why::Leader,
             Command::AssignReplicas(_) => Why::Directory,
+            Command::ReportDirectories(_) => Why::Room,
             Command::Balance(_) => Why::Preferred,
             Command::RecoverPartitions(command) if !command.is_chosen => Why::Recovery,
             Command::RecoverPartitions(_)

@@ -95,6 +95,7 @@ pub(super) fn estimated_size(record: &Record) -> usize {
             .directories
             .as_ref()
             .map_or(0, |dirs| dirs.len() * 16),
+        Record::DirectoryStates { full, cordoned, .. } => (full.len() + cordoned.len()) * 16,
         Record::Partition { state, .. } => state_size(state),
         Record::PartitionChange(change) => change_size(change),
         Record::Config {

@@ -7,8 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_storage::time::WallMillis;
 
-use crate::image::{ConfigResource, Deletion, MetadataImage, Stamp};
-use crate::record::{Entry, FEATURE, FEATURE_MAX, REPAIR_SINCE, Record, Resource};
+use crate::image::{ConfigResource, Deletion, DirectoryStatesImage, MetadataImage, Stamp};
+use crate::record::{
+    DIRECTORY_STATES_SINCE, Entry, FEATURE, FEATURE_MAX, REPAIR_SINCE, Record, Resource,
+};
 use crate::{ImageVersion, TopicId};
 
 /// Why a fact doesn't fit the image: a bug of the controller that wrote it.
@@ -119,7 +121,15 @@ impl MetadataImage {
                 Ok(())
             }
             Record::BrokerChange(change) => self.brokers.change(change),
-            Record::BrokerRemoval { broker, epoch } => self.brokers.remove(*broker, *epoch),
+            Record::BrokerRemoval { broker, epoch } => {
+                self.brokers.remove(*broker, *epoch)?;
+                self.directory_states.set(*broker, &[], &[])
+            }
+            Record::DirectoryStates {
+                broker,
+                full,
+                cordoned,
+            } => self.directory_states.set(*broker, full, cordoned),
             Record::Node { node, value } => {
                 let node =
                     crate::BrokerId::from_wire(*node).ok_or(RecordError::Field("node id"))?;
@@ -253,6 +263,9 @@ impl MetadataImage {
         if name == FEATURE && level < REPAIR_SINCE && self.feature_level() >= REPAIR_SINCE {
             self.topics.forget_unclean_epochs()?;
         }
+        if name == FEATURE && level < DIRECTORY_STATES_SINCE {
+            self.directory_states = DirectoryStatesImage::default();
+        }
         self.features.insert(name.to_owned(), level);
         Ok(())
     }
@@ -283,6 +296,7 @@ const fn is_about_brokers_or_acls(record: &Record) -> bool {
             | Record::BrokerRegistration(_)
             | Record::BrokerChange(_)
             | Record::BrokerRemoval { .. }
+            | Record::DirectoryStates { .. }
             | Record::Administrator { .. }
             | Record::Acl { .. }
     )

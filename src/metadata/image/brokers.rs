@@ -237,7 +237,7 @@ impl BrokersImage {
     }
 }
 
-fn directories(named: &[[u8; 16]]) -> Result<Vec<DirectoryId>, RecordError> {
+pub(super) fn directories(named: &[[u8; 16]]) -> Result<Vec<DirectoryId>, RecordError> {
     let ids: Vec<DirectoryId> = named
         .iter()
         .map(|id| DirectoryId::new(Uuid::from_bytes(*id)))

@@ -142,6 +142,7 @@ impl TryFrom<Newest> for Record {
             | Newest::Administrator { .. }
             | Newest::Acl { .. }
             | Newest::Quota { .. } => return Err(super::NO_SECURITY),
+            Newest::DirectoryStates { .. } => return Err(super::NO_DIRECTORY_STATES),
             Newest::UncleanElection { .. } => return Err(super::NO_UNCLEAN_ELECTIONS),
             Newest::TopicDeletion { .. }
             | Newest::TopicRestoration { .. }

@@ -14,6 +14,7 @@ pub struct BrokerHeartbeatRequest {
     pub want_shut_down: bool,
     pub offline_log_dirs: Vec<Uuid>,
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
+    pub full_log_dirs: Vec<Uuid>,
 }
 
 impl Default for BrokerHeartbeatRequest {
@@ -26,6 +27,7 @@ impl Default for BrokerHeartbeatRequest {
             want_shut_down: false,
             offline_log_dirs: Vec::new(),
             cordoned_log_dirs: None,
+            full_log_dirs: Vec::new(),
         }
     }
 }
@@ -43,6 +45,7 @@ impl BrokerHeartbeatRequest {
             match tag {
                 0 if v >= 1 => m.offline_log_dirs = r.array(Reader::uuid)?,
                 1 if v >= 2 => m.cordoned_log_dirs = r.nullable_array(true, Reader::uuid)?,
+                31000 if v >= 2 => m.full_log_dirs = r.array(Reader::uuid)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -59,12 +62,16 @@ impl BrokerHeartbeatRequest {
         w.bool(self.want_shut_down);
         let has_offline_log_dirs = v >= 1 && !self.offline_log_dirs.is_empty();
         let has_cordoned_log_dirs = v >= 2 && self.cordoned_log_dirs.is_some();
-        w.tag_count(&[has_offline_log_dirs, has_cordoned_log_dirs]);
+        let has_full_log_dirs = v >= 2 && !self.full_log_dirs.is_empty();
+        w.tag_count(&[has_offline_log_dirs, has_cordoned_log_dirs, has_full_log_dirs]);
         if has_offline_log_dirs {
             w.tag(0, |w| w.array(&self.offline_log_dirs, |w, e| w.uuid(*e)));
         }
         if has_cordoned_log_dirs {
             w.tag(1, |w| w.nullable_array(true, self.cordoned_log_dirs.as_deref(), |w, e| w.uuid(*e)));
+        }
+        if has_full_log_dirs {
+            w.tag(31000, |w| w.array(&self.full_log_dirs, |w, e| w.uuid(*e)));
         }
     }
 }

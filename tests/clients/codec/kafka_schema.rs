@@ -52,6 +52,9 @@ const NOT_WRITTEN: &[&str] = &["ShareGroup", "StreamsGroup"];
 /// The oldest version of Produce that we describe; Kafka removed 0-2 and answers them by closing the connection.
 const PRODUCE_DESCRIBED_FROM: i16 = 0;
 
+/// The first tag of the fields that only ottla has.
+const OWN_TAGS_FROM: u32 = 31_000;
+
 struct Jar(ZipArchive<File>);
 
 impl Jar {
@@ -258,9 +261,10 @@ impl Comparison<'_> {
             // A keyword of Rust.
             .map(|name| if name == "match" { "matched".to_owned() } else { name })
             .collect();
-        let own_names: Vec<_> = own.fields.iter().map(|field| field.name.clone()).collect();
+        let shared = own.fields.iter().filter(|field| field.tag < Some(OWN_TAGS_FROM));
+        let own_names: Vec<_> = shared.clone().map(|field| field.name.clone()).collect();
         assert_eq!(own_names, names, "{} {}", self.ours.root().name, own.name);
-        for (field, theirs) in own.fields.iter().zip(theirs) {
+        for (field, theirs) in shared.zip(theirs) {
             let at = format!("{} {} {}", self.ours.root().name, own.name, field.name);
             self.field(field, theirs, within, &at);
         }

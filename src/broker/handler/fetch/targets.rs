@@ -166,6 +166,9 @@ pub fn standing(
     if follower.epoch.is_some_and(is_older) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
+    if found.is_some_and(|(_, partition)| image.waits_for_room(partition, follower.id)) {
+        return Ok(false);
+    }
     // A follower that names no broker epoch may read, but is never in sync (KIP-903); nor is one whose data directory is offline.
     let is_that_process = follower.epoch == Some(registration.epoch);
     Ok(registration.is_active() && is_that_process && registration.is_online(directory))

@@ -23,7 +23,7 @@ const bar = (part, whole) => [h("progress", { value: part, max: Math.max(1, whol
 function disks() {
   return table((/** @type {Directory & { broker: number }} */ disk) => `${disk.broker} ${disk.path}`, [
     { title: "Broker", value: (disk) => disk.broker, show: (disk) => brokerLink(disk.broker), number: count },
-    { title: "Directory", value: (disk) => disk.path, show: (disk) => [disk.path, " ", disk.error ? badge("failed", "bad") : disk.free_bytes === 0 && badge("full", "bad")] },
+    { title: "Directory", value: (disk) => disk.path, show: (disk) => [disk.path, " ", disk.error ? badge("failed", "bad") : disk.free_bytes === 0 ? badge("full", "bad") : disk.cordoned && badge("cordoned", "warn")] },
     { title: "Logs", value: (disk) => disk.log_bytes, number: bytes, wide: true },
     { title: "Free", value: (disk) => disk.free_bytes, number: bytes },
     { title: "Disk used", show: ({ free_bytes: free, total_bytes: total }) => free !== null && total !== null && bar(total - free, total), number: count },

@@ -20,7 +20,7 @@ impl World {
     }
 
     /// The leader, the ISR and the ELR of "t".
-    fn roles(&self) -> (i32, Vec<i32>, Vec<i32>) {
+    pub(super) fn roles(&self) -> (i32, Vec<i32>, Vec<i32>) {
         let partition = self.partition("t", 0);
         let raw = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect();
         let leader = BrokerId::to_wire(partition.leader);
@@ -28,7 +28,7 @@ impl World {
     }
 
     /// The leader proposes an ISR.
-    fn propose(&mut self, isr: &[i32]) -> Result<AlteredPartition, AlterPartitionError> {
+    pub(super) fn propose(&mut self, isr: &[i32]) -> Result<AlteredPartition, AlterPartitionError> {
         let partition = self.partition("t", 0);
         let leader = partition.leader.unwrap();
         let one = AlterPartitionOne {
@@ -49,7 +49,7 @@ impl World {
         }
     }
 
-    fn reassign(&mut self, replicas: Option<&[i32]>) -> Result<(), ReassignError> {
+    pub(super) fn reassign(&mut self, replicas: Option<&[i32]>) -> Result<(), ReassignError> {
         let wanted = Reassignment {
             topic: "t".to_owned(),
             partition: 0,

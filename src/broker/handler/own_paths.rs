@@ -1,7 +1,8 @@
-//! Checks a request that replaces this broker's key store or trust store, before it goes to the controller.
+//! Checks a request that names this broker's key store, trust store or directories, before it goes to the controller.
 //!
 //! Only this broker has the files, and only its own answer can tell the operator that they work.
 
+use ottla_config::cordon::{self, CORDONED_LOG_DIRS};
 use ottla_config::tls::store_key;
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
@@ -14,16 +15,18 @@ use crate::reply::Reply;
 
 /// The operation of `IncrementalAlterConfigs` that deletes a key.
 const DELETE: i8 = 1;
+/// The operation that removes items from a list.
+const SUBTRACT: i8 = 3;
 
 /// What a request does to one resource.
 struct Change {
     kind: i8,
     name: String,
-    /// `None` deletes the key.
+    /// `None` deletes the key, or items of its list.
     values: Vec<(String, Option<String>)>,
 }
 
-/// The refusal of the whole request, if it names stores that cannot be used.
+/// The refusal of the whole request, if it names stores or directories that cannot be used.
 pub(crate) async fn refusal(cx: &Context, body: &Body) -> Option<Reply> {
     let changes = changes(cx, body)?;
     // The controller denies the request, and a stranger learns nothing about this node's files.
@@ -32,13 +35,65 @@ pub(crate) async fn refusal(cx: &Context, body: &Body) -> Option<Reply> {
     }
     for change in changes.iter().filter(|change| change.kind == BROKER) {
         if let Err(reason) = check(cx, change).await {
-            return Some(respond(cx, &changes, &reason));
+            return Some(respond(cx, &changes, ErrorCode::InvalidRequest, &reason));
         }
     }
     None
 }
 
+/// Holds back the answer to a change of this broker's cordon until the controller acts on it, so that a topic that is created
+/// next respects it. Returns an error to send instead if that takes too long.
+pub(crate) fn confirmation(
+    cx: &Context,
+    body: &Body,
+) -> impl Future<Output = Option<Reply>> + use<> {
+    let is_own_cordon = |change: &Change| {
+        change.kind == BROKER
+            && cx.broker.config.roles.is_broker
+            && change.name.parse() == Ok(cx.broker.id.get())
+            && change
+                .values
+                .iter()
+                .any(|(key, _)| key == CORDONED_LOG_DIRS)
+    };
+    let changes = changes(cx, body).filter(|changes| {
+        changes.iter().any(is_own_cordon) && permits(cx, Operation::AlterConfigs, Resource::Cluster)
+    });
+    let pending = changes.map(|changes| (cx.clone(), changes));
+    async move {
+        let (cx, changes) = pending?;
+        let reason =
+            "The controller has not confirmed the cordoned log directories yet: try again.";
+        let is_recorded = crate::cordon::is_recorded(&cx.broker).await;
+        (!is_recorded).then(|| respond(&cx, &changes, ErrorCode::RequestTimedOut, reason))
+    }
+}
+
+fn check_cordon(cx: &Context, change: &Change) -> Result<(), String> {
+    let named = change
+        .values
+        .iter()
+        .find(|(key, _)| key == CORDONED_LOG_DIRS);
+    let Some((_, Some(value))) = named else {
+        return Ok(());
+    };
+    let own = cx.broker.id;
+    if change.name.parse() == Ok(own.get()) {
+        return cordon::check(value, &cx.broker.config.storage.dirs)
+            .map_err(|error| error.to_string());
+    }
+    // The controller refuses a cordon as a default for all brokers.
+    if cordon::has_paths(value) && !change.name.is_empty() {
+        return Err(format!(
+            "Unexpected broker id, expected {own}, but received {}: send paths for {CORDONED_LOG_DIRS} to the broker that has them, while it runs.",
+            change.name
+        ));
+    }
+    Ok(())
+}
+
 async fn check(cx: &Context, change: &Change) -> Result<(), String> {
+    check_cordon(cx, change)?;
     let replaces_all = cx.api == ApiKey::AlterConfigs;
     let names_stores = change
         .values
@@ -105,7 +160,8 @@ fn changes(cx: &Context, body: &Body) -> Option<Vec<Change>> {
                     .map(|it| {
                         (
                             it.name.into_owned(),
-                            owned(it.value).filter(|_| it.config_operation != DELETE),
+                            owned(it.value)
+                                .filter(|_| ![DELETE, SUBTRACT].contains(&it.config_operation)),
                         )
                     })
                     .collect(),
@@ -118,11 +174,11 @@ fn changes(cx: &Context, body: &Body) -> Option<Vec<Change>> {
 
 /// The responses of the two APIs have the same fields.
 macro_rules! refuse {
-    ($module:ident :: $response:ident, $cx:ident, $changes:ident, $reason:ident) => {{
+    ($module:ident :: $response:ident, $cx:ident, $changes:ident, $code:ident, $reason:ident) => {{
         let responses = $changes
             .iter()
             .map(|change| $module::AlterConfigsResourceResponse {
-                error_code: ErrorCode::InvalidRequest,
+                error_code: $code,
                 error_message: Some($reason.into()),
                 resource_type: change.kind,
                 resource_name: change.name.as_str().into(),
@@ -135,14 +191,21 @@ macro_rules! refuse {
     }};
 }
 
-fn respond(cx: &Context, changes: &[Change], reason: &str) -> Reply {
+fn respond(cx: &Context, changes: &[Change], code: ErrorCode, reason: &str) -> Reply {
     if cx.api == ApiKey::AlterConfigs {
-        refuse!(alter_configs::AlterConfigsResponse, cx, changes, reason)
+        refuse!(
+            alter_configs::AlterConfigsResponse,
+            cx,
+            changes,
+            code,
+            reason
+        )
     } else {
         refuse!(
             incremental_alter_configs::IncrementalAlterConfigsResponse,
             cx,
             changes,
+            code,
             reason
         )
     }

@@ -1,0 +1,49 @@
+//! Puts this broker's `cordoned.log.dirs` into effect. Only the broker can translate its paths into directory ids, so the
+//! controller learns of a cordon from the heartbeats.
+
+use std::time::Duration;
+
+use ottla_config::cordon::covers;
+use ottla_metadata::MetadataImage;
+use ottla_metadata::record::DIRECTORY_STATES_SINCE;
+use ottla_storage::DirectoryId;
+
+use crate::Broker;
+
+/// How long a change of the setting waits for the controller to record the cordon.
+const RECORDED_WITHIN: Duration = Duration::from_secs(5);
+
+fn configured(broker: &Broker, image: &MetadataImage) -> Vec<DirectoryId> {
+    let layers = broker.config_layers(image, None);
+    let dirs = broker.replicas.directories().iter();
+    let cordoned = dirs.filter(|dir| covers(&layers, dir.path()));
+    cordoned.map(|dir| dir.id()).collect()
+}
+
+/// Reads the setting again, after the broker's settings or the feature level have changed.
+pub(crate) fn apply(broker: &Broker, image: &MetadataImage) {
+    let cordoned = configured(broker, image);
+    if cordoned.is_empty() && broker.replicas.cordoned().is_empty() {
+        return;
+    }
+    if !cordoned.is_empty() && (1..DIRECTORY_STATES_SINCE).contains(&image.feature_level()) {
+        tracing::warn!(
+            "cordoned.log.dirs only affects the choice among this broker's directories: the controller keeps assigning replicas to this broker until `ottla cluster upgrade`"
+        );
+    }
+    broker.replicas.set_cordoned(cordoned);
+}
+
+/// Waits until the controller places replicas by the current setting. Returns false if that takes too long.
+pub(crate) async fn is_recorded(broker: &Broker) -> bool {
+    let mut versions = broker.metadata.versions();
+    let is_pending = || {
+        let image = broker.metadata.image();
+        image.feature_level() >= DIRECTORY_STATES_SINCE
+            && image.directory_states(broker.id).cordoned != configured(broker, &image)
+    };
+    let recorded = async { while is_pending() && versions.changed().await.is_ok() {} };
+    tokio::time::timeout(RECORDED_WITHIN, recorded)
+        .await
+        .is_ok()
+}

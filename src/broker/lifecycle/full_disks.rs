@@ -1,0 +1,52 @@
+//! Decides which directories a broker reports as full. A disk that is full again moments after it had room stays full in the
+//! reports, so that its replicas do not keep joining and leaving their ISRs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_storage::DirectoryId;
+use ottla_storage::time::MonoMillis;
+
+/// How long a disk must have had room before the controller is told.
+const STEADY_FOR: Duration = Duration::from_secs(5);
+
+/// The directories that count as full, each with the time since which it has had room, if it has.
+#[derive(Debug, Default)]
+pub(super) struct FullDisks(BTreeMap<DirectoryId, Option<MonoMillis>>);
+
+impl FullDisks {
+    /// Takes the directories that are full now, and returns those to report.
+    pub(super) fn observe(
+        &mut self,
+        now: MonoMillis,
+        full: impl IntoIterator<Item = DirectoryId>,
+    ) -> Vec<DirectoryId> {
+        self.0
+            .retain(|_, since| now.since(*since.get_or_insert(now)) < STEADY_FOR);
+        self.0.extend(full.into_iter().map(|id| (id, None)));
+        self.0.keys().copied().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn room_is_reported_only_once_it_has_lasted() {
+        let id = DirectoryId::new(uuid::Uuid::from_u128(7000));
+        let mut disks = FullDisks::default();
+        for (millis, is_full, is_reported) in [
+            (0, false, false),
+            (1000, true, true),
+            (2000, false, true),
+            (6000, true, true),
+            (8000, false, true),
+            (12_999, false, true),
+            (13_000, false, false),
+        ] {
+            let reported = disks.observe(MonoMillis::from_millis(millis), is_full.then_some(id));
+            assert_eq!(reported.contains(&id), is_reported, "at {millis}");
+        }
+    }
+}

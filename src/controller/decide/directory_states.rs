@@ -1,0 +1,55 @@
+//! Records which of a broker's directories are full or cordoned, and moves leaderships to replicas with room.
+//!
+//! The report is stored in the last step. If the controller fails before that, the broker's next heartbeat still differs from the
+//! metadata, and the next controller finishes the work.
+
+use ottla_metadata::MetadataImage;
+use ottla_metadata::record::DIRECTORY_STATES_SINCE;
+
+use crate::command::{ChangeBrokerError, ReportDirectories};
+use crate::decide::brokers::{registration, update_partitions};
+use crate::decide::partitions::Candidates;
+use crate::decide::{Decision, Settings};
+
+pub(super) fn report(
+    settings: &Settings,
+    image: &MetadataImage,
+    command: &ReportDirectories,
+) -> Decision<Result<(), ChangeBrokerError>> {
+    let ReportDirectories {
+        broker,
+        epoch,
+        states,
+    } = command;
+    if let Err(error) = registration(image, *broker, *epoch) {
+        return Decision::last(Vec::new(), Err(error));
+    }
+    if image.feature_level() < DIRECTORY_STATES_SINCE || image.directory_states(*broker) == states {
+        return Decision::last(Vec::new(), Ok(()));
+    }
+    let report = [states.to_record(*broker)];
+    let mut after = image.clone();
+    // The driver refuses the decision if this record does not apply.
+    let _ = after.apply_records(&report);
+    let mut records = Vec::new();
+    let is_last = update_partitions(
+        settings,
+        &after,
+        &mut records,
+        Candidates::new(&after),
+        |partition| {
+            let directory = partition.directory_of(*broker);
+            partition.isr.contains(broker)
+                && image.is_full(*broker, directory) != after.is_full(*broker, directory)
+        },
+        |_| (),
+    );
+    if is_last {
+        records.extend(report);
+    }
+    Decision {
+        records,
+        outcome: Ok(()),
+        is_last,
+    }
+}

@@ -1,0 +1,213 @@
+//! Full and cordoned directories.
+
+use ottla_metadata::TRANSACTION_TOPIC;
+use ottla_metadata::image::{DirectoryStates, Vacancy};
+use ottla_metadata::record::DIRECTORY_STATES_SINCE;
+
+use super::*;
+
+fn world(replicas: &[i32]) -> World {
+    World::with_brokers(settings(), 3).with_replicas(replicas)
+}
+
+fn report(world: &World, id: u8, vacancy: Vacancy) -> Command {
+    let mut states = DirectoryStates::default();
+    match vacancy {
+        Vacancy::Open => {}
+        Vacancy::Full => states.full = registration(id).directories,
+        Vacancy::Cordoned => states.cordoned = registration(id).directories,
+    }
+    Command::ReportDirectories(ReportDirectories {
+        broker: broker(id.into()),
+        epoch: world.epoch(id.into()),
+        states,
+    })
+}
+
+fn set(world: &mut World, id: u8, vacancy: Vacancy) {
+    let outcome = world.run(report(world, id, vacancy));
+    assert_eq!(outcome, Outcome::ReportDirectories(Ok(())));
+}
+
+fn configure(
+    world: &mut World,
+    name: &str,
+    key: &str,
+    value: &str,
+) -> Result<(), AlterConfigsError> {
+    let resources = vec![AlterResource {
+        resource: NamedResource::Broker(name.to_owned()),
+        change: ConfigChange::Replace(vec![(key.to_owned(), Some(value.to_owned()))]),
+    }];
+    match world.run(Command::AlterConfigs(AlterConfigs {
+        resources,
+        validate_only: false,
+    })) {
+        Outcome::AlterConfigs(mut results) => results.remove(0),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_full_leader_stays_out_until_it_has_room() {
+    let mut world = world(&[1, 2, 3]);
+    set(&mut world, 1, Vacancy::Full);
+    assert_eq!(world.roles(), (2, vec![2, 3], vec![]));
+    let refusal = AlterPartitionError::IneligibleReplica { broker: broker(1) };
+    assert_eq!(world.propose(&[1, 2, 3]), Err(refusal));
+    set(&mut world, 1, Vacancy::Open);
+    world.propose(&[1, 2, 3]).unwrap();
+    world.run(Command::Balance(None));
+    assert_eq!(world.roles(), (1, vec![1, 2, 3], vec![]));
+}
+
+#[test]
+fn a_full_leader_leads_until_a_replica_with_room_is_in_sync() {
+    let mut world = world(&[1, 2]);
+    set(&mut world, 2, Vacancy::Full);
+    set(&mut world, 1, Vacancy::Full);
+    assert_eq!(world.roles(), (1, vec![1], vec![]));
+    set(&mut world, 2, Vacancy::Open);
+    assert_eq!(
+        world.propose(&[1, 2]),
+        Err(AlterPartitionError::NewLeaderElected)
+    );
+    assert_eq!(world.roles(), (2, vec![2], vec![]));
+}
+
+#[test]
+fn full_disks_never_take_the_isr_below_its_minimum() {
+    let mut world = world(&[1, 2, 3]);
+    set(&mut world, 2, Vacancy::Full);
+    set(&mut world, 1, Vacancy::Full);
+    world.run(Command::Balance(None));
+    assert_eq!(world.roles(), (3, vec![1, 3], vec![]));
+    // A full leader is better than none, and a full follower lets its high watermark advance.
+    world.change(3, BrokerState::Fenced);
+    assert_eq!(world.roles(), (1, vec![1], vec![3]));
+    world.propose(&[1, 2]).unwrap();
+    set(&mut world, 2, Vacancy::Open);
+    assert_eq!(world.roles(), (2, vec![1, 2], vec![]));
+}
+
+#[test]
+fn a_full_coordinator_moves_only_if_the_next_one_can_commit() {
+    let mut world = World::with_brokers(settings(), 3);
+    world.create_one(sized(TRANSACTION_TOPIC, 1, 3)).unwrap();
+    let leader = |world: &World| {
+        u8::try_from(world.partition(TRANSACTION_TOPIC, 0).leader.unwrap().get()).unwrap()
+    };
+    for moves in [true, false] {
+        let before = leader(&world);
+        set(&mut world, before, Vacancy::Full);
+        assert_eq!(leader(&world) != before, moves);
+    }
+}
+
+#[test]
+fn a_full_directory_does_not_affect_the_brokers_other_one() {
+    let (full, other) = (
+        registration(3).directories[0],
+        registration(9).directories[0],
+    );
+    let mut world = World::with_brokers(settings(), 2);
+    world.join(RegisterBroker {
+        directories: vec![full, other],
+        ..registration(3)
+    });
+    let mut world = world.with_replicas(&[3, 1, 2]);
+    set(&mut world, 3, Vacancy::Full);
+    world.place(3, other, "t").unwrap();
+    assert_eq!(world.roles(), (3, vec![3, 1, 2], vec![]));
+    world.place(3, full, "t").unwrap();
+    assert_eq!(world.roles(), (1, vec![1, 2], vec![]));
+}
+
+#[test]
+fn a_report_is_stored_only_with_the_last_of_its_partitions() {
+    let mut world = World::with_brokers(settings(), 3);
+    let count = i32::try_from(STEP_RECORDS_MAX).unwrap() + 1;
+    world.create_one(sized("t", count, 3)).unwrap();
+    let first = world.decide(&report(&world, 1, Vacancy::Full));
+    world.apply(first.records);
+    assert_eq!(world.image.vacancy(broker(1)), Vacancy::Open);
+    set(&mut world, 1, Vacancy::Full);
+    assert_eq!(world.image.topics().load(broker(1)).in_sync, 0);
+}
+
+#[test]
+fn a_full_broker_gets_new_replicas_only_as_a_last_resort() {
+    let mut world = World::with_brokers(settings(), 3);
+    set(&mut world, 1, Vacancy::Full);
+    world.create_one(sized("two", 6, 2)).unwrap();
+    world.create_one(sized("three", 5, -1)).unwrap();
+    let load = world.image.topics().load(broker(1));
+    assert_eq!((load.replicas, load.in_sync), (5, 0));
+    set(&mut world, 2, Vacancy::Full);
+    set(&mut world, 3, Vacancy::Full);
+    world.create_one(sized("t", 1, 3)).unwrap();
+    assert_eq!(world.partition("t", 0).isr.len(), 3);
+}
+
+#[test]
+fn a_cordoned_broker_keeps_its_replicas_and_gets_no_more() {
+    let mut world = world(&[1, 2]);
+    set(&mut world, 1, Vacancy::Cordoned);
+    set(&mut world, 3, Vacancy::Cordoned);
+    world.restart(3, true);
+    assert_eq!(world.roles(), (1, vec![1, 2], vec![]));
+    let refusal = PlacementError::Cordoned {
+        wanted: 3,
+        cordoned: 2,
+    };
+    assert_eq!(world.create_one(topic("u")), Err(refusal.into()));
+    let refusal = AssignmentError::Cordoned { broker: 3 };
+    assert_eq!(world.reassign(Some(&[1, 3])), Err(refusal.into()));
+    world.reassign(Some(&[2, 1])).unwrap();
+}
+
+#[test]
+fn balancing_fills_only_open_brokers() {
+    let mut world = World::with_brokers(settings(), 1);
+    world.create_one(sized("t", 4, 1)).unwrap();
+    world.join(registration(2));
+    configure(&mut world, "", "balance.enable", "true").unwrap();
+    for vacancy in [Vacancy::Full, Vacancy::Cordoned, Vacancy::Open] {
+        set(&mut world, 2, vacancy);
+        world.run(Command::Balance(Some(LogSizes::default())));
+        assert_eq!(
+            world.image.has_any_replica(broker(2)),
+            vacancy == Vacancy::Open
+        );
+    }
+}
+
+#[test]
+fn the_states_are_in_snapshots_and_no_lower_level_has_them() {
+    let mut world = world(&[1, 2]);
+    set(&mut world, 2, Vacancy::Cordoned);
+    set(&mut world, 3, Vacancy::Full);
+    let mut copy = MetadataImage::default();
+    copy.apply_records(&world.image.to_records()).unwrap();
+    assert_eq!(copy.vacancy(broker(3)), Vacancy::Full);
+
+    let lower = Command::UpdateFeatures(UpdateFeatures {
+        updates: vec![FeatureUpdate {
+            feature: FEATURE.to_owned(),
+            level: (DIRECTORY_STATES_SINCE - 1).try_into().unwrap(),
+            change: FeatureChange::SafeDowngrade,
+        }],
+        validate_only: false,
+    });
+    assert!(matches!(
+        world.run(lower.clone()),
+        Outcome::UpdateFeatures(Err(_))
+    ));
+    set(&mut world, 2, Vacancy::Open);
+    assert_eq!(world.run(lower), Outcome::UpdateFeatures(Ok(())));
+    assert_eq!(world.image.vacancy(broker(3)), Vacancy::Open);
+    set(&mut world, 1, Vacancy::Full);
+    assert_eq!(world.roles(), (1, vec![1, 2], vec![]));
+    let refused = configure(&mut world, "1", "cordoned.log.dirs", "*");
+    assert!(matches!(refused, Err(AlterConfigsError::Level { .. })));
+}

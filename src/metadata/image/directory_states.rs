@@ -1,0 +1,146 @@
+//! The data directories that their brokers report as full or cordoned, and what follows from that for replicas.
+//!
+//! A report outlives a restart of its broker, so that a cordoned broker gets no replicas while it is down.
+
+use ottla_storage::ids::DirectoryId;
+
+use crate::ids::DIRECTORY_UNASSIGNED;
+use crate::image::RecordError;
+use crate::image::brokers::directories;
+use crate::image::cow_map::CowMap;
+use crate::image::digest::Digest;
+use crate::record::Record;
+use crate::{BrokerId, MetadataImage, PartitionImage};
+
+/// The directories of one broker that take no new replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DirectoryStates {
+    /// Their disks have no room, so their replicas cannot append either.
+    pub full: Vec<DirectoryId>,
+    /// `cordoned.log.dirs` names them. Their replicas work as usual.
+    pub cordoned: Vec<DirectoryId>,
+}
+
+static ALL_OPEN: DirectoryStates = DirectoryStates {
+    full: Vec::new(),
+    cordoned: Vec::new(),
+};
+
+impl DirectoryStates {
+    /// The record that gives a broker these states.
+    pub fn to_record(&self, broker: BrokerId) -> Record {
+        let bytes = |ids: &[DirectoryId]| ids.iter().map(|id| id.uuid().into_bytes()).collect();
+        Record::DirectoryStates {
+            broker: broker.get(),
+            full: bytes(&self.full),
+            cordoned: bytes(&self.cordoned),
+        }
+    }
+
+    fn digest(&self, broker: BrokerId) -> u64 {
+        let mut digest = Digest::new(20);
+        digest.signed(broker.get());
+        for ids in [&self.full, &self.cordoned] {
+            digest.number(ids.len() as u64);
+            for id in ids {
+                digest.uuid(id.uuid().into_bytes());
+            }
+        }
+        digest.finish()
+    }
+}
+
+/// Whether a broker has a directory for a new replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Vacancy {
+    /// It has one that is neither full nor cordoned.
+    Open,
+    /// Every directory that is not cordoned is full.
+    Full,
+    /// Every directory is cordoned.
+    Cordoned,
+}
+
+/// Holds only the brokers that have a full or cordoned directory.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct DirectoryStatesImage {
+    by_broker: CowMap<BrokerId, DirectoryStates>,
+    digest: u64,
+}
+
+impl DirectoryStatesImage {
+    pub(super) fn set(
+        &mut self,
+        broker: i32,
+        full: &[[u8; 16]],
+        cordoned: &[[u8; 16]],
+    ) -> Result<(), RecordError> {
+        let broker = BrokerId::from_wire(broker).ok_or(RecordError::UnknownBroker)?;
+        let states = DirectoryStates {
+            full: directories(full)?,
+            cordoned: directories(cordoned)?,
+        };
+        if let Some(old) = self.by_broker.remove(&broker) {
+            self.digest = self.digest.wrapping_sub(old.digest(broker));
+        }
+        if states != ALL_OPEN {
+            self.digest = self.digest.wrapping_add(states.digest(broker));
+            self.by_broker.insert(broker, states);
+        }
+        Ok(())
+    }
+
+    /// `None` while there are no states, so that older releases compute the same digest of the image.
+    pub(super) fn digest(&self) -> Option<u64> {
+        (self.by_broker.len() > 0).then_some(self.digest)
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = Record> {
+        let all = self.by_broker.iter();
+        all.map(|(broker, states)| states.to_record(*broker))
+    }
+}
+
+impl MetadataImage {
+    /// What a broker last reported about its directories.
+    pub fn directory_states(&self, broker: BrokerId) -> &DirectoryStates {
+        let reported = self.directory_states.by_broker.find(&broker);
+        reported.unwrap_or(&ALL_OPEN)
+    }
+
+    /// Whether one of a broker's online directories can take a new replica.
+    pub fn vacancy(&self, broker: BrokerId) -> Vacancy {
+        let states = self.directory_states.by_broker.find(&broker);
+        let Some((states, registration)) = states.zip(self.brokers.find(broker)) else {
+            return Vacancy::Open;
+        };
+        let online = registration.directories.iter();
+        let mut allowed = online.filter(|id| !states.cordoned.contains(id)).peekable();
+        if allowed.peek().is_none() {
+            Vacancy::Cordoned
+        } else if allowed.all(|id| states.full.contains(id)) {
+            Vacancy::Full
+        } else {
+            Vacancy::Open
+        }
+    }
+
+    /// Whether a replica in this directory has no room. One that is not placed yet has none if its broker has no place for it.
+    pub fn is_full(&self, broker: BrokerId, directory: Option<DirectoryId>) -> bool {
+        if directory == Some(DIRECTORY_UNASSIGNED) {
+            return self.vacancy(broker) == Vacancy::Full;
+        }
+        directory.is_some_and(|id| self.directory_states(broker).full.contains(&id))
+    }
+
+    /// Whether a full disk keeps a replica from joining the ISR, where it would hold up the next write. It may still join if
+    /// no write can be committed anyway: the ISR has fallen below its minimum, or all of its members are full too.
+    pub fn waits_for_room(&self, partition: &PartitionImage, broker: BrokerId) -> bool {
+        let is_full = |id: &BrokerId| self.is_full(*id, partition.directory_of(*id));
+        let is_below_minimum = !partition.elr.is_empty() || !partition.last_known_elr.is_empty();
+        is_full(&broker)
+            && !partition.isr.contains(&broker)
+            && !is_below_minimum
+            && !partition.isr.iter().all(is_full)
+    }
+}
