@@ -1,7 +1,7 @@
 //! ottla is a log store that speaks the Apache Kafka protocol. It is one binary and needs no JVM and no formatting step.
 //!
 //! This crate builds a [`node`] out of the crates that it re-exports, and [`cli::run`] is the binary's entry point. ARCHITECTURE.md
-//! describes each crate. The public items exist for ottla's own parts and tests.
+//! describes each crate. [`testing`] runs a cluster inside your own tests. The other public items exist for ottla's own parts and tests.
 
 pub mod cli;
 pub mod console;
@@ -10,6 +10,7 @@ pub mod http;
 pub mod monitor;
 pub mod node;
 pub mod quorum;
+pub mod testing;
 
 pub use ottla_balance as balance;
 pub use ottla_broker as broker;

@@ -40,6 +40,7 @@ mod controller_role;
 mod data_plane;
 mod desk;
 mod directories;
+pub(crate) mod embedded;
 mod first_users;
 mod http;
 mod identity;
@@ -192,13 +193,22 @@ impl Ending {
 struct Endings {
     waiting: SyncSender<Ending>,
     first: watch::Sender<Option<Ending>>,
+    /// Whether the node has its process to itself. Only then does it catch signals and report to systemd.
+    owns_process: bool,
 }
 
 impl Endings {
     fn new() -> (Self, Receiver<Ending>) {
         let (waiting, endings) = sync_channel(8);
         let first = watch::Sender::new(None);
-        (Self { waiting, first }, endings)
+        (
+            Self {
+                waiting,
+                first,
+                owns_process: true,
+            },
+            endings,
+        )
     }
 
     fn end(&self, ending: Ending) {
@@ -239,7 +249,7 @@ pub struct Node {
     monitor: Arc<Monitor>,
     console: Arc<Console>,
     _http: http::Http,
-    _systemd: Systemd,
+    systemd: Systemd,
 }
 
 impl Node {
@@ -248,7 +258,14 @@ impl Node {
     /// # Errors
     /// [`StartError`]; nothing is left running, and what was made on disk is what a retry uses.
     pub fn start(config: NodeConfig, disks: &Disks) -> Result<Self, StartError> {
-        let (ending, endings) = Endings::new();
+        Self::start_with(config, disks, Endings::new())
+    }
+
+    fn start_with(
+        config: NodeConfig,
+        disks: &Disks,
+        (ending, endings): (Endings, Receiver<Ending>),
+    ) -> Result<Self, StartError> {
         let config = identity::complete(config, &*disks.storage, &ending)?;
         let (publisher, counters) = (Publisher::default(), Arc::<Counters>::default());
         let security = Security::start(&config, &publisher)?;
@@ -257,7 +274,8 @@ impl Node {
             counters.clone(),
             &security.to_quorum,
         ));
-        let systemd = Systemd::start(monitor.clone()).map_err(StartError::Thread)?;
+        let systemd =
+            Systemd::start(monitor.clone(), ending.owns_process).map_err(StartError::Thread)?;
         let listeners = bind(&config, &ending)?;
         let quorum_listener = identity::bind_quorum(&config, &*disks.storage, &ending)?;
         let first = listeners
@@ -376,7 +394,7 @@ impl Node {
             monitor,
             console,
             _http: http,
-            _systemd: systemd,
+            systemd,
         };
         let served = live
             .map_or(Ok(()), |live| node.quorum.wait_for(live))
@@ -387,7 +405,7 @@ impl Node {
         match served {
             Ok(listeners) => {
                 node.monitor.serving(listeners);
-                systemd::notify(systemd::READY);
+                node.systemd.notify(systemd::READY);
                 Ok(node)
             }
             Err(error) => {
@@ -427,9 +445,14 @@ impl Node {
     /// clean.
     pub fn stop(self) {
         self.monitor.stopping();
-        systemd::notify(systemd::STOPPING);
+        self.systemd.notify(systemd::STOPPING);
         self.leave();
         self.quorum.hand_over(LEAVE_PATIENCE);
+        self.close();
+    }
+
+    /// The part of a stop that needs no other node.
+    fn close(self) {
         self.broker.admin.stop();
         tracing::info!("stopping: finishing requests in flight");
         self.fetchers.stop();

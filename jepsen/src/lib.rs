@@ -8,7 +8,6 @@ pub mod history;
 pub mod launch;
 pub mod load;
 pub mod lossy;
-pub mod port;
 pub mod proxy;
 pub mod relay;
 pub mod sim;
@@ -18,4 +17,5 @@ pub mod w1;
 pub mod w3;
 pub mod w4;
 
+pub use ottla::testing::port;
 pub use ottla_sim_disk::{self as disk, rng};

@@ -8,13 +8,14 @@
 mod child;
 mod home;
 
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use rustix::process::Signal;
-use tokio::sync::mpsc;
+use serde_json::json;
+use tokio::sync::{mpsc, oneshot};
 
 use self::child::{Child, Serving};
 use self::home::Home;
@@ -41,6 +42,12 @@ pub(super) struct Options {
     /// A setting for every node, by its Kafka name (repeatable)
     #[arg(short, long, value_name = "KEY=VALUE")]
     config: Vec<KeyValue>,
+    /// Run for automated tests: print one line of JSON when ready, use no default port, and let consumer groups form at once
+    #[arg(long)]
+    json: bool,
+    /// Also stop when standard input is closed, so that the cluster never outlives the program that started it
+    #[arg(long)]
+    until_eof: bool,
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
@@ -50,11 +57,18 @@ pub(super) async fn run(options: Options) -> Result<()> {
     // Dropped before the home: a node that still ran would write into what is removed.
     let mut nodes = start(&options, &home, &serving)?;
     let outcome = tokio::select! {
-        outcome = watch(&mut nodes, &home, &mut served) => outcome,
+        outcome = watch(&mut nodes, &home, &mut served, options.json) => outcome,
         () = stops.next() => Ok(()),
+        outcome = end_of_input(), if options.until_eof => outcome,
     };
+    // A test should not wait for a clean stop of data that is about to be removed.
+    let is_disposable = options.json && options.dir.is_none();
     for node in &nodes {
-        node.signal(Signal::TERM);
+        node.signal(if is_disposable {
+            Signal::KILL
+        } else {
+            Signal::TERM
+        });
     }
     tokio::select! {
         () = all_ended(&mut nodes) => {}
@@ -62,6 +76,15 @@ pub(super) async fn run(options: Options) -> Result<()> {
         () = stops.next() => {}
     }
     outcome
+}
+
+async fn end_of_input() -> Result<()> {
+    let (ended, end) = oneshot::channel();
+    // The runtime would wait for a blocking task of its own when the command exits for another reason.
+    std::thread::Builder::new()
+        .name("input".to_owned())
+        .spawn(move || ended.send(io::copy(&mut io::stdin(), &mut io::sink())))?;
+    end.await?.map(drop).context("read standard input")
 }
 
 fn start(options: &Options, home: &Home, serving: &mpsc::Sender<Serving>) -> Result<Vec<Child>> {
@@ -81,8 +104,11 @@ fn start(options: &Options, home: &Home, serving: &mpsc::Sender<Serving>) -> Res
             arguments.extend(["--peers".to_owned(), peers.clone()]);
         }
         // The default HTTP port is for node 1; the others log theirs.
-        if id > 1 {
+        if id > 1 || options.json {
             arguments.extend(["-c", "http.listener=127.0.0.1:0"].map(str::to_owned));
+        }
+        if options.json {
+            arguments.extend(["-c", "group.initial.rebalance.delay.ms=0"].map(str::to_owned));
         }
         for KeyValue { key, value } in &options.config {
             arguments.extend(["-c".to_owned(), format!("{key}={value}")]);
@@ -97,6 +123,7 @@ async fn watch(
     nodes: &mut [Child],
     home: &Home,
     served: &mut mpsc::Receiver<Serving>,
+    is_json: bool,
 ) -> Result<()> {
     let mut addresses = vec![None; nodes.len()];
     loop {
@@ -106,7 +133,8 @@ async fn watch(
                 slot.map(|slot| slot.replace(address));
                 let known: Vec<_> = addresses.iter().flatten().cloned().collect();
                 if known.len() == nodes.len() {
-                    announce(&known, home)?;
+                    let line = if is_json { describe(nodes, &known, home) } else { known.join(",") };
+                    announce(&line, nodes.len(), home)?;
                 }
             }
             () = tokio::time::sleep(PAUSE) => {}
@@ -120,19 +148,30 @@ async fn watch(
     }
 }
 
-fn announce(addresses: &[String], home: &Home) -> Result<()> {
-    let nodes = if addresses.len() == 1 {
+fn describe(nodes: &[Child], addresses: &[String], home: &Home) -> String {
+    let nodes = nodes.iter().zip(addresses);
+    let nodes = nodes
+        .map(|(node, address)| json!({"id": node.id(), "address": address, "pid": node.pid()}));
+    let described = json!({
+        "bootstrap": addresses.join(","),
+        "directory": home.path().to_string_lossy(),
+        "nodes": nodes.collect::<serde_json::Value>(),
+    });
+    described.to_string()
+}
+
+fn announce(line: &str, count: usize, home: &Home) -> Result<()> {
+    let nodes = if count == 1 {
         "node serves"
     } else {
         "nodes serve"
     };
     say(&format!(
-        "ottla: {} {nodes}; data and logs are in {}; Ctrl-C ends it",
-        addresses.len(),
+        "ottla: {count} {nodes}; data and logs are in {}; Ctrl-C ends it",
         home.path().display()
     ));
     let mut out = Stdout::lock();
-    let printed = writeln!(out, "{}", addresses.join(",")).and_then(|()| out.flush());
+    let printed = writeln!(out, "{line}").and_then(|()| out.flush());
     printed.map_err(classify)
 }
 

@@ -319,7 +319,9 @@ fn run(
         let endings = setup.endings.clone();
         // From here on a node that waits for others can be told to end.
         tokio::task::spawn_local(tell_of_signals(endings.clone()));
-        tokio::task::spawn_local(tell_counters(setup.counters.clone()));
+        if endings.owns_process {
+            tokio::task::spawn_local(tell_counters(setup.counters.clone()));
+        }
         let member = tokio::select! {
             biased;
             ending = endings.ended() => Err(StartError::Ended(ending)),
@@ -406,6 +408,9 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
 
 /// Waits for somebody who asks the node to end.
 pub(super) async fn tell_of_signals(endings: Endings) {
+    if !endings.owns_process {
+        return;
+    }
     let ending = match (
         signal(SignalKind::terminate()),
         signal(SignalKind::interrupt()),

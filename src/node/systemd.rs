@@ -22,21 +22,32 @@ const STATUS_EVERY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Systemd {
     _running: SyncSender<()>,
+    is_service: bool,
 }
 
 impl Systemd {
-    pub(super) fn start(monitor: Arc<Monitor>) -> io::Result<Self> {
+    pub(super) fn start(monitor: Arc<Monitor>, owns_process: bool) -> io::Result<Self> {
         let (running, dropped) = sync_channel(0);
-        if std::env::var_os(SOCKET).is_some() {
+        let is_service = owns_process && std::env::var_os(SOCKET).is_some();
+        if is_service {
             std::thread::Builder::new()
                 .name("systemd".to_owned())
                 .spawn(move || report(&monitor, &dropped))?;
         }
-        Ok(Self { _running: running })
+        Ok(Self {
+            _running: running,
+            is_service,
+        })
+    }
+
+    pub(super) fn notify(&self, state: &str) {
+        if self.is_service {
+            notify(state);
+        }
     }
 }
 
-pub(super) fn notify(state: &str) {
+fn notify(state: &str) {
     let Some(socket) = std::env::var_os(SOCKET) else {
         return;
     };

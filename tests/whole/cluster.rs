@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod copies;
+mod cordons;
 mod damaged_metadata;
 mod elections;
 mod fetchers;

@@ -17,8 +17,8 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use ottla::testing::{Builder, Cluster, port};
 use ottla_jepsen::launch::{NodeCommand, NodeProcess};
-use ottla_jepsen::port;
 use tempfile::TempDir;
 
 use client::Client;
@@ -44,6 +44,8 @@ pub(crate) struct Lab {
     /// The `--listen` and `--config` flags that all nodes get.
     flags: Vec<String>,
     authority: Option<Authority>,
+    /// Nodes that run inside the test, in place of the processes in `nodes`.
+    embedded: Option<Cluster>,
     directory: TempDir,
 }
 
@@ -57,6 +59,13 @@ impl Lab {
     pub(crate) fn with(settings: &[&str]) -> Self {
         let mut lab = Self::alone();
         lab.listen("PLAINTEXT", settings);
+        lab
+    }
+
+    /// Running nodes inside this process, for a test that only acts as their client. They have no log and cannot be killed.
+    pub(crate) fn embedded(cluster: &Builder) -> Self {
+        let mut lab = Self::new(None, &[]);
+        lab.embedded = Some(cluster.start().unwrap());
         lab
     }
 
@@ -95,6 +104,7 @@ impl Lab {
             alone,
             flags: Vec::new(),
             authority: None,
+            embedded: None,
             directory: tempfile::tempdir().unwrap(),
         };
         lab.configure("PLAINTEXT", &[]);
@@ -222,11 +232,17 @@ impl Lab {
 
     /// Where clients connect to a node.
     pub(crate) fn address(&self, id: i32) -> SocketAddr {
-        self.alone.unwrap_or_else(|| self.node(id).address())
+        let embedded = self.embedded.as_ref().and_then(|it| it.address(id));
+        embedded
+            .or(self.alone)
+            .unwrap_or_else(|| self.node(id).address())
     }
 
     /// The addresses that a client starts with, separated by commas.
     fn bootstrap(&self) -> String {
+        if let Some(cluster) = &self.embedded {
+            return cluster.bootstrap();
+        }
         let ids = if self.alone.is_some() {
             vec![1]
         } else {
@@ -277,7 +293,7 @@ pub(crate) fn at(id: i32) -> usize {
 
 /// An address where nobody listens. No other test gets it, and the kernel gives its port to no other socket.
 pub(crate) fn free_address() -> SocketAddr {
-    port::listen().unwrap().local_addr().unwrap()
+    port::free_address().unwrap()
 }
 
 /// Free addresses for a quorum of three.

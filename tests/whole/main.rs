@@ -25,3 +25,4 @@ mod node;
 mod quorum;
 mod repair;
 mod secure;
+mod testing;

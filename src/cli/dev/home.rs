@@ -20,7 +20,9 @@ pub(super) struct Home {
 impl Home {
     pub(super) fn open(dir: Option<PathBuf>) -> Result<Self> {
         let is_temporary = dir.is_none();
-        let of_our_own = || std::env::temp_dir().join(format!("ottla-dev-{}", std::process::id()));
+        // Containers that share a temporary directory also share process ids.
+        let of_our_own =
+            || std::env::temp_dir().join(format!("ottla-dev-{:016x}", rand::random::<u64>()));
         let path = dir.unwrap_or_else(of_our_own);
         // What lies where the temporary one is to be is not ours to remove.
         let made = if is_temporary {
@@ -117,7 +119,7 @@ mod tests {
         assert!(dir.path().join("kept").is_dir());
         let home = Home::open(None).unwrap();
         let path = home.path().to_owned();
-        assert!(Home::open(None).is_err(), "there is one already");
+        assert_ne!(Home::open(None).unwrap().path(), path);
         assert!(path.is_dir());
         drop(home);
         assert!(!path.exists());

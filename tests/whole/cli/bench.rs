@@ -1,10 +1,12 @@
 //! `ottla bench` against a whole node: what it counts is what the topic holds. Nothing here judges speed.
 
+use ottla::testing::Cluster;
+
 use crate::lab::Lab;
 
 #[test]
 fn what_is_produced_is_counted_and_read_back() {
-    let lab = Lab::start();
+    let lab = Lab::embedded(&Cluster::builder());
     lab.run("topic create t -p 3", "");
     let written = lab.json("bench produce t -n 3000 --size 0,100,2KiB -z lz4");
     let read = lab.json("bench consume t");
@@ -19,7 +21,7 @@ fn what_is_produced_is_counted_and_read_back() {
 
 #[test]
 fn end_to_end_counts_its_own_records_and_uses_all_partitions() {
-    let lab = Lab::start();
+    let lab = Lab::embedded(&Cluster::builder());
     lab.run("topic create t -p 2", "");
     lab.run("produce t -p 0", "not of the benchmark\n");
     let report = lab.json("bench e2e t --rate 50 --duration 2s --size 16");
@@ -36,7 +38,7 @@ fn end_to_end_counts_its_own_records_and_uses_all_partitions() {
 
 #[test]
 fn what_can_not_be_measured_is_an_error() {
-    let lab = Lab::start();
+    let lab = Lab::embedded(&Cluster::builder());
     lab.run("topic create t", "");
     for (line, words) in [
         ("bench consume t", "has no records"),

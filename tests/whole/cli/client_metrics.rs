@@ -1,5 +1,6 @@
 //! `ottla client-metrics`.
 
+use ottla::testing::Cluster;
 use serde_json::json;
 
 use super::secured::rows;
@@ -7,7 +8,7 @@ use crate::lab::Lab;
 
 #[test]
 fn a_subscription_is_created_changed_and_deleted() {
-    let lab = Lab::start();
+    let lab = Lab::embedded(&Cluster::builder());
     let run = |line: &str| lab.try_run(&format!("client-metrics {line}"), "");
     run("set s --interval 15s").assert_failed(&["--metrics"]);
     run("set s --metrics * --match user=a").assert_failed(&["client_id"]);

@@ -1,6 +1,7 @@
 //! `ottla dev`: a cluster that comes and goes with one command.
 
 use std::io::{BufRead as _, BufReader, Read as _};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Child;
 
@@ -60,6 +61,32 @@ fn one_node_comes_and_goes_without_a_trace() {
     assert_eq!(code, Some(0), "{messages}");
     assert!(messages.contains("1 node serves"), "{messages}");
     assert!(is_empty(temporary.path()), "nothing stays");
+}
+
+#[test]
+fn a_program_reads_one_line_of_json_and_closes_the_input_to_clean_up() {
+    let temporary = tempfile::tempdir().unwrap();
+    let mut dev = Dev::start(temporary.path(), &["--json", "--until-eof", "-n", "3"]);
+    let ready: serde_json::Value = serde_json::from_str(&dev.bootstrap).unwrap();
+    let bootstrap = ready["bootstrap"].as_str().unwrap();
+    run_against(bootstrap, "topic create t --replication-factor 3", "").succeeded();
+    assert!(
+        Path::new(ready["directory"].as_str().unwrap())
+            .join("node-3.log")
+            .exists()
+    );
+    let third = ready["nodes"][2]["address"].as_str().unwrap();
+    assert!(TcpStream::connect(third).is_ok());
+    drop(dev.process.stdin.take());
+    assert_eq!(dev.end().0, Some(0));
+    assert!(is_empty(temporary.path()), "nothing stays");
+    assert!(
+        !Path::new(&format!(
+            "/proc/{}",
+            ready["nodes"][2]["pid"].as_u64().unwrap()
+        ))
+        .exists()
+    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Runs a test in a process of its own.
 //!
-//! A whole node that runs inside a test installs the global log subscriber, catches SIGINT and SIGTERM, and raises
+//! A node that `ottla::cli::run` starts inside a test installs the global log subscriber, catches SIGINT and SIGTERM, and raises
 //! the limit of descriptors. After a fatal error it also leaves its threads running. No other test may inherit that.
 
 use std::net::SocketAddr;

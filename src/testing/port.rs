@@ -6,7 +6,7 @@
 
 use std::fs;
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -23,7 +23,7 @@ static GIVEN: AtomicU32 = AtomicU32::new(0);
 /// A listener on a free port of the loopback interface.
 ///
 /// # Errors
-/// There is none.
+/// No port is free.
 pub fn listen() -> io::Result<TcpListener> {
     let count = range_end().saturating_sub(FIRST).max(1);
     let mut error = io::Error::from(io::ErrorKind::AddrInUse);
@@ -37,6 +37,14 @@ pub fn listen() -> io::Result<TcpListener> {
         }
     }
     Err(error)
+}
+
+/// An address of the loopback interface at which nobody listens.
+///
+/// # Errors
+/// No port is free.
+pub fn free_address() -> io::Result<SocketAddr> {
+    listen()?.local_addr()
 }
 
 /// The first port that an outgoing connection may get.

@@ -1,0 +1,99 @@
+//! A node that shares its process with a test. A thread of its own starts and stops it, so the caller may be inside a runtime.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::Receiver;
+use std::sync::{Arc, OnceLock, Weak};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use super::{Disks, Ending, Endings, Node, StartError};
+use crate::broker::Broker;
+use crate::config::NodeConfig;
+
+/// The handle of a node that is starting or running.
+#[derive(Debug)]
+pub(crate) struct Embedded {
+    endings: Endings,
+    shared: Arc<Shared>,
+    thread: JoinHandle<Result<(), StartError>>,
+}
+
+#[derive(Debug, Default)]
+struct Shared {
+    /// Set once the node serves clients.
+    broker: OnceLock<Weak<Broker>>,
+    is_dismissed: AtomicBool,
+}
+
+impl Embedded {
+    /// Returns before the node is ready, because it may need other nodes for that.
+    pub(crate) fn spawn(config: NodeConfig) -> io::Result<Self> {
+        let (mut endings, ended) = Endings::new();
+        endings.owns_process = false;
+        let shared = Arc::<Shared>::default();
+        let thread = {
+            let (endings, shared) = (endings.clone(), shared.clone());
+            thread::Builder::new()
+                .name(format!("node-{}", config.node_id))
+                .spawn(move || run(config, (endings, ended), &shared))?
+        };
+        Ok(Self {
+            endings,
+            shared,
+            thread,
+        })
+    }
+
+    /// Whether both nodes serve clients, and this one tells them about the other.
+    pub(crate) fn knows(&self, other: &Self) -> bool {
+        let broker = |node: &Self| node.shared.broker.get()?.upgrade();
+        broker(self).zip(broker(other)).is_some_and(|(own, other)| {
+            let image = own.metadata.image();
+            let known = image.brokers().find(other.id);
+            known.is_some_and(|it| it.is_active() && Some(it.epoch) == other.epoch())
+        })
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.thread.is_finished()
+    }
+
+    /// Begins a stop that hands nothing over, for when the whole cluster stops.
+    pub(crate) fn dismiss(&self) {
+        self.shared.is_dismissed.store(true, Ordering::Release);
+        self.endings.end(Ending::Asked);
+    }
+
+    /// Stops the node and waits for that. If it had already failed, this returns the reason.
+    pub(crate) fn stop(self) -> Result<(), StartError> {
+        self.endings.end(Ending::Asked);
+        self.thread.join().map_err(|_| StartError::ThreadEnded)?
+    }
+}
+
+fn run(
+    config: NodeConfig,
+    endings: (Endings, Receiver<Ending>),
+    shared: &Shared,
+) -> Result<(), StartError> {
+    let node = match Node::start_with(config, &Disks::default(), endings) {
+        Err(StartError::Ended(Ending::Asked)) => return Ok(()),
+        started => started?,
+    };
+    shared.broker.get_or_init(|| Arc::downgrade(&node.broker));
+    if let fatal @ Ending::Fatal(_) = node.wait() {
+        // Nothing may be flushed or marked clean (decision 0021), and the destructors could wait for threads that hang.
+        std::mem::forget(node);
+        return Err(StartError::Ended(fatal));
+    }
+    if shared.is_dismissed.load(Ordering::Acquire) {
+        if let Some(lifecycle) = &node.lifecycle {
+            lifecycle.stop(Duration::ZERO);
+        }
+        node.close();
+    } else {
+        node.stop();
+    }
+    Ok(())
+}
