@@ -21,6 +21,10 @@ struct Facts {
     acknowledged: BTreeMap<u64, Vec<u8>>,
     refused: BTreeSet<Vec<u8>>,
     counts: Counts,
+    /// The last index that a recovery took over from an earlier history.
+    inherited: u64,
+    /// While a recovery reads a disk, the commands after this index may differ from the earlier history's.
+    open_after: Option<u64>,
 }
 
 /// How often things happened. A zero in the sum over all seeds says that a test tests nothing.
@@ -125,6 +129,9 @@ impl History {
             !facts.refused.contains(command),
             "Q1: node {node} applied a refused command"
         );
+        if facts.open_after.is_some_and(|last| index > last) {
+            facts.applied.split_off(&index);
+        }
         if let Some((known, known_digest)) = facts.applied.get(&index) {
             assert_eq!(
                 known, command,
@@ -154,6 +161,33 @@ impl History {
         } else {
             facts.counts.snapshot_installs += 1;
         }
+    }
+
+    /// A new history for a recovery from a node that had applied this one up to `last`.
+    pub(crate) fn fork(&self, last: u64) -> Self {
+        Self(Arc::new(Mutex::new(Facts {
+            applied: self.lock().applied.clone(),
+            open_after: Some(last),
+            ..Facts::default()
+        })))
+    }
+
+    /// The recovery has read its disk, which ended with the command at `last`.
+    pub(crate) fn begin_after(&self, last: u64) {
+        let mut facts = self.lock();
+        facts.applied.split_off(&(last + 1));
+        (facts.inherited, facts.open_after) = (last, None);
+    }
+
+    /// The commands up to `last` that were not inherited.
+    pub(crate) fn own_commands(&self, last: u64) -> Vec<String> {
+        let facts = self.lock();
+        let own = facts
+            .applied
+            .range(facts.inherited + 1..)
+            .take_while(|(index, _)| **index <= last);
+        own.map(|(_, (command, _))| String::from_utf8_lossy(command).into_owned())
+            .collect()
     }
 
     /// Q2: one leader per term.

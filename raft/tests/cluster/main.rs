@@ -3,6 +3,8 @@
 //! A seed is one history on a virtual clock: a cluster of three, or of one that grows, up to 200 ms apart; about twelve
 //! seconds of elections, power cuts, kills, partitions, snapshots, full and replaced disks under load; then peace, then
 //! the checks. A failure prints its seed; `OTTLA_SEED=n` runs that one, `OTTLA_SEEDS=n` the first n.
+//!
+//! The histories in [`operated`] have less load, more nodes, and an operator who changes the voters and recovers the quorum.
 
 #![allow(
     clippy::unwrap_used,
@@ -13,6 +15,7 @@
 mod clients;
 mod history;
 mod network;
+mod operated;
 mod world;
 
 use std::cell::Cell;
@@ -20,22 +23,27 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::history::Counts;
+use crate::operated::{EVENTS, Operated};
 use crate::world::World;
 
 fn run(seed: u64) -> Counts {
     play(seed, live)
 }
 
-/// Lives one history on a virtual clock.
-fn play<S: Future<Output = ()>>(seed: u64, story: impl FnOnce(Rc<World>) -> S) -> Counts {
+fn on_virtual_clock<T>(story: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
         .build();
     let runtime = runtime.unwrap();
     let tasks = tokio::task::LocalSet::new();
+    tasks.block_on(&runtime, story)
+}
+
+/// Lives one history.
+fn play<S: Future<Output = ()>>(seed: u64, story: impl FnOnce(Rc<World>) -> S) -> Counts {
     let world = World::new(seed);
-    tasks.block_on(&runtime, async {
+    on_virtual_clock(async {
         story(Rc::clone(&world)).await;
         world.check_tasks().await;
     });
@@ -77,35 +85,48 @@ fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().unwrap())
 }
 
-#[test]
-fn histories_with_faults_keep_what_was_acknowledged() {
-    if let Some(seed) = number("OTTLA_SEED") {
-        println!("{:?}", run(seed));
-        return;
-    }
-    let seeds = number("OTTLA_SEEDS").unwrap_or(100);
+/// Runs the seeds on all processors, and returns the result of each.
+fn each_seed<T: Send + 'static>(count: u64, run: fn(u64) -> T) -> Vec<T> {
+    let all = 0..number("OTTLA_SEEDS").unwrap_or(count);
+    let seeds = number("OTTLA_SEED").map_or(all, |seed| seed..seed + 1);
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
+    let run = move |seed| {
+        let result = std::panic::catch_unwind(|| run(seed));
+        result.inspect_err(|_| println!("seed {seed} failed: OTTLA_SEED={seed} repeats it"))
+    };
     let workers: Vec<_> = (0..workers)
         .map(|worker| {
-            std::thread::spawn(move || {
-                let mut sum = Counts::default();
-                for seed in (0..seeds).skip(worker).step_by(workers) {
-                    let counts = std::panic::catch_unwind(|| run(seed)).unwrap_or_else(|panic| {
-                        println!("seed {seed} failed: OTTLA_SEED={seed} repeats it");
-                        std::panic::resume_unwind(panic);
-                    });
-                    sum.add(&counts);
-                }
-                sum
-            })
+            let seeds = seeds.clone().skip(worker).step_by(workers);
+            std::thread::spawn(move || seeds.map(run).collect::<Result<Vec<_>, _>>())
         })
         .collect();
-    let mut sum = Counts::default();
-    for worker in workers {
-        sum.add(&worker.join().unwrap());
+    workers
+        .into_iter()
+        .flat_map(|it| it.join().unwrap().unwrap())
+        .collect()
+}
+
+/// Prints how often each event happened. A zero says that many seeds tested nothing.
+fn report(seeds: usize, counts: &[(&str, u64)]) {
+    println!("{seeds} seeds: {counts:?}");
+    for (name, count) in counts {
+        assert!(*count > 0 || seeds == 1, "no {name} in {seeds} seeds");
     }
-    println!("{seeds} seeds: {:?}", sum.named());
-    for (name, count) in sum.named() {
-        assert!(count > 0, "no {name} in {seeds} seeds");
+}
+
+#[test]
+fn histories_with_faults_keep_what_was_acknowledged() {
+    let (all, mut sum) = (each_seed(100, run), Counts::default());
+    for counts in &all {
+        sum.add(counts);
     }
+    report(all.len(), &sum.named());
+}
+
+#[test]
+fn an_operated_quorum_has_one_history_in_each_incarnation() {
+    let all = each_seed(60, |seed| on_virtual_clock(Operated::live(seed)));
+    let sum = |(at, name): (usize, _)| (name, all.iter().map(|it| it[at]).sum());
+    let sums: Vec<(&str, u64)> = EVENTS.into_iter().enumerate().map(sum).collect();
+    report(all.len(), &sums);
 }

@@ -23,13 +23,13 @@ const DISTANCES_MS: [u64; 8] = [0, 0, 0, 0, 5, 27, 100, 200];
 
 /// A disk and the directory on it that makes its node the voter that it is.
 #[derive(Clone)]
-struct Disk {
-    disk: SimDisk,
-    directory: DirectoryId,
+pub(crate) struct Disk {
+    pub(crate) disk: SimDisk,
+    pub(crate) directory: DirectoryId,
 }
 
 impl Disk {
-    fn new(rng: &mut Rng) -> Self {
+    pub(crate) fn new(rng: &mut Rng) -> Self {
         let mut directory = [0; 16];
         directory[..8].copy_from_slice(&rng.next_u64().to_le_bytes());
         Self {

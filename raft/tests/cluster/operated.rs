@@ -1,0 +1,376 @@
+//! Six nodes whose operator joins them, adds and removes voters, transfers the leadership and recovers the quorum, while nodes
+//! crash and links are cut.
+//!
+//! Each incarnation has a [`History`] of its own, which panics if two nodes apply different commands at one index. The operator
+//! is careless: after a recovery the old voters often go on running, and the survivor keeps its directory id.
+
+mod keeper;
+mod operator;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_raft::{ClusterId, IoMode, Member, NodeId, ProposeError, Raft, RaftConfig};
+use ottla_sim_disk::rng::Rng;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::history::{Digest, DigestView, History};
+use crate::network::{Endpoint, Network};
+use crate::world::Disk;
+
+/// The first three create the cluster and the others join it. The last one may not be a controller.
+const NODES: [NodeId; 6] = [
+    NodeId(1),
+    NodeId(2),
+    NodeId(3),
+    NodeId(4),
+    NodeId(5),
+    NodeId(6),
+];
+const FOUNDER_COUNT: usize = 3;
+const DIR: &str = "/q";
+
+/// What must have happened in a run of many seeds.
+pub(crate) const EVENTS: [&str; 14] = [
+    "acknowledged commands",
+    "joins",
+    "voters added",
+    "voters removed",
+    "removals of the leader",
+    "refusals that kept the majority",
+    "transfers",
+    "dead voters replaced",
+    "replaced disks",
+    "crashes",
+    "recoveries",
+    "recoveries from a survivor that was behind",
+    "commands that an old incarnation acknowledged",
+    "nodes that rejoined",
+];
+
+/// A node's disk, and its process if it runs.
+#[derive(Clone)]
+struct Host {
+    disk: Disk,
+    incarnation: usize,
+    process: Option<Process>,
+}
+
+#[derive(Clone)]
+struct Process {
+    number: u64,
+    incarnation: usize,
+    raft: Raft,
+    state: DigestView,
+    history: History,
+}
+
+pub(crate) struct Operated {
+    network: Network,
+    /// The nodes that have been started so far.
+    hosts: RefCell<BTreeMap<NodeId, Host>>,
+    histories: RefCell<Vec<History>>,
+    tasks: RefCell<JoinSet<()>>,
+    rng: RefCell<Rng>,
+    next_number: Cell<u64>,
+    is_over: Cell<bool>,
+    counts: RefCell<[u64; EVENTS.len()]>,
+}
+
+impl Operated {
+    /// Lives one history, and returns how often each of [`EVENTS`] happened.
+    pub(crate) async fn live(seed: u64) -> [u64; EVENTS.len()] {
+        let mut rng = Rng::new(seed);
+        let world = Rc::new(Self {
+            network: Network::new(rng.fork(), History::default()),
+            hosts: RefCell::default(),
+            histories: RefCell::new(vec![History::default()]),
+            tasks: RefCell::default(),
+            rng: RefCell::new(rng),
+            next_number: Cell::new(0),
+            is_over: Cell::new(false),
+            counts: RefCell::default(),
+        });
+        world
+            .network
+            .set_distance(Duration::from_millis(world.pick(&[0, 0, 5, 30])));
+        let founders = &NODES[..FOUNDER_COUNT];
+        for node in founders {
+            world.start(*node).await;
+        }
+        let members = founders.iter().map(|node| (*node, world.member(*node)));
+        world
+            .process(NODES[0])
+            .unwrap()
+            .raft
+            .initialize(members.collect())
+            .await
+            .unwrap();
+        world
+            .until("a first leader", async || {
+                world.confirmed_leader().await.is_some()
+            })
+            .await;
+        world
+            .tasks
+            .borrow_mut()
+            .spawn_local(world.clone().propose_forever());
+        for _ in 0..30 {
+            sleep(Duration::from_millis(world.below(600))).await;
+            world.act().await;
+        }
+        world.settle().await;
+        let mut tasks = world.tasks.take();
+        while let Some(ended) = tasks.try_join_next() {
+            ended.unwrap();
+        }
+        for process in world.processes() {
+            process.raft.shutdown().await;
+            world.network.detach(process.raft.node());
+        }
+        world.counts.take()
+    }
+
+    fn below(&self, limit: u64) -> u64 {
+        self.rng.borrow_mut().below(limit)
+    }
+
+    fn pick<T: Copy>(&self, all: &[T]) -> T {
+        all[self.rng.borrow_mut().index(all.len())]
+    }
+
+    fn number(&self) -> u64 {
+        self.next_number.replace(self.next_number.get() + 1)
+    }
+
+    fn count_if(&self, has_happened: bool, event: &str) {
+        let at = EVENTS.iter().position(|name| *name == event).unwrap();
+        self.counts.borrow_mut()[at] += u64::from(has_happened);
+    }
+
+    fn incarnation(&self) -> usize {
+        self.histories.borrow().len() - 1
+    }
+
+    fn host(&self, node: NodeId) -> Option<Host> {
+        self.hosts.borrow().get(&node).cloned()
+    }
+
+    fn process(&self, node: NodeId) -> Option<Process> {
+        self.host(node)?.process
+    }
+
+    fn processes(&self) -> impl Iterator<Item = Process> {
+        NODES.into_iter().filter_map(|node| self.process(node))
+    }
+
+    fn member(&self, node: NodeId) -> Member {
+        Member {
+            directory: self.host(node).unwrap().disk.directory,
+            address: node.to_string(),
+        }
+    }
+
+    fn empty_host(&self) -> Host {
+        Host {
+            disk: Disk::new(&mut self.rng.borrow_mut()),
+            incarnation: self.incarnation(),
+            process: None,
+        }
+    }
+
+    /// Starts a node unless it runs. One that has no disk gets an empty one in the present incarnation.
+    async fn start(self: &Rc<Self>, node: NodeId) {
+        let mut host = self.host(node).unwrap_or_else(|| self.empty_host());
+        if host.process.is_some() {
+            return;
+        }
+        let (number, incarnation) = (self.number(), host.incarnation);
+        let cluster = ClusterId([u8::try_from(incarnation).unwrap(); 16]);
+        let config = RaftConfig {
+            segment_size: 68 << 10,
+            snapshot_every: self.pick(&[20, 10_000]),
+            entries_kept: 5,
+            io: IoMode::Task {
+                delay_max: Duration::from_millis(self.pick(&[1, 1, 4, 50])),
+            },
+            seed: Some(self.below(u64::MAX)),
+            ..RaftConfig::new(cluster, node, host.disk.directory)
+        };
+        let history = self.histories.borrow()[incarnation].clone();
+        let (machine, state) = Digest::new(node, history.clone());
+        let transport = Arc::new(Endpoint {
+            node,
+            incarnation: number,
+            network: self.network.clone(),
+        });
+        let fs = Arc::new(host.disk.disk.mount());
+        let raft = Raft::start(config, fs, DIR.into(), transport, machine)
+            .await
+            .unwrap();
+        self.network.attach(node, number, raft.clone());
+        let process = Process {
+            number,
+            incarnation,
+            raft,
+            state,
+            history,
+        };
+        host.process = Some(process.clone());
+        self.hosts.borrow_mut().insert(node, host);
+        let mut tasks = self.tasks.borrow_mut();
+        tasks.spawn_local(self.clone().watch(process.clone()));
+        tasks.spawn_local(self.clone().keep(process));
+    }
+
+    /// Cuts the power of a node.
+    fn stop(&self, node: NodeId) {
+        let mut hosts = self.hosts.borrow_mut();
+        if let Some(host) = hosts.get_mut(&node)
+            && let Some(process) = host.process.take()
+        {
+            self.network.detach(node);
+            host.disk.disk.crash(self.below(u64::MAX));
+            self.count_if(true, "crashes");
+            tokio::task::spawn_local(async move { process.raft.shutdown().await });
+        }
+    }
+
+    fn is_running(&self, process: &Process) -> bool {
+        self.process(process.raft.node())
+            .is_some_and(|now| now.number == process.number)
+    }
+
+    /// Q2, and that no process fails.
+    async fn watch(self: Rc<Self>, process: Process) {
+        let (node, mut leadership) = (process.raft.node(), process.raft.leadership());
+        while self.is_running(&process) {
+            let now = *leadership.borrow_and_update();
+            if now.leader == Some(node) {
+                process.history.note_leader(now.term, node);
+            }
+            tokio::select! {
+                biased;
+                fatal = process.raft.fatal() => assert!(!self.is_running(&process), "node {node} failed: {fatal}"),
+                changed = leadership.changed() => if changed.is_err() { return },
+            }
+        }
+    }
+
+    /// Proposes a command that names its incarnation. Returns whether it was acknowledged.
+    async fn propose(&self, process: &Process, text: &str) -> bool {
+        let command = format!("{}:{}:{text}", process.incarnation, self.number()).into_bytes();
+        match timeout(
+            Duration::from_millis(500),
+            process.raft.propose(command.clone()),
+        )
+        .await
+        {
+            Ok(Ok(applied)) => {
+                process.history.note_acknowledged(applied.index, command);
+                self.count_if(true, "acknowledged commands");
+                self.count_if(
+                    process.incarnation < self.incarnation(),
+                    "commands that an old incarnation acknowledged",
+                );
+                return true;
+            }
+            Ok(Err(ProposeError::NotLeader { .. })) => process.history.note_refused(command),
+            _ => {}
+        }
+        false
+    }
+
+    fn leaders(&self) -> impl Iterator<Item = Process> {
+        self.processes()
+            .filter(|it| it.raft.leader() == Some(it.raft.node()))
+    }
+
+    async fn propose_forever(self: Rc<Self>) {
+        while !self.is_over.get() {
+            for leader in self.leaders() {
+                self.propose(&leader, "").await;
+            }
+            sleep(Duration::from_millis(self.below(400))).await;
+        }
+    }
+
+    /// The leader of the present incarnation, once it has applied every earlier command.
+    async fn confirmed_leader(&self) -> Option<Process> {
+        let leaders = self
+            .leaders()
+            .filter(|it| it.incarnation == self.incarnation());
+        let leader = leaders.max_by_key(|it| it.raft.metrics().term)?;
+        self.propose(&leader, "").await.then_some(leader)
+    }
+
+    async fn until(&self, what: &str, holds: impl AsyncFn() -> bool) {
+        let began = Instant::now();
+        while !holds().await {
+            let all =
+                || Vec::from_iter(self.processes().map(|it| (it.raft.metrics(), it.seating())));
+            assert!(
+                began.elapsed() < Duration::from_secs(30),
+                "liveness: {what}: {:?}",
+                all()
+            );
+            sleep(Duration::from_millis(200)).await;
+        }
+    }
+
+    /// Ends the faults, brings every node into the present incarnation, and checks the result.
+    async fn settle(self: &Rc<Self>) {
+        self.network.heal();
+        for node in NODES {
+            self.rejoin(node).await;
+        }
+        self.is_over.set(true);
+        let is_whole = async || {
+            self.confirmed_leader().await.is_some_and(|leader| {
+                let (metrics, seating) = (leader.raft.metrics(), leader.seating());
+                let members: BTreeMap<_, _> = metrics
+                    .voters
+                    .clone()
+                    .into_iter()
+                    .chain(metrics.observers)
+                    .collect();
+                let eligible = NODES.len() - seating.withdrawn.union(&seating.brokers_only).count();
+                members == NODES.map(|node| (node, self.member(node))).into()
+                    && metrics.voter_sets.len() == 1
+                    && metrics.voters.len() >= eligible.min(3)
+                    && seating.promised.is_empty()
+                    && metrics
+                        .voters
+                        .keys()
+                        .all(|it| !seating.withdrawn.contains(it))
+            })
+        };
+        self.until(
+            "all nodes are members, and all orders are carried out",
+            is_whole,
+        )
+        .await;
+        let first = self.process(NODES[0]).unwrap();
+        self.until("M1", async || {
+            self.processes()
+                .all(|it| it.state.now() == first.state.now())
+        })
+        .await;
+        first.history.check_acknowledged(first.state.now().last);
+        for (incarnation, history) in self.histories.borrow().iter().enumerate() {
+            let own = format!("{incarnation}:");
+            let is_own = history
+                .own_commands(u64::MAX)
+                .iter()
+                .all(|it| it.starts_with(&own));
+            assert!(
+                is_own,
+                "incarnation {incarnation} applied a command of another one"
+            );
+        }
+    }
+}

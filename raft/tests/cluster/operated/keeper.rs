@@ -1,0 +1,142 @@
+//! The leader's care for the membership, with the node's own rules. The seats are stored as commands in the log.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use ottla_raft::members::{Change, Seating, Seen, Step};
+use ottla_raft::{Metrics, NodeId};
+use tokio::time::sleep;
+
+use super::{FOUNDER_COUNT, NODES, Operated, Process};
+
+/// A voter that is silent for this long is replaced.
+const DEAD_AFTER: Duration = Duration::from_secs(2);
+
+impl Process {
+    /// The seats as of the commands that this process has applied. A recovery resets them.
+    pub(super) fn seating(&self) -> Seating {
+        let mut seating = Seating {
+            joined: NODES[FOUNDER_COUNT..].iter().copied().collect(),
+            brokers_only: NODES.last().copied().into_iter().collect(),
+            racks: NODES.map(|node| (node, (node.0 % 3).to_string())).into(),
+            can_promise: true,
+            ..Seating::default()
+        };
+        let commands = self.history.own_commands(self.state.now().last);
+        let seats = commands
+            .iter()
+            .flat_map(|it| it.split(':'))
+            .filter_map(|it| it.split_once('='));
+        for (node, seat) in seats {
+            let node = NodeId(node.parse().unwrap());
+            for (name, nodes) in [
+                ("promised", &mut seating.promised),
+                ("withdrawn", &mut seating.withdrawn),
+            ] {
+                nodes.remove(&node);
+                nodes.extend((seat == name).then_some(node));
+            }
+        }
+        seating
+    }
+}
+
+impl Operated {
+    pub(super) async fn keep(self: Rc<Self>, process: Process) {
+        let (raft, mut confirmed) = (&process.raft, None);
+        loop {
+            sleep(Duration::from_millis(150)).await;
+            if !self.is_running(&process) {
+                return;
+            } else if raft.leader() != Some(raft.node()) {
+                continue;
+            }
+            let (metrics, mut seating) = (raft.metrics(), process.seating());
+            if confirmed != Some(metrics.term) {
+                confirmed = raft.barrier().await.ok().map(|_| metrics.term);
+                continue;
+            }
+            let silent = metrics
+                .replicas
+                .iter()
+                .filter(|(_, it)| it.since_answer > Some(DEAD_AFTER));
+            seating.dead = silent.map(|(node, _)| *node).collect();
+            let reached = self
+                .processes()
+                .filter(|it| it.incarnation == process.incarnation)
+                .map(|it| it.raft.node());
+            let reached = reached.filter(|node| self.network.connects(raft.node(), *node));
+            let seen: Vec<_> = reached
+                .map(|node| Seen {
+                    node,
+                    member: self.member(node),
+                })
+                .collect();
+            match seating.next_step(&metrics, &seen) {
+                Some(Step::Change(change)) => {
+                    let event = self.check(&change, &metrics, &seating);
+                    let is_done = raft.change_membership(change).await.is_ok();
+                    event.inspect(|event| self.count_if(is_done, event));
+                }
+                Some(Step::Promise { from, to }) => {
+                    let seats = [
+                        from.map(|it| format!("{it}=automatic")),
+                        to.map(|it| format!("{it}=promised")),
+                    ];
+                    if !self
+                        .propose(&process, &seats.map(Option::unwrap_or_default).join(":"))
+                        .await
+                    {
+                        confirmed = None;
+                    }
+                }
+                Some(Step::Transfer(to)) => {
+                    self.count_if(raft.transfer(to).await.is_ok(), "removals of the leader")
+                }
+                None => {}
+            }
+        }
+    }
+
+    /// Checks that the number of voters does not fall by itself and that no mere broker gets a vote. Returns what kind of change it is.
+    fn check(&self, change: &Change, metrics: &Metrics, seating: &Seating) -> Option<&'static str> {
+        let after = match change {
+            Change::AddLearner(seen) => {
+                return seating.joined.contains(&seen.node).then_some("joins");
+            }
+            Change::Voters(after) | Change::FewerVotes(after) if metrics.voter_sets.len() == 1 => {
+                after
+            }
+            _ => return None,
+        };
+        let added: Vec<_> = after
+            .iter()
+            .filter(|it| !metrics.voters.contains_key(it))
+            .collect();
+        assert!(
+            added
+                .iter()
+                .all(|it| !seating.brokers_only.contains(it) && !seating.withdrawn.contains(it))
+        );
+        let removed: Vec<_> = metrics
+            .voters
+            .iter()
+            .filter(|(it, _)| !after.contains(it))
+            .collect();
+        match (&added[..], &removed[..]) {
+            ([node], []) => seating.promised.contains(node).then_some("voters added"),
+            (_, []) => None,
+            ([_], [(node, _)]) => seating
+                .dead
+                .contains(node)
+                .then_some("dead voters replaced"),
+            ([], [(node, _)]) if seating.withdrawn.contains(node) => Some("voters removed"),
+            ([], [(node, old)])
+                if seating.promised.contains(node) && **old != self.member(**node) =>
+            {
+                Some("replaced disks")
+            }
+            _ => panic!("votes are lost: {change:?} of {metrics:?} with {seating:?}"),
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! What the operator does, and what goes wrong meanwhile.
+
+use std::path::Path;
+use std::rc::Rc;
+
+use ottla_raft::members::{Order, OrderError};
+use ottla_raft::{NodeId, Remains, StateMachine as _};
+
+use super::{DIR, NODES, Operated, Process};
+use crate::history::Digest;
+
+impl Operated {
+    /// One action or one fault.
+    pub(super) async fn act(self: &Rc<Self>) {
+        let (node, directory) = (self.pick(&NODES), None);
+        match self.below(40) {
+            0..=7 => self.start(node).await,
+            8..=13 => self.rejoin(node).await,
+            14..=18 => self.order(Order::Add { node, directory }).await,
+            19..=23 => self.order(Order::Remove { node, directory }).await,
+            24..=27 => self.order(Order::Transfer { to: Some(node) }).await,
+            28..=30 => self.stop(node),
+            31 | 32 => {
+                for other in NODES.into_iter().filter(|other| *other != node) {
+                    self.network.cut(other, node);
+                    if self.below(4) > 0 {
+                        self.network.cut(node, other);
+                    }
+                }
+            }
+            33 | 34 => self.replace_disk(node).await,
+            35 => self.recover(node).await,
+            _ => self.network.heal(),
+        }
+    }
+
+    async fn order(self: &Rc<Self>, order: Order) {
+        // The leader takes a wiped voter for healthy during its first second. No operator is that quick.
+        let Some(leader) = self
+            .confirmed_leader()
+            .await
+            .filter(|it| self.has_all_disks(it))
+        else {
+            return;
+        };
+        let node = match order.check(&leader.raft.metrics(), &leader.seating()) {
+            Ok(node) => node,
+            Err(error) => {
+                return self.count_if(
+                    error == OrderError::CostsMajority,
+                    "refusals that kept the majority",
+                );
+            }
+        };
+        let seat = match order {
+            Order::Add { .. } => "promised",
+            Order::Remove { .. } => "withdrawn",
+            Order::Transfer { .. } => {
+                // It runs beside the next faults.
+                let world = self.clone();
+                self.tasks.borrow_mut().spawn_local(async move {
+                    let is_done = leader.raft.transfer(node).await.is_ok();
+                    world.count_if(is_done && node != leader.raft.node(), "transfers");
+                });
+                return;
+            }
+        };
+        self.propose(&leader, &format!("{node}={seat}")).await;
+    }
+
+    fn has_all_disks(&self, leader: &Process) -> bool {
+        let metrics = leader.raft.metrics();
+        metrics
+            .voters
+            .iter()
+            .chain(&metrics.observers)
+            .all(|(node, it)| *it == self.member(*node))
+    }
+
+    /// Replaces a disk, if the quorum is settled and can do without it.
+    async fn replace_disk(self: &Rc<Self>, node: NodeId) {
+        let is_safe = self.confirmed_leader().await.is_some_and(|leader| {
+            let (metrics, seating) = (leader.raft.metrics(), leader.seating());
+            let is_settled =
+                metrics.voter_sets.len() == 1 && metrics.membership_at <= metrics.applied;
+            let all_stay = metrics
+                .voters
+                .keys()
+                .all(|it| !seating.withdrawn.contains(it));
+            let is_member = metrics.replicas.contains_key(&node);
+            is_member
+                && is_settled
+                && all_stay
+                && metrics.voters.len() >= 3
+                && self.has_all_disks(&leader)
+        });
+        if is_safe {
+            self.start_empty(node).await;
+        }
+    }
+
+    async fn start_empty(self: &Rc<Self>, node: NodeId) {
+        self.stop(node);
+        let host = self.empty_host();
+        self.hosts.borrow_mut().insert(node, host);
+        self.start(node).await;
+    }
+
+    /// Starts a node in the present incarnation.
+    pub(super) async fn rejoin(self: &Rc<Self>, node: NodeId) {
+        if self
+            .host(node)
+            .is_some_and(|it| it.incarnation < self.incarnation())
+        {
+            self.count_if(true, "nodes that rejoined");
+            self.start_empty(node).await;
+        }
+        self.start(node).await;
+    }
+
+    /// Begins a new incarnation from the disk of `node`.
+    async fn recover(self: &Rc<Self>, node: NodeId) {
+        let Some(process) = self.process(node).filter(|it| it.state.now().last > 0) else {
+            return;
+        };
+        let applied = process.state.now().last;
+        self.stop(node);
+        let (mut host, history) = (self.host(node).unwrap(), process.history.fork(applied));
+        let (fs, dir) = (host.disk.disk.mount(), Path::new(DIR));
+        let (mut machine, state) = Digest::new(node, history.clone());
+        let remains = Remains::read(&fs, dir, &mut machine).unwrap();
+        let last = state.now().last;
+        assert!(
+            last >= applied && remains.damage.is_empty(),
+            "the survivor had applied {applied}: {remains:?}"
+        );
+        history.begin_after(last);
+        let (term, _) = remains
+            .begin_anew(&fs, dir, node, self.member(node), &machine.snapshot())
+            .unwrap();
+        let mut old = self
+            .processes()
+            .filter(|it| it.incarnation == process.incarnation);
+        assert!(old.all(|it| it.raft.metrics().term < term));
+        self.count_if(true, "recoveries");
+        self.count_if(
+            process.history.last_acknowledged() > Some(last),
+            "recoveries from a survivor that was behind",
+        );
+        self.histories.borrow_mut().push(history);
+        host.incarnation = self.incarnation();
+        self.hosts.borrow_mut().insert(node, host);
+        self.start(node).await;
+    }
+}
