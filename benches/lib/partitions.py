@@ -45,6 +45,26 @@ def entries(answer: wire.Reader, form: str) -> Iterator[tuple[int, ...]]:
     return struct.iter_unpack(form, answer.data[answer.at:answer.at + size])
 
 
+def read_states(answer: wire.Reader) -> list[State]:
+    """The partitions in an answer to version 4 of Metadata about one topic."""
+    for _ in range(answer.take("ii")[1]):
+        answer.take("i"), answer.text(), answer.take("i"), answer.text()
+    answer.text()
+    error = answer.take("iih")[2]
+    answer.text()
+    count, found = answer.take("bi")[1], {}
+    check(count, f"the metadata has no partitions: {wire.named(error)}")
+    # Hardly any time may go into reading this, because failovers are timed with it.
+    data, at = answer.data, answer.at
+    for _ in range(count):
+        index, leader, replicas = struct.unpack_from(">iii", data, at + 2)
+        *members, in_sync = struct.unpack_from(f">{replicas + 1}i", data, at + 14)
+        at += 18 + 4 * replicas
+        found[index] = State(leader, members, struct.unpack_from(f">{in_sync}i", data, at))
+        at += 4 * in_sync
+    return [found[index] for index in range(count)]
+
+
 class Partitions:
     """The topics that it has created on one server, and the end offset that each partition must have."""
 
@@ -96,22 +116,8 @@ class Partitions:
 
     def states(self, topic: str) -> list[State]:
         answer = self.ask_any(METADATA, 4, struct.pack(">ih", 1, len(topic)) + topic.encode() + b"\0")
-        for _ in range(answer.take("ii")[1]):
-            answer.take("i"), answer.text(), answer.take("i"), answer.text()
-        answer.text()
-        error = answer.take("iih")[2]
-        answer.text()
-        count, found = answer.take("bi")[1], {}
-        check(count == len(self.ends[topic]), f"the metadata of {topic} has {count} partitions: {wire.named(error)}")
-        # Hardly any time may go into reading this, because failovers are timed with it.
-        data, at = answer.data, answer.at
-        for _ in range(count):
-            index, leader, replicas = struct.unpack_from(">iii", data, at + 2)
-            *members, in_sync = struct.unpack_from(f">{replicas + 1}i", data, at + 14)
-            at += 18 + 4 * replicas
-            found[index] = State(leader, members, struct.unpack_from(f">{in_sync}i", data, at))
-            at += 4 * in_sync
-        states = [found[index] for index in range(count)]
+        states = read_states(answer)
+        check(len(states) == len(self.ends[topic]), f"the metadata of {topic} has {len(states)} partitions")
         self.leaders[topic] = [state.leader for state in states]
         return states
 

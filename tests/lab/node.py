@@ -21,6 +21,12 @@ class Node(Server):
         self.binary = binary or (binaries.fault_binary() if lossy else binaries.binary())
         #: Further options of `ottla node start`, such as `--http off`.
         self.options = list(options)
+        #: The value of `--roles`, and the nodes through which this one joins instead of being in `--peers`.
+        self.roles: str | None = None
+        self.join: Sequence[Server] = ()
+
+    def answers(self) -> bool:
+        return "listening on" in self.said() if self.roles == "controller" else super().answers()
 
     @property
     def durable(self) -> Path:
@@ -35,9 +41,14 @@ class Node(Server):
         if self.listeners:
             settings = [*listening([Listener("PLAINTEXT", "PLAINTEXT", port=self.port), *self.listeners]), *settings]
         words = [self.binary, *(["lossy-node", *self.disk(), "--"] if self.lossy else []), "node", "start"]
-        if self.cluster:
+        if self.roles:
+            words += ["--roles", self.roles]
+        if self.join:
+            words += ["--id", str(self.number), "--quorum-listen", self.quorum.partition("@")[2],
+                      "--join", ",".join(node.quorum.partition("@")[2] for node in self.join)]
+        elif self.cluster:
             words += ["--id", str(self.number), "--peers", self.cluster.peers]
-        if not any(pair.startswith("listeners=") for pair in settings):
+        if self.roles != "controller" and not any(pair.startswith("listeners=") for pair in settings):
             words += ["--listen", f"{self.host}:{self.port}"]
         for directory in self.data_directories():
             words += ["--data", str(directory)]

@@ -9,6 +9,7 @@ mod fetchers;
 mod joining;
 mod kept;
 mod leaving;
+mod members;
 mod moves;
 mod recovery;
 

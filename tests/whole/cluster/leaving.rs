@@ -5,18 +5,6 @@ use serde_json::Value;
 use crate::lab::run::run_against;
 use crate::lab::{Lab, at, until};
 
-impl Lab {
-    fn voters(&self) -> usize {
-        let text = self.run("quorum status --json", "");
-        let status: Value = serde_json::from_str(&text).unwrap();
-        let members = status["members"].as_array().unwrap();
-        members
-            .iter()
-            .filter(|one| one["role"] != "observer")
-            .count()
-    }
-}
-
 #[test]
 fn the_controller_is_decommissioned_and_comes_back_when_it_is_let_in() {
     let mut lab = Lab::start_three();
@@ -28,7 +16,7 @@ fn the_controller_is_decommissioned_and_comes_back_when_it_is_let_in() {
     lab.run(&format!("broker decommission {leaving} --yes --wait"), "");
     let mut node = lab.take(leaving);
     until("its process has ended", || !node.is_running().unwrap());
-    assert_eq!(lab.voters(), 2);
+    assert_eq!(lab.voters().len(), 2);
     let replicas = lab.whole("t").unwrap();
     let is_elsewhere = |ids: &Vec<i64>| ids.len() == 2 && !ids.contains(&i64::from(leaving));
     assert!(replicas.iter().all(is_elsewhere), "{replicas:?}");
@@ -45,7 +33,7 @@ fn the_controller_is_decommissioned_and_comes_back_when_it_is_let_in() {
     lab.run(&format!("broker recommission {leaving}"), "");
     lab.start_all();
     lab.until_live(&[1, 2, 3]);
-    until("it votes again", || lab.voters() == 3);
+    until("it votes again", || lab.voters().len() == 3);
 }
 
 /// The broker that left kept its rate, and the command waited for ever if that broker was its only bootstrap address.
