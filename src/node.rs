@@ -505,15 +505,15 @@ fn take_role(
     ending: Endings,
 ) -> Option<Lifecycle> {
     let (runtime, channel) = (quorum.runtime(), broker.admin.channel().clone());
+    runtime.spawn(controller_role::keep_contact(
+        broker.clone(),
+        quorum.admission(),
+        ending.clone(),
+    ));
     if !broker.config.roles.is_broker {
         broker
             .peers
             .get_or_init(|| Box::new(quorum.relayed_peers()));
-        runtime.spawn(controller_role::keep_contact(
-            broker.clone(),
-            quorum.admission(),
-            ending,
-        ));
         return None;
     }
     runtime.spawn(alter_partition::run(

@@ -325,6 +325,7 @@ impl QuorumMember {
         let raft = search.run(machine).await?;
         let me = search.doors.hello();
         let left_behind = LeftBehind::find(&raft, &search.asking, joining.address.as_deref());
+        let would_found = search.is_alone();
         let has_registry = registry.is_some();
         let keeper = Keeper::new(raft.clone(), search.asking, search.config.leaving, registry);
         search.doors.admit_through(&keeper);
@@ -336,6 +337,7 @@ impl QuorumMember {
             tasks.push(tokio::spawn(following::run(
                 keeper.clone(),
                 search.config.identity,
+                would_found,
             )));
             tasks.extend(has_registry.then(|| tokio::spawn(joining.run(keeper.clone(), admitted))));
         } else {
@@ -497,6 +499,7 @@ impl Search {
         let me = Some(&me).filter(|me| me.cluster.is_some());
         let found =
             joining::insist(&self.asking.connections, seeds, me, &Application::Cluster).await;
+        self.asking.connections.roster().hear_of(found.voters);
         tracing::info!(cluster = %found.cluster, "joining the quorum of a cluster that exists");
         self.open((found.cluster, found.incarnation), machine).await
     }

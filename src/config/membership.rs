@@ -7,7 +7,7 @@ use ottla_metadata::BrokerId;
 
 use crate::listener::{conflict, host_port, parse_peers, parse_servers};
 use crate::node::Typed;
-use crate::{ConfigError, Listener, Peer};
+use crate::{ConfigError, Listener, Origin, Peer};
 
 const VOTERS: &str = "controller.quorum.voters";
 const SERVERS: &str = "controller.quorum.bootstrap.servers";
@@ -104,6 +104,12 @@ impl MembershipConfig {
             is_broker: has("broker"),
             is_controller: has("controller"),
         };
+        let is_flag = typed
+            .0
+            .fixed
+            .find("process.roles")
+            .is_some_and(|it| it.origin == Origin::Flag);
+        let has_own_listener = listening.has_quorum || listen.is_some() || !join.is_empty();
         let roles_overruled = match (asked.is_broker, asked.is_controller) {
             (true, false) if is_alone => Some("it names no controllers: give it --join"),
             (true, false) if peers.iter().any(is_listed) => {
@@ -115,6 +121,9 @@ impl MembershipConfig {
             (false, true) if is_alone && !listening.has_quorum => {
                 Some("no broker could reach it: give it --peers or --join")
             }
+            (false, true) if !is_flag && !has_own_listener => Some(
+                "it has the default client listener: name only a controller listener in listeners, or use --roles",
+            ),
             _ => None,
         };
         let roles = roles_overruled.map_or(asked, |_| Roles::BOTH);

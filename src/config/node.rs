@@ -13,7 +13,7 @@ use crate::group::{
 use crate::key::NOT_ZERO;
 use crate::listener::{conflict, parse_listeners, protocol_of};
 use crate::membership::{ADVERTISE, LISTEN, Listening, MembershipConfig, Roles};
-use crate::security::Listeners;
+use crate::security::{ListenerSecurity, Listeners};
 use crate::suggest;
 use crate::transaction::TransactionConfig;
 use crate::{
@@ -282,6 +282,7 @@ impl NodeConfig {
             storage,
             values,
         };
+        config.check_unnamed_port()?;
         config.check_assignments()?;
         config.check_zookeeper()?;
         config.check_inter_broker_protocol()?;
@@ -413,6 +414,27 @@ impl NodeConfig {
             values.give(key, value, Origin::Flag)?;
         }
         Self::from_static(values.clone()).map_err(|error| values.without_provided(error))
+    }
+
+    /// A broker of Kafka has no quorum listener, so no firewall expects one. It must not open a way around the clients' logins.
+    fn check_unnamed_port(&self) -> Result<(), ConfigError> {
+        let (membership, security) = (&self.membership, &self.security);
+        let is_unnamed = !membership.join.is_empty()
+            && membership.listen.is_none()
+            && self.quorum_listener.is_none();
+        let is_open = security.secret_file.is_none() && !security.quorum.authenticates();
+        if is_unnamed
+            && is_open
+            && security
+                .listeners
+                .iter()
+                .any(ListenerSecurity::authenticates)
+        {
+            let reason = "this broker needs a quorum listener, which would accept anybody although its clients have to log in: give \
+                          all nodes the same --secret-file, or set this key to a HOST:PORT that only the other nodes can reach";
+            return Err(conflict(LISTEN, reason.to_owned()));
+        }
+        Ok(())
     }
 
     /// Records must not travel between brokers with less protection than the operator has asked for.

@@ -32,7 +32,7 @@ pub(super) async fn admitted(metadata: Publisher, mut admission: watch::Receiver
     }
 }
 
-/// Notes each answer of the leader as a contact with the controller, and ends the node when it is decommissioned.
+/// Ends a node that the leader calls decommissioned. Without a broker's heartbeats, each answer also counts as contact with the controller.
 pub(super) async fn keep_contact(
     broker: Arc<Broker>,
     mut admission: watch::Receiver<Admission>,
@@ -41,9 +41,11 @@ pub(super) async fn keep_contact(
     admission.mark_changed();
     while admission.changed().await.is_ok() {
         match *admission.borrow_and_update() {
-            Admission::Granted(sent, _) => broker.heard_controller(sent),
+            Admission::Granted(sent, _) if !broker.config.roles.is_broker => {
+                broker.heard_controller(sent)
+            }
             Admission::Decommissioned => endings.end(Ending::Decommissioned),
-            Admission::Pending => {}
+            Admission::Granted(..) | Admission::Pending => {}
         }
     }
 }

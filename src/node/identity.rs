@@ -127,10 +127,13 @@ pub(super) fn bind_quorum(
         ..SocketOptions::default()
     };
     let bind = |port| Listener::bind(name.to_owned(), (local.ip(), port).into(), options);
-    let preferred = (port == 0).then(|| preferred_port(config, fs)).flatten();
-    let listener = preferred
-        .and_then(|port| bind(port).ok())
-        .map_or_else(|| bind(port), Ok);
+    let stored = stored_addresses(config, fs).map(|[_, listen, _]| host_port(&listen).1);
+    let listener = match (port, stored) {
+        // A voter at a new address could not help to elect the leader that has to store that address.
+        (0, Some(stored)) if config.roles.is_controller => bind(stored),
+        (0, _) => bind(stored.or_else(|| usual_port(config)).unwrap_or(0)).or_else(|_| bind(0)),
+        _ => bind(port),
+    };
     let listener = listener.map_err(|source| StartError::Bind { setting, source })?;
     let port = listener.local_address().port();
     let advertised = match &membership.advertised {
@@ -162,15 +165,9 @@ fn own_name(config: &NodeConfig) -> String {
         .map_or_else(hostname, |it| it.ip().to_string())
 }
 
-/// The port that the node had before, or the one that its cluster uses. A node on the same machine as one of `--join` must not
-/// take that node's port while it is down.
-fn preferred_port(config: &NodeConfig, fs: &dyn Fs) -> Option<u16> {
+/// The port that the cluster uses. A node on the same machine as one of `--join` must not take that node's port while it is down.
+fn usual_port(config: &NodeConfig) -> Option<u16> {
     let seeds = &config.membership.join;
-    let stored = stored_addresses(config, fs).map(|[_, listen, _]| host_port(&listen).1);
-    stored.or_else(|| {
-        seeds
-            .first()
-            .filter(|_| !seeds.iter().any(|seed| is_local(&seed.host)))
-            .map(|seed| seed.port)
-    })
+    let is_shared = seeds.iter().any(|seed| is_local(&seed.host));
+    seeds.first().filter(|_| !is_shared).map(|seed| seed.port)
 }

@@ -45,6 +45,9 @@ impl Search {
         if self.seeds.is_empty() {
             self.wait_for_others(&problem).await;
         } else {
+            tracing::warn!(
+                "{problem}. Looking for a leader from which this node can copy the metadata"
+            );
             let me = self.doors.hello();
             insist(
                 &self.asking.connections,

@@ -7,14 +7,24 @@ use ottla_raft::Raft;
 use super::keeper::Keeper;
 use super::{ClusterIdentity, SAY_EVERY};
 
-/// Runs for as long as the node does.
-pub(super) async fn run(keeper: Arc<Keeper>, identity: Arc<dyn ClusterIdentity>) {
+/// Runs for as long as the node does. `would_found` says that its settings would create a cluster on an empty disk.
+pub(super) async fn run(
+    keeper: Arc<Keeper>,
+    identity: Arc<dyn ClusterIdentity>,
+    mut would_found: bool,
+) {
     let connections = &keeper.asking.connections;
     loop {
         let metrics = keeper.raft.metrics();
         connections.roster().follow(&metrics);
         connections.keep_only(&metrics);
         let is_alone = metrics.voters.len() == 1 && metrics.observers.is_empty();
+        if metrics.voters.len() > 1 && std::mem::take(&mut would_found) {
+            tracing::warn!(
+                "the cluster has several voters, but this node's settings name no other node, so with an empty disk it would create \
+                 a second cluster: give it --join with the addresses of the others at its next start"
+            );
+        }
         if let Some(address) = connections.roster().address()
             && let Err(error) = identity.note_address((!is_alone).then_some(&address))
         {

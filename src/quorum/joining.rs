@@ -131,9 +131,13 @@ impl Joining {
                     }) => {
                         connections.roster().hear_of(voters);
                         admission.send_replace(Admission::Granted(sent, version));
+                        failure = (!is_called).then(|| Failure::Unanswered("the leader has accepted it, but sends no metadata. The leader's log gives the reason".to_owned()));
                     }
                     Ok(_) => {
-                        admission.send_replace(Admission::Decommissioned);
+                        // A node with an empty disk waits, because it may be about to be recommissioned.
+                        if own_member(&metrics).is_some() {
+                            admission.send_replace(Admission::Decommissioned);
+                        }
                         failure = Some(Failure::Refused(format!(
                             "this node was decommissioned: run `ottla broker recommission {}` to let it in again",
                             me.node
@@ -160,7 +164,8 @@ impl Joining {
             keeper.asking.doors.hello(),
             keeper.asking.connections.roster(),
         );
-        if roster.address().is_none() {
+        let is_unlisted = roster.address().is_none_or(|own| !roster.has(&own));
+        if roster.address().is_none() || (is_unlisted && own_member(metrics).is_none()) {
             // Its peers have no ids, and one of them may be this node.
             keeper.asking.ask_all().await;
         }
@@ -322,7 +327,8 @@ async fn apply(
 }
 
 fn no_leader() -> Failure {
-    Failure::Unanswered("the quorum has no leader. Start a majority of its voters".to_owned())
+    Failure::Unanswered("the quorum has no leader. Start a majority of its voters. If they run, but one of them has moved, restart them with \
+         --peers that name their present addresses".to_owned())
 }
 
 fn decided(ruling: Ruling) -> Result<Ruling, Failure> {

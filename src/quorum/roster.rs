@@ -6,7 +6,7 @@
 //! - An address that only the membership names is used only if the node there expects this node at this node's own address.
 //! - An address in `--peers` is used unless the node there expects this node elsewhere, and another process with this node's id
 //!   still runs there.
-//! - A node that has not heard of this one yet is called only if both expect all other nodes at the same addresses.
+//! - A node that has missed the arrival of new voters learns their addresses by asking the nodes that it knows.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -114,39 +114,15 @@ impl Roster {
     /// Judges the node that answered at `address`.
     pub(super) fn judge(&self, address: &str, hello: &Hello, expected: &Expected) -> Verdict {
         match self.judge_by_peers(address, hello, expected.peers.as_deref()) {
-            Verdict::Foreign if self.agrees_with(expected) => Verdict::Ours,
+            Verdict::Foreign if self.is_expected(expected) => Verdict::Ours,
             verdict => verdict,
         }
     }
 
-    /// Whether the other node expects this one where it is or, if it does not know this one, all others where they are stored.
-    fn agrees_with(&self, expected: &Expected) -> bool {
-        let learned = self.learned();
-        let (Some(members), Some(own)) = (&expected.members, self.own.zip(learned.address.clone()))
-        else {
-            return false;
-        };
-        let peers = expected
-            .peers
-            .iter()
-            .flatten()
-            .filter_map(|peer| Some((peer.id?, peer.address())));
-        let theirs: Addresses = members.iter().cloned().chain(peers).collect();
-        if theirs.iter().any(|(node, _)| *node == own.0) {
-            return theirs.contains(&own);
-        }
-        let is_there = |node: BrokerId, all: &[(BrokerId, String)]| {
-            learned
-                .stored
-                .get(&node)
-                .is_none_or(|stored| all.contains(&(node, stored.clone())))
-        };
-        is_there(own.0, &[own]) && theirs.iter().all(|(node, _)| is_there(*node, &theirs))
-    }
-
-    /// Whether `--peers` contains this address.
-    pub(super) fn has(&self, address: &str) -> bool {
-        self.peers.iter().any(|peer| peer.address() == address)
+    /// Whether the other node's membership, or what a leader has told it, has this node where it is.
+    fn is_expected(&self, expected: &Expected) -> bool {
+        let own = self.own.zip(self.address());
+        own.is_some_and(|own| expected.members.iter().flatten().any(|it| *it == own))
     }
 
     /// `theirs` are the other node's `--peers`, which the earliest releases do not tell.
@@ -219,35 +195,21 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_joined_calls_only_nodes_that_agree_on_the_addresses() {
-        let at = |hosts: &[&str]| -> Addresses {
-            peers(hosts)
-                .iter()
-                .map(|it| (it.id.unwrap(), it.address()))
-                .collect()
+    fn a_node_that_has_joined_calls_only_nodes_that_expect_it_at_its_address() {
+        let (id, other) = (BrokerId::from_wire(4), node_1(&["a", "b", "c"]));
+        let judge_from = |address: &str| {
+            let roster = Roster::new(id, &[]);
+            roster.set_address(address.to_owned());
+            roster.judge("a:1", &hello(1, &other.peers), &other.expected(id))
         };
-        let is_called = |own: &str, stored: &[&str], theirs: &[&str]| {
-            let roster = Roster::new(BrokerId::from_wire(3), &[]);
-            roster.set_address(own.to_owned());
-            roster.learned().stored = at(stored).into_iter().collect();
-            let expected = Expected {
-                peers: Some(Vec::new()),
-                members: Some(at(theirs)),
-            };
-            Roster::judge(&roster, "b:1", &hello(2, &[]), &expected) == Verdict::Ours
-        };
-        let original = ["a", "b", "c"];
-        assert!(is_called("c:1", &original, &original));
-        assert!(
-            is_called("c:1", &original, &original[..2]),
-            "node 2 is behind"
+        assert_eq!(
+            judge_from("d:1"),
+            Verdict::Foreign,
+            "it may have joined a copy"
         );
-        assert!(!is_called("z:1", &original, &original), "a copy of node 3");
-        assert!(!is_called("z:1", &original, &original[..2]));
-        assert!(
-            !is_called("z:1", &["x", "b", "z"], &original[..2]),
-            "node 3 has joined a copy of node 1"
-        );
+        other.hear_of(vec![(id.unwrap(), "d:1".to_owned())]);
+        assert_eq!(judge_from("d:1"), Verdict::Ours);
+        assert_eq!(judge_from("z:1"), Verdict::Foreign, "it may be a copy");
     }
 
     #[test]

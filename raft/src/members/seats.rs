@@ -63,8 +63,14 @@ impl Seating {
         let own = (metrics.voter_sets.len() == 1).then(own).flatten();
         own.or_else(|| {
             let mut leaving = self.leaving.clone();
+            // Filling up to an odd number would get between an operator's addition and removal.
+            let is_chosen = metrics.voters.len() >= VOTERS_MIN
+                && metrics.voters.keys().any(|it| self.joined.contains(it));
             let is_held_back = |node: &&NodeId| {
-                self.joined.contains(node) || !self.may_vote(**node) || !self.promised.is_empty()
+                is_chosen
+                    || self.joined.contains(node)
+                    || !self.may_vote(**node)
+                    || !self.promised.is_empty()
             };
             leaving
                 .votes
