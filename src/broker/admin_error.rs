@@ -138,6 +138,7 @@ impl ToErrorCode for AlterConfigsError {
             | Self::Group(_)
             | Self::Subscription(SubscriptionError::Value(_) | SubscriptionError::Pattern { .. })
             | Self::Value(_)
+            | Self::NoControllerLeft
             | Self::ValueTooLong { .. } => ErrorCode::InvalidConfig,
             Self::NoRoom { .. } | Self::NobodyLeft => ErrorCode::InvalidReplicationFactor,
             Self::TooLarge(_) => ErrorCode::PolicyViolation,

@@ -719,6 +719,11 @@ pub enum AlterConfigsError {
     /// Nobody would be left to lead partitions.
     #[error("No other broker is there that leads partitions.")]
     NobodyLeft,
+    /// No node would be left that may vote in the quorum.
+    #[error(
+        "No other node can be the controller. Start a node with the role `controller`, or give one a vote with `ottla quorum add`."
+    )]
+    NoControllerLeft,
     /// A value isn't legal.
     #[error(transparent)]
     Value(#[from] ValueError),

@@ -17,6 +17,7 @@ use ottla_config::{
 use ottla_metadata::image::{
     ASSIGNMENTS, Assignments, BrokerImage, CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS,
 };
+use ottla_metadata::node::Seat;
 use ottla_metadata::record::{
     CLIENT_METRICS_SINCE, GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE, Record,
 };
@@ -182,6 +183,17 @@ fn check_assignments(
     if !after.brokers().iter().any(leads) {
         return Err(AlterConfigsError::NobodyLeft);
     }
+    let brokers = after.brokers().iter().map(|broker| broker.id);
+    let mut nodes = brokers.chain(after.nodes().map(|(id, _)| id));
+    let may_vote = |id| {
+        after.assignments(id) != Assignments::Nothing
+            && after
+                .node(id)
+                .is_none_or(|it| it.is_controller && it.seat != Seat::Withdrawn)
+    };
+    if !nodes.any(may_vote) {
+        return Err(AlterConfigsError::NoControllerLeft);
+    }
     check_leaving(&after)
 }
 
@@ -221,9 +233,10 @@ fn resolve(
             let broker = name.parse().ok().and_then(BrokerId::from_wire);
             let broker =
                 broker.ok_or_else(|| AlterConfigsError::BrokerName { name: name.clone() })?;
-            // One that was decommissioned has configs, and no registration.
-            let is_known =
-                image.brokers().find(broker).is_some() || image.broker_overrides(broker).is_some();
+            // One that was decommissioned has configs, and no registration. A separate controller has only its record.
+            let is_known = image.brokers().find(broker).is_some()
+                || image.broker_overrides(broker).is_some()
+                || image.node(broker).is_some();
             if is_known {
                 Ok(ConfigResource::Broker(broker))
             } else {
