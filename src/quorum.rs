@@ -44,6 +44,7 @@ use hello::{Hello, PeersDigest};
 use keeper::Keeper;
 use transport::Peers;
 
+pub use crate::broker::members::node_id;
 pub(crate) use joining::{Admission, Joining};
 pub(crate) use keeper::{QuorumHandle, Registry};
 pub(crate) use left_behind::LeftBehind;
@@ -304,7 +305,8 @@ impl QuorumMember {
         };
         let doors = Doors::new(me, roster.clone());
         let limits = listener_config(config.policy.clone());
-        let serve = |listener| Server::start_guarded(listener, &limits, GUARD, &doors);
+        let visits = listener::Visits(doors.clone(), config.policy.clone());
+        let serve = |listener| Server::start_guarded(listener, &limits, GUARD, &visits);
         let server = listener.map(serve).transpose()?;
         let asking = Asking {
             peers: config.peers.clone(),
@@ -593,11 +595,6 @@ fn member(directory: Uuid, address: String) -> Member {
         directory: DirectoryId(*directory.as_bytes()),
         address,
     }
-}
-
-/// A broker is the quorum's node of the same number.
-pub fn node_id(broker: BrokerId) -> NodeId {
-    NodeId(u64::from(broker.get().unsigned_abs()))
 }
 
 fn broker_id(node: NodeId) -> Option<BrokerId> {

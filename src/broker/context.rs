@@ -18,6 +18,7 @@ use ottla_storage::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::frame;
+use ottla_wire::header::OWN_CLIENT_ID;
 use ottla_wire::reader::{DecodeError, Reader};
 use ottla_wire::writer::Writer;
 
@@ -42,6 +43,8 @@ pub struct ConnectionContext {
     pub principal: Arc<str>,
     /// Whether another broker has passed the requests on: they go no further.
     pub is_forwarded: bool,
+    /// Whether the client has connected to the quorum's listener, where it expects a controller and not a broker.
+    pub is_to_quorum: bool,
     /// What the connection's earlier requests have shown.
     pub learned: Learned,
     /// Shared with the threads that answer its long requests.
@@ -55,6 +58,7 @@ impl ConnectionContext {
             peer,
             principal,
             is_forwarded: false,
+            is_to_quorum: false,
             learned: Learned::default(),
             allowance: Arc::default(),
         }
@@ -132,6 +136,11 @@ impl Body {
 }
 
 impl Context {
+    /// Whether the request comes from ottla's command line or console. Any client can claim that, so it grants no permission.
+    pub(crate) fn is_own_client(&self) -> bool {
+        self.client_id.as_deref() == Some(OWN_CLIENT_ID)
+    }
+
     /// Waits for the controller's answer as long as the client does.
     pub(crate) async fn ask<T>(
         &self,

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use ottla_metadata::quota::QuotaKey;
-use ottla_metadata::record::KEPT_TOPICS_SINCE;
+use ottla_metadata::record::{KEPT_TOPICS_SINCE, NODES_SINCE};
+use ottla_security::principal;
 use ottla_telemetry::callers::CallerTraffic;
 use ottla_wire::api::ApiKey;
 use ottla_wire::frame::encode_request;
@@ -161,12 +162,28 @@ impl Dispatcher {
         self.answer(frame.into()).await
     }
 
+    /// Why the quorum's listener does not answer a request. Unlike a client listener, it is open before the ACLs are up to date.
+    fn quorum_refusal(&self, api: ApiKey) -> Option<CloseReason> {
+        if !is_on_quorum_listener(api) {
+            return Some(CloseReason::OnlyForBrokers(api));
+        }
+        let caller = &self.connection.principal;
+        let needs_acls = api != ApiKey::ApiVersions && !principal::is_node(caller);
+        (needs_acls && self.broker.security.access.is_too_early_for(caller))
+            .then_some(CloseReason::Starting)
+    }
+
     fn begin(&self, frame: BytesMut, holding: Option<Holding>) -> Reply {
         let mut reader = Reader::new(&frame);
         let header = match RequestHeader::decode(&mut reader) {
             Ok(header) => header,
             Err(error) => return Reply::Close(error.into()),
         };
+        if self.connection.is_to_quorum
+            && let Some(reason) = self.quorum_refusal(header.api)
+        {
+            return Reply::Close(reason);
+        }
         let start = reader.position();
         let is_served = header.is_served();
         let cx = self.context(&header, holding);
@@ -256,6 +273,10 @@ pub fn is_for_controller(api: ApiKey) -> bool {
             | ApiKey::AlterConfigs
             | ApiKey::IncrementalAlterConfigs
             | ApiKey::DescribeQuorum
+            | ApiKey::AddRaftVoter
+            | ApiKey::RemoveRaftVoter
+            | ApiKey::TransferQuorum
+            | ApiKey::DescribeNodes
             | ApiKey::UpdateFeatures
             | ApiKey::UnregisterBroker
             | ApiKey::CreateAcls
@@ -263,6 +284,21 @@ pub fn is_for_controller(api: ApiKey) -> bool {
             | ApiKey::AlterClientQuotas
             | ApiKey::AlterUserScramCredentials
     )
+}
+
+/// Whether the quorum's listener serves the API to clients (KIP-919). None of these needs replicas or coordinators.
+pub(crate) fn is_on_quorum_listener(api: ApiKey) -> bool {
+    is_for_controller(api)
+        || matches!(
+            api,
+            ApiKey::ApiVersions
+                | ApiKey::SaslHandshake
+                | ApiKey::SaslAuthenticate
+                | ApiKey::DescribeCluster
+                | ApiKey::DescribeConfigs
+                | ApiKey::DescribeAcls
+                | ApiKey::DescribeUserScramCredentials
+        )
 }
 
 /// Whether this one request needs no controller, although its API does.
@@ -277,6 +313,10 @@ fn is_answered_here(cx: &Context, body: &Body) -> bool {
         ApiKey::RestoreTopic | ApiKey::PurgeTopic | ApiKey::DeferTxnMarker => {
             cx.broker.metadata.load().feature_level() < KEPT_TOPICS_SINCE
         }
+        ApiKey::AddRaftVoter
+        | ApiKey::RemoveRaftVoter
+        | ApiKey::TransferQuorum
+        | ApiKey::DescribeNodes => cx.broker.metadata.load().feature_level() < NODES_SINCE,
         ApiKey::CreateAcls
         | ApiKey::DeleteAcls
         | ApiKey::AlterClientQuotas
@@ -389,6 +429,10 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             )
         }
         ApiKey::DescribeQuorum => handle!(cx, body, describe_quorum::DescribeQuorumRequest),
+        ApiKey::AddRaftVoter => handle!(cx, body, add_raft_voter::AddRaftVoterRequest),
+        ApiKey::RemoveRaftVoter => handle!(cx, body, remove_raft_voter::RemoveRaftVoterRequest),
+        ApiKey::TransferQuorum => handle!(cx, body, transfer_quorum::TransferQuorumRequest),
+        ApiKey::DescribeNodes => handle!(cx, body, describe_nodes::DescribeNodesRequest),
         ApiKey::DescribeCluster => handle!(cx, body, describe_cluster::DescribeClusterRequest),
         ApiKey::UpdateFeatures => handle!(cx, body, update_features::UpdateFeaturesRequest),
         ApiKey::UnregisterBroker => {

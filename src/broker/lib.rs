@@ -29,6 +29,7 @@ pub mod handler;
 mod housekeeping;
 pub mod kept_topics;
 pub mod lifecycle;
+pub mod members;
 pub mod metrics;
 mod partitions;
 pub mod pauses;

@@ -6,14 +6,12 @@
 use std::sync::atomic::Ordering;
 
 use ottla_raft::majority;
-use ottla_raft::members::is_vote_due;
 use serde::Serialize;
 
 use super::Monitor;
 use crate::broker::Broker;
-use crate::metadata::image::Assignments;
-use crate::metadata::{BrokerId, MetadataImage, PartitionImage};
-use crate::quorum::node_id;
+use crate::broker::members::awaited_voters;
+use crate::metadata::{BrokerId, PartitionImage};
 
 /// The most out-of-sync partitions that a status lists.
 const NAMED_MAX: usize = 5;
@@ -157,7 +155,8 @@ fn check(broker: &Broker) -> Result<(), String> {
     if !broker.has_controller() {
         return Err("no contact with the controller".to_owned());
     }
-    if awaits_vote(broker, &image) {
+    // A node with a new disk serves before it votes. Stopping another voter until then may cost the majority.
+    if awaited_voters(&broker.admin.quorum.metrics(), &image).contains(&broker.id) {
         return Err("no vote in the quorum yet".to_owned());
     }
     let load = image.topics().load(broker.id);
@@ -180,27 +179,6 @@ fn check(broker: &Broker) -> Result<(), String> {
         0 => Err(format!("not in sync: {}", named.join(", "))),
         more => Err(format!("not in sync: {} and {more} more", named.join(", "))),
     }
-}
-
-/// A node with a new disk serves before it votes. Stopping another voter until then may cost the majority.
-fn awaits_vote(broker: &Broker, image: &MetadataImage) -> bool {
-    let quorum = broker.admin.quorum.metrics();
-    let votes = |id| {
-        quorum
-            .voter_sets
-            .iter()
-            .all(|voters| voters.contains(&node_id(id)))
-    };
-    let live = image
-        .brokers()
-        .iter()
-        .filter(|one| !one.is_fenced)
-        .map(|one| one.id);
-    let waiting: Vec<_> = live
-        .filter(|id| !votes(*id) && image.assignments(*id) != Assignments::Nothing)
-        .collect();
-    waiting.contains(&broker.id)
-        && (quorum.voter_sets.len() > 1 || is_vote_due(quorum.voters.len(), waiting.len()))
 }
 
 /// A replica that a reassignment adds is not relied on yet. One that it removes is, until the others make up the replication

@@ -68,7 +68,7 @@ impl Admission {
         (socket, address): (TcpStream, IpAddr),
         service: &mut impl Service,
     ) -> Result<Admitted, End> {
-        let session = Session::new(&self.policy);
+        let session = Session::new(&self.policy, address);
         if !self.policy.has_handshake() {
             let stream = Stream::Plain(socket);
             return Ok(Admitted { stream, session });
@@ -76,7 +76,7 @@ impl Admission {
         let (mut place, displaced) = self.strangers.enter(address);
         // Boxed: a connection's task would otherwise keep room for a handshake for as long as it lives.
         let stream = tokio::select! {
-            stream = Box::pin(self.authenticate(socket, session.as_ref(), service, &mut place)) => stream,
+            stream = Box::pin(self.authenticate((socket, address), session.as_ref(), service, &mut place)) => stream,
             () = tokio::time::sleep(WITHIN) => Err(refused(format!("no handshake and login within {} s", WITHIN.as_secs()))),
             _ = displaced => Err(refused("too many connections have not finished their handshake and login")),
         };
@@ -89,7 +89,7 @@ impl Admission {
 
     async fn authenticate(
         &self,
-        socket: TcpStream,
+        (socket, address): (TcpStream, IpAddr),
         session: Option<&Rc<Session>>,
         service: &mut impl Service,
         place: &mut Place<'_>,
@@ -100,7 +100,7 @@ impl Admission {
         } else {
             let principal = certified.unwrap_or_else(|| principal::ANONYMOUS.into());
             self.policy
-                .admit(&principal)
+                .admit_connection(&principal, address)
                 .map_err(CloseReason::Refused)?;
             service.authenticated(principal);
         }

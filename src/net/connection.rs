@@ -91,7 +91,9 @@ impl End {
             Self::LeftInFrame | Self::Stalled { .. } | Self::Frame(_) => true,
             Self::Closed(reason) => !matches!(
                 reason,
-                CloseReason::UnacknowledgedProduceFailed | CloseReason::SessionEnded
+                CloseReason::UnacknowledgedProduceFailed
+                    | CloseReason::SessionEnded
+                    | CloseReason::Starting
             ),
             // TLS errors have this kind.
             Self::Socket(error) => error.kind() == io::ErrorKind::InvalidData,

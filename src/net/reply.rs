@@ -152,6 +152,12 @@ pub enum CloseReason {
     /// The client did not log in again in time.
     #[error("the SASL session has ended")]
     SessionEnded,
+    /// A client has sent the quorum's listener a request that only brokers answer.
+    #[error("{0} is not served on the quorum's port: connect the client to a broker's listener")]
+    OnlyForBrokers(ApiKey),
+    /// A client has reached the quorum's listener of a node that is still starting.
+    #[error("this node cannot answer clients before it has loaded the cluster's metadata")]
+    Starting,
 }
 
 /// A finished request, and where its time went.

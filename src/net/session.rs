@@ -7,6 +7,7 @@
 //!   the connection.
 
 use std::cell::{Cell, RefCell};
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +38,7 @@ const LIFETIME_MAX: Duration = Duration::from_hours(365 * 24);
 #[derive(Debug)]
 pub(super) struct Session {
     policy: Arc<Policy>,
+    client: IpAddr,
     state: RefCell<State>,
     /// Of the last login that succeeded.
     established: RefCell<Option<Established>>,
@@ -97,11 +99,12 @@ impl Asked {
 
 impl Session {
     /// `None` if the listener has no logins.
-    pub(super) fn new(policy: &Arc<Policy>) -> Option<Rc<Self>> {
+    pub(super) fn new(policy: &Arc<Policy>, client: IpAddr) -> Option<Rc<Self>> {
         policy.has_logins().then(|| {
             Rc::new(Self {
                 is_pending: Cell::new(policy.requires_login),
                 policy: policy.clone(),
+                client,
                 state: RefCell::default(),
                 established: RefCell::default(),
                 news: RefCell::default(),
@@ -334,7 +337,7 @@ impl Session {
     /// Returns how long the session lasts.
     fn establish(&self, login: Login, identity: Identity) -> Result<Option<Duration>, Refusal> {
         let Identity { principal, expires } = identity;
-        self.policy.admit(&principal)?;
+        self.policy.admit_connection(&principal, self.client)?;
         let left = expires.map(|end| end.as_millis().saturating_sub(clock::wall().as_millis()));
         // 0 would tell the client that the session has no end.
         let left = left.map(|left| Duration::from_millis(left.max(1).unsigned_abs()));

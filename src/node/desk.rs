@@ -53,6 +53,19 @@ impl ServeBrokers for Desk {
             registered: Rc::default(),
         })
     }
+
+    fn client(&self, core: &Rc<Core>, peer: SocketAddr, principal: Arc<str>) -> Option<Dispatcher> {
+        let listener = self.broker.config.security.quorum.name.as_str();
+        let connection = ConnectionContext {
+            is_to_quorum: true,
+            ..ConnectionContext::new(listener.into(), peer, principal)
+        };
+        Some(Dispatcher::new(
+            self.broker.clone(),
+            core.clone(),
+            connection,
+        ))
+    }
 }
 
 impl BrokerConnection for Caller {

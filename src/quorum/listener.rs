@@ -1,5 +1,6 @@
-//! What other nodes of the quorum ask this one.
+//! What other nodes of the quorum ask this one, and the Kafka requests of operators' tools (KIP-919).
 //!
+//! - Only a principal that counts as a node may make a private call. Kafka requests go to the broker's handlers, which apply the ACLs.
 //! - Before this node has found its cluster it answers `Hello` and nothing else: a call of the quorum is answered
 //!   with no bytes, which no caller takes for a vote or an acknowledgement.
 //! - It never says that it has no quorum while it can't know: between the start of a disk that has a cluster and the
@@ -24,9 +25,13 @@ use super::hello::{Hello, PeersDigest};
 use super::keeper::Keeper;
 use super::roster::Roster;
 use crate::broker::core::Core;
-use crate::broker::reply::{CloseReason, Reply, Service};
+use crate::broker::dispatch::Dispatcher;
+use crate::broker::reply::{CloseReason, Reply, Served, Service};
 use crate::metadata::BrokerId;
 use crate::net::CoreStart;
+use crate::security::{Policy, principal};
+use crate::wire::api::ApiKey;
+use crate::wire::header::HeaderError;
 use crate::wire::private::{PrivateApi, PrivateRequest, encode_answer};
 
 /// The body of an answer, on its way. It stays on the listener's thread.
@@ -36,6 +41,11 @@ pub type CallAnswer = Pin<Box<dyn Future<Output = Vec<u8>>>>;
 pub trait ServeBrokers: Send + Sync {
     /// The part of one connection, made on the listener's thread; it is dropped when the connection ends.
     fn connected(&self, core: &Rc<Core>) -> Box<dyn BrokerConnection>;
+
+    /// What answers the Kafka requests of one connection. `None` closes the connection.
+    fn client(&self, _: &Rc<Core>, _: SocketAddr, _principal: Arc<str>) -> Option<Dispatcher> {
+        None
+    }
 }
 
 /// The calls of one connection.
@@ -166,10 +176,24 @@ impl Doors {
 pub(super) struct Visit {
     doors: Doors,
     core: Rc<Core>,
+    policy: Arc<Policy>,
+    peer: SocketAddr,
+    principal: Arc<str>,
     calls: OnceCell<Box<dyn BrokerConnection>>,
+    client: OnceCell<Dispatcher>,
 }
 
 impl Visit {
+    fn client(&self) -> Option<&Dispatcher> {
+        if self.client.get().is_none() {
+            let brokers = self.doors.0.brokers.get()?;
+            let _ =
+                self.client
+                    .set(brokers.client(&self.core, self.peer, self.principal.clone())?);
+        }
+        self.client.get()
+    }
+
     fn calls(&self) -> Option<&dyn BrokerConnection> {
         if self.calls.get().is_none() {
             let brokers = self.doors.0.brokers.get()?;
@@ -180,11 +204,33 @@ impl Visit {
 }
 
 impl Service for Visit {
+    fn authenticated(&mut self, principal: Arc<str>) {
+        if let Some(client) = self.client.get_mut() {
+            client.authenticated(principal.clone());
+        }
+        self.principal = principal;
+    }
+
+    fn finished(&self, served: &Served) {
+        if let Some(client) = self.client.get() {
+            client.finished(served);
+        }
+    }
+
     fn start(&self, mut frame: BytesMut) -> Reply {
         let request = match PrivateRequest::decode(&frame) {
             Ok(request) => request,
+            Err(HeaderError::UnknownApi { key, .. }) if ApiKey::from_code(key).is_some() => {
+                return match self.client() {
+                    Some(client) => client.start(frame),
+                    None => Reply::Close(CloseReason::Starting),
+                };
+            }
             Err(error) => return Reply::Close(error.into()),
         };
+        if let Err(refusal) = self.policy.admit(&self.principal) {
+            return Reply::Close(CloseReason::Refused(refusal));
+        }
         let correlation_id = request.correlation_id;
         let start = frame.len() - request.body.len();
         match request.api {
@@ -247,13 +293,21 @@ fn answer(correlation_id: i32, body: &[u8]) -> Reply {
     }
 }
 
-impl CoreStart for Doors {
+/// Makes the service of each connection. The policy is the listener's.
+#[derive(Clone)]
+pub(super) struct Visits(pub(super) Doors, pub(super) Arc<Policy>);
+
+impl CoreStart for Visits {
     type Service = Visit;
 
     fn start(self, _core: usize) -> Box<dyn Fn(SocketAddr) -> Visit> {
         let core = Core::start();
-        Box::new(move |_| Visit {
-            doors: self.clone(),
+        Box::new(move |peer| Visit {
+            doors: self.0.clone(),
+            policy: self.1.clone(),
+            peer,
+            principal: principal::ANONYMOUS.into(),
+            client: OnceCell::new(),
             core: core.clone(),
             calls: OnceCell::new(),
         })

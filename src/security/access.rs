@@ -89,7 +89,7 @@ impl Access {
     }
 
     /// Whether the caller has to wait until the node has caught up with the cluster's ACLs. Until then only super users are served,
-    /// as in Kafka. Client listeners open later, so this concerns only HTTP.
+    /// as in Kafka. Client listeners open later, so this concerns only HTTP and the quorum's listener.
     pub fn is_too_early_for(&self, principal: &str) -> bool {
         let config = self
             .config

@@ -1,13 +1,17 @@
 //! What one listener asks of a connection before it serves it.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::tls::ClientAuth;
+use ottla_metadata::acl::Operation;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 
+use super::access::Access;
+use super::authorizer::{Caller, Resource};
 use super::subject::{MappingRules, distinguished_name};
 use super::tls::ServerTls;
 use super::users::{Exchange, Refusal, Step, Users};
@@ -81,6 +85,8 @@ pub struct Policy {
     /// The largest request before the login.
     pub login_frame_bytes: u32,
     pub(super) admitted: Admitted,
+    /// On the quorum's listener, the rules that let operators connect although they are not `admitted`.
+    pub(super) operators: Option<Access>,
     /// The listener's own, so that a flood of handshakes on one port does not hold up another.
     pub(super) worker: Option<Worker>,
 }
@@ -125,8 +131,34 @@ impl Policy {
             .await
     }
 
+    /// Checks that a principal may keep its connection. Besides nodes, the quorum's listener accepts authenticated users who may
+    /// describe the cluster. All other users stay out, so that they cannot use up the connections and memory that elections need.
+    ///
     /// # Errors
     /// The listener is not for this principal.
+    pub fn admit_connection(&self, principal: &str, address: IpAddr) -> Result<(), Refusal> {
+        let caller = Caller { principal, address };
+        let operators = self
+            .operators
+            .as_ref()
+            .filter(|_| principal != principal::ANONYMOUS);
+        match (self.admit(principal), operators) {
+            (Err(_), Some(rules))
+                if rules.permits(caller, Operation::Describe, Resource::Cluster) =>
+            {
+                Ok(())
+            }
+            (Err(refusal), Some(_)) => Err(Refusal(format!(
+                "{refusal}. To use this port as an operator, it needs the Describe permission on the cluster"
+            ))),
+            (verdict, _) => verdict,
+        }
+    }
+
+    /// Checks that a principal may use all of the listener. On the quorum's listener, that includes the calls between nodes.
+    ///
+    /// # Errors
+    /// The principal is not a node.
     pub fn admit(&self, principal: &str) -> Result<(), Refusal> {
         let way_out = match &self.admitted {
             Admitted::Nodes if !principal::is_node(principal) => {

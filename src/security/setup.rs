@@ -210,14 +210,16 @@ impl Builder<'_> {
             failure_delay: self.config.failure_delay,
             login_frame_bytes: self.config.login_frame_bytes,
             admitted: Admitted::Everybody,
+            operators: None,
             worker: has_hard_work.then(handshake_worker).transpose()?,
         })
     }
 
-    /// Whoever is served on the quorum's port can do anything to the cluster, whatever the ACLs say.
+    /// Whoever counts as a node on the quorum's port can do anything to the cluster, whatever the ACLs say.
     fn quorum_policy(&mut self) -> Result<Policy, SetupError> {
         let config = self.config;
         let mut policy = self.policy(&config.quorum)?;
+        policy.operators = Some(Access::new(config, self.metadata.clone()));
         if config.allows_unauthenticated_nodes {
             (policy.accepts_plain, policy.requires_login) = (true, false);
         } else if self.secret.is_some() {

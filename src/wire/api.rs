@@ -147,6 +147,8 @@ apis! {
         PushTelemetry 72 0..=0 flexible 0,
         ListConfigResources 74 0..=1 flexible 0,
         DescribeTopicPartitions 75 0..=0 flexible 0,
+        AddRaftVoter 80 0..=1 flexible 0,
+        RemoveRaftVoter 81 0..=0 flexible 0,
         DescribeLogs 31000 0..=0 flexible 0,
         ReadLogRange 31001 0..=0 flexible 0,
         RepairLogs 31002 0..=0 flexible 0,
@@ -155,6 +157,8 @@ apis! {
         RestoreTopic 31005 0..=0 flexible 0,
         PurgeTopic 31006 0..=0 flexible 0,
         DeferTxnMarker 31007 0..=0 flexible 0,
+        TransferQuorum 31010 0..=0 flexible 0,
+        DescribeNodes 31011 0..=0 flexible 0,
     }
 }
 

@@ -7,6 +7,7 @@ use ottla_controller::command::LOGGERS;
 use ottla_metadata::TopicId;
 use ottla_metadata::credential::ScramHash;
 use ottla_security::shortened;
+use ottla_storage::DirectoryId;
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages as m;
@@ -32,6 +33,15 @@ fn target(name: String, detail: impl Into<Option<String>>, error: ErrorCode) -> 
         detail,
         error,
     }
+}
+
+fn voter(id: i32, directory: ottla_wire::Uuid, error: ErrorCode) -> Target {
+    let directory = DirectoryId::new(directory);
+    target(
+        format!("Voter:{id}"),
+        format!("directory {directory}"),
+        error,
+    )
 }
 
 /// Marks what was only checked.
@@ -261,6 +271,33 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                     None,
                     told.error_code,
                 )]
+            }
+        ),
+        ApiKey::AddRaftVoter => read!(
+            add_raft_voter::AddRaftVoterRequest,
+            AddRaftVoterResponse,
+            |asked, told| vec![voter(
+                asked.voter_id,
+                asked.voter_directory_id,
+                told.error_code
+            )]
+        ),
+        ApiKey::RemoveRaftVoter => read!(
+            remove_raft_voter::RemoveRaftVoterRequest,
+            RemoveRaftVoterResponse,
+            |asked, told| vec![voter(
+                asked.voter_id,
+                asked.voter_directory_id,
+                told.error_code
+            )]
+        ),
+        ApiKey::TransferQuorum => read!(
+            transfer_quorum::TransferQuorumRequest,
+            TransferQuorumResponse,
+            |asked, told| {
+                let successor =
+                    (asked.voter_id >= 0).then(|| format!("to node {}", asked.voter_id));
+                vec![target("Quorum".to_owned(), successor, told.error_code)]
             }
         ),
         ApiKey::CreateAcls => read!(

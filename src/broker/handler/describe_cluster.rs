@@ -1,12 +1,14 @@
-//! `DescribeCluster`: who is in it.
+//! `DescribeCluster`: the brokers, or on the quorum's listener the controllers (KIP-919).
 
+use ottla_metadata::{BrokerId, MetadataImage};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
 };
 
-use crate::authorize::cluster_operations;
+use crate::authorize::{Operation, Resource, authorize, cluster_operations};
 use crate::context::Context;
+use crate::members;
 use crate::partitions::is_shown;
 
 /// Asks for brokers.
@@ -14,25 +16,15 @@ const ENDPOINTS_OF_BROKERS: i8 = 1;
 /// Asks for controllers, which have no client listener of their own.
 const ENDPOINTS_OF_CONTROLLERS: i8 = 2;
 
+/// The active controller, and the nodes that were asked for.
+type Listing = (Option<BrokerId>, Vec<DescribeClusterBroker<'static>>);
+
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle(
     cx: &Context,
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse<'static> {
-    let refusal = match request.endpoint_type {
-        ENDPOINTS_OF_BROKERS => None,
-        ENDPOINTS_OF_CONTROLLERS => Some((
-            ErrorCode::MismatchedEndpointType,
-            "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of \
-             type CONTROLLER"
-                .to_owned(),
-        )),
-        other => Some((
-            ErrorCode::UnsupportedEndpointType,
-            format!("Unsupported endpoint type {other}"),
-        )),
-    };
-    if let Some((error_code, message)) = refusal {
+    if let Some((error_code, message)) = refusal(cx, request.endpoint_type) {
         return DescribeClusterResponse {
             error_code,
             error_message: Some(message.into()),
@@ -41,21 +33,11 @@ pub(crate) async fn handle(
         };
     }
     let image = cx.broker.metadata.image();
-    let listener = &cx.connection.listener;
-    let wanted = image
-        .brokers()
-        .iter()
-        .filter(|broker| request.include_fenced_brokers || is_shown(broker));
-    let brokers = wanted.filter_map(|broker| {
-        let endpoint = broker.endpoint(listener)?;
-        Some(DescribeClusterBroker {
-            broker_id: broker.id.get(),
-            host: endpoint.host.clone().into(),
-            port: i32::from(endpoint.port),
-            rack: broker.rack.clone().map(Into::into),
-            is_fenced: broker.is_fenced,
-        })
-    });
+    let (controller, brokers) = if cx.connection.is_to_quorum {
+        controllers(cx, &image)
+    } else {
+        brokers(cx, &image, request.include_fenced_brokers)
+    };
     let cluster_authorized_operations = if request.include_cluster_authorized_operations {
         cluster_operations(cx)
     } else {
@@ -64,9 +46,85 @@ pub(crate) async fn handle(
     DescribeClusterResponse {
         endpoint_type: request.endpoint_type,
         cluster_id: cx.broker.cluster_id(&image).to_owned().into(),
-        controller_id: cx.broker.controller_id(&image).get(),
-        brokers: brokers.collect(),
+        controller_id: BrokerId::to_wire(controller),
+        brokers,
         cluster_authorized_operations,
         ..DescribeClusterResponse::default()
     }
+}
+
+fn refusal(cx: &Context, endpoint_type: i8) -> Option<(ErrorCode, String)> {
+    let is_to_quorum = cx.connection.is_to_quorum;
+    // Kafka's controllers ask for this permission too, although its brokers ask for none.
+    if is_to_quorum && !authorize(cx, Operation::Alter, Resource::Cluster) {
+        let code = ErrorCode::ClusterAuthorizationFailed;
+        return Some((code, code.message().to_owned()));
+    }
+    let (found, wanted) = match endpoint_type {
+        ENDPOINTS_OF_BROKERS if is_to_quorum => ("CONTROLLER", "BROKER"),
+        ENDPOINTS_OF_CONTROLLERS if !is_to_quorum => ("BROKER", "CONTROLLER"),
+        ENDPOINTS_OF_BROKERS | ENDPOINTS_OF_CONTROLLERS => return None,
+        other => {
+            let message = format!("Unsupported endpoint type {other}");
+            return Some((ErrorCode::UnsupportedEndpointType, message));
+        }
+    };
+    // A client of version 0 does not know the error code for endpoint types.
+    let code = if cx.version == 0 {
+        ErrorCode::InvalidRequest
+    } else {
+        ErrorCode::MismatchedEndpointType
+    };
+    Some((
+        code,
+        format!(
+            "The request was sent to an endpoint of type {found}, but we wanted an endpoint of type {wanted}"
+        ),
+    ))
+}
+
+fn brokers(cx: &Context, image: &MetadataImage, includes_fenced: bool) -> Listing {
+    let wanted = image
+        .brokers()
+        .iter()
+        .filter(|broker| includes_fenced || is_shown(broker));
+    let brokers = wanted.filter_map(|broker| {
+        let endpoint = broker.endpoint(&cx.connection.listener)?;
+        Some(DescribeClusterBroker {
+            broker_id: broker.id.get(),
+            host: endpoint.host.clone().into(),
+            port: i32::from(endpoint.port),
+            rack: broker.rack.clone().map(Into::into),
+            is_fenced: broker.is_fenced,
+        })
+    });
+    // Kafka's clients send requests to the controller that is named here, so they need a broker. ottla's client only shows it.
+    let leader = cx
+        .broker
+        .admin
+        .quorum
+        .leader()
+        .filter(|_| cx.is_own_client());
+    let separate = leader.filter(|id| image.node(*id).is_some_and(|node| !node.is_broker));
+    let controller = separate.unwrap_or_else(|| cx.broker.controller_id(image));
+    (Some(controller), brokers.collect())
+}
+
+/// The voters, and the observers that may become voters.
+fn controllers(cx: &Context, image: &MetadataImage) -> Listing {
+    let quorum = cx.broker.admin.quorum.metrics();
+    let wanted = members::all(&quorum).filter(|(id, _)| {
+        quorum.voters.contains_key(&members::node_id(*id))
+            || image.node(*id).is_none_or(|node| node.is_controller)
+    });
+    let controllers = wanted.filter_map(|(id, member)| {
+        let (host, port) = members::endpoint(member)?;
+        Some(DescribeClusterBroker {
+            broker_id: id.get(),
+            host: host.into(),
+            port: port.into(),
+            ..DescribeClusterBroker::default()
+        })
+    });
+    (cx.broker.admin.quorum.leader(), controllers.collect())
 }

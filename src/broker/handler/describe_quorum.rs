@@ -11,10 +11,9 @@ use ottla_wire::messages::describe_quorum::{
 
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
+use crate::members;
 
 const TOPIC: &str = "__cluster_metadata";
-/// How the quorum's listener is called in Kafka's examples.
-const LISTENER: &str = "CONTROLLER";
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(
@@ -52,7 +51,7 @@ pub(crate) async fn handle<'r>(
             topic_name: TOPIC.into(),
             partitions: vec![partition(&metrics)],
         }],
-        nodes: nodes(&metrics),
+        nodes: nodes(cx, &metrics),
     }
 }
 
@@ -134,26 +133,24 @@ fn replica(metrics: &Metrics, node: NodeId, member: &Member) -> ReplicaState {
     }
 }
 
-fn nodes(metrics: &Metrics) -> Vec<Node<'static>> {
-    let members = metrics.voters.iter().chain(&metrics.observers);
-    let nodes = members.map(|(node, member)| {
-        let address = member.address.rsplit_once(':');
-        let listener = address.and_then(|(host, port)| {
-            let host = host
-                .trim_start_matches('[')
-                .trim_end_matches(']')
-                .to_owned();
-            Some(Listener {
-                name: LISTENER.into(),
+/// Kafka lists only the voters here, and its tool prints whatever is listed. ottla's own client gets the observers too.
+fn nodes(cx: &Context, metrics: &Metrics) -> Vec<Node<'static>> {
+    let observers = metrics.observers.iter().filter(|_| cx.is_own_client());
+    let nodes = metrics
+        .voters
+        .iter()
+        .chain(observers)
+        .map(|(node, member)| {
+            let listener = members::endpoint(member).map(|(host, port)| Listener {
+                name: cx.broker.config.security.quorum.name.clone().into(),
                 host: host.into(),
-                port: port.parse().ok()?,
-            })
+                port,
+            });
+            Node {
+                node_id: id(*node),
+                listeners: listener.into_iter().collect(),
+            }
         });
-        Node {
-            node_id: id(*node),
-            listeners: listener.into_iter().collect(),
-        }
-    });
     nodes.collect()
 }
 

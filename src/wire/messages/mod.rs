@@ -23,6 +23,8 @@ pub mod add_offsets_to_txn;
 #[rustfmt::skip]
 pub mod add_partitions_to_txn;
 #[rustfmt::skip]
+pub mod add_raft_voter;
+#[rustfmt::skip]
 pub mod allocate_producer_ids;
 #[rustfmt::skip]
 pub mod alter_client_quotas;
@@ -79,6 +81,8 @@ pub mod describe_groups;
 pub mod describe_log_dirs;
 #[rustfmt::skip]
 pub mod describe_logs;
+#[rustfmt::skip]
+pub mod describe_nodes;
 #[rustfmt::skip]
 pub mod describe_producers;
 #[rustfmt::skip]
@@ -142,6 +146,8 @@ pub mod push_telemetry;
 #[rustfmt::skip]
 pub mod read_log_range;
 #[rustfmt::skip]
+pub mod remove_raft_voter;
+#[rustfmt::skip]
 pub mod repair_logs;
 #[rustfmt::skip]
 pub mod restore_topic;
@@ -151,6 +157,8 @@ pub mod sasl_authenticate;
 pub mod sasl_handshake;
 #[rustfmt::skip]
 pub mod sync_group;
+#[rustfmt::skip]
+pub mod transfer_quorum;
 #[rustfmt::skip]
 pub mod txn_offset_commit;
 #[rustfmt::skip]

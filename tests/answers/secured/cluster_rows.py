@@ -87,6 +87,16 @@ def unregister_broker(stage: Stage, v: int) -> None:
     stage.everybody("unknown broker", {"brokerId": 99})
 
 
+def remove_voter(stage: Stage, v: int) -> None:
+    stage.everybody("another cluster", {"clusterId": "another", "voterId": 99, "voterDirectoryId": instance(1)})
+    stage.everybody("no directory", {"clusterId": None, "voterId": 99, "voterDirectoryId": ZERO})
+
+
+def add_voter(stage: Stage, v: int) -> None:
+    remove_voter(stage, v)
+    stage.everybody("no listener", {"clusterId": None, "voterId": 99, "voterDirectoryId": instance(1)})
+
+
 def list_config_resources(stage: Stage, v: int) -> None:
     stage.everybody("topics" if v else "metrics", {"resourceTypes": [2]} if v else {}, lambda answer: {
         **codes(answer), "names": [name for name in values(answer, "resourceName") if name in FOUR]})
@@ -144,4 +154,4 @@ ROWS = {18: api_versions, 17: sasl_handshake, 36: sasl_authenticate, 22: init_pr
         55: describe_quorum, 35: describe_log_dirs, 34: alter_log_dirs, 43: elect_leaders, 45: alter_reassignments,
         46: list_reassignments, 57: update_features, 64: unregister_broker, 74: list_config_resources, 29: describe_acls,
         30: create_acls, 31: delete_acls, 48: describe_quotas, 49: alter_quotas, 50: describe_users, 51: alter_users,
-        71: get_telemetry_subscriptions, 72: push_telemetry}
+        71: get_telemetry_subscriptions, 72: push_telemetry, 80: add_voter, 81: remove_voter}

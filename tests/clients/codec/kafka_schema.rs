@@ -11,7 +11,6 @@ use crate::schema::{Api, Field, Kind, Message, Struct, Versions, read_apis, read
 /// APIs of the reference that ottla does not serve. Whatever a new Kafka adds has to be put here or into
 /// `src/wire/schema`.
 const NOT_SERVED: &[&str] = &[
-    "AddRaftVoter",
     "AlterShareGroupOffsets",
     "BeginQuorumEpoch",
     "ControlledShutdown",
@@ -29,7 +28,6 @@ const NOT_SERVED: &[&str] = &[
     "LeaderAndIsr",
     "ReadShareGroupState",
     "ReadShareGroupStateSummary",
-    "RemoveRaftVoter",
     "RenewDelegationToken",
     "ShareAcknowledge",
     "ShareFetch",

@@ -29,6 +29,9 @@ const fn is_administrative(api: ApiKey) -> bool {
         | A::OffsetDelete
         | A::UpdateFeatures
         | A::UnregisterBroker
+        | A::AddRaftVoter
+        | A::RemoveRaftVoter
+        | A::TransferQuorum
         | A::CreateAcls
         | A::DeleteAcls
         | A::AlterClientQuotas
@@ -68,6 +71,7 @@ const fn is_administrative(api: ApiKey) -> bool {
         | A::DescribeClientQuotas
         | A::DescribeUserScramCredentials
         | A::DescribeQuorum
+        | A::DescribeNodes
         | A::DescribeCluster
         | A::DescribeProducers
         | A::DescribeTransactions

@@ -10,6 +10,9 @@ use ottla::security::client::Login;
 use ottla::security::node_secret::NodeSecret;
 use ottla::wire::api::ApiKey;
 use ottla::wire::error_code::ErrorCode;
+use ottla::wire::messages::api_versions::ApiVersionsRequest;
+use ottla::wire::messages::describe_cluster::DescribeClusterRequest;
+use ottla::wire::messages::transfer_quorum::TransferQuorumRequest;
 
 use ottla::wire::private::{PrivateApi, PrivateRequest};
 use ottla_jepsen::launch::NodeProcess;
@@ -234,6 +237,74 @@ fn a_quorum_with_mutual_tls_serves_only_the_certificates_of_nodes() {
             &strangers,
         );
         assert_says(process, &["\"User:CN=client\" is no node of this cluster"]);
+    }
+}
+
+#[test]
+fn an_operator_on_the_quorums_port_is_subject_to_acls_and_is_never_a_node() {
+    let jaas = "listener.name.controller.plain.sasl.jaas.config=M required username=broker password=p user_broker=p;";
+    let settings = [
+        AUTHORIZER,
+        "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT",
+        "listener.name.controller.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
+        "sasl.mechanism.controller.protocol=PLAIN",
+        "super.users=User:ANONYMOUS;User:broker",
+        "audit.log={}/audit",
+        jaas,
+    ];
+    let mut lab = Lab::three().with_keys();
+    listen(&mut lab, "PLAINTEXT", &settings);
+    until("bob is created", || {
+        create_user(&mut lab.connect(1), "bob") == ErrorCode::None
+    });
+    let grant = |operation: &str| {
+        lab.run(
+            &format!("acl add --allow bob --cluster --operation {operation}"),
+            "",
+        )
+    };
+    let bob = || logged_in(Client::connect(lab.quorum[0]), "bob");
+    let controllers = DescribeClusterRequest {
+        endpoint_type: 2,
+        ..DescribeClusterRequest::default()
+    };
+    let transfer = TransferQuorumRequest {
+        voter_id: 9,
+        timeout_ms: 30_000,
+    };
+    let answers = || {
+        let described = bob().call(2, &controllers, |it| (it.error_code, it.brokers.len()));
+        (described, bob().call(0, &transfer, |it| it.error_code))
+    };
+
+    assert!(log_in(&mut Client::connect(lab.quorum[0]), &user("bob")).is_err());
+    assert_says(lab.node(1), &["it needs the Describe permission"]);
+    grant("describe");
+    let denied = ErrorCode::ClusterAuthorizationFailed;
+    assert_eq!(answers(), ((denied, 0), denied));
+    grant("all");
+    assert_eq!(answers(), ((ErrorCode::None, 3), ErrorCode::VoterNotFound));
+    let audit = std::fs::read_to_string(lab.path("audit")).unwrap();
+    let words = ["User:bob", "CONTROLLER", "TransferQuorum"];
+    let lines = audit
+        .lines()
+        .filter(|line| words.iter().all(|word| line.contains(word)));
+    assert_eq!(lines.count(), 2, "{audit}");
+
+    for (name, frame) in node_requests() {
+        assert!(!is_answered(bob(), &frame), "{name} is answered");
+    }
+    let advertised: Vec<_> = bob().call(0, &ApiVersionsRequest::default(), |it| {
+        it.api_keys.iter().map(|api| api.api_key).collect()
+    });
+    assert!(!advertised.contains(&ApiKey::Fetch.code()));
+    for api in ApiKey::ALL.iter().filter(|api| !api.is_own()) {
+        let frame = generated_request(*api, api.served().max, &[]);
+        assert_eq!(
+            is_answered(bob(), &frame),
+            advertised.contains(&api.code()),
+            "{api}"
+        );
     }
 }
 

@@ -233,6 +233,10 @@ dispatch! {
         ListGroups list_groups ListGroupsRequest ListGroupsResponse,
         DeleteGroups delete_groups DeleteGroupsRequest DeleteGroupsResponse,
         OffsetDelete offset_delete OffsetDeleteRequest OffsetDeleteResponse,
+        AddRaftVoter add_raft_voter AddRaftVoterRequest AddRaftVoterResponse,
+        RemoveRaftVoter remove_raft_voter RemoveRaftVoterRequest RemoveRaftVoterResponse,
+        TransferQuorum transfer_quorum TransferQuorumRequest TransferQuorumResponse,
+        DescribeNodes describe_nodes DescribeNodesRequest DescribeNodesResponse,
         UnregisterBroker unregister_broker UnregisterBrokerRequest UnregisterBrokerResponse,
         ConsumerGroupHeartbeat consumer_group_heartbeat
             ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse,

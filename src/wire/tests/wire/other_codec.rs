@@ -110,6 +110,8 @@ foreign_recode! {
         ListGroups ListGroupsRequest ListGroupsResponse,
         DeleteGroups DeleteGroupsRequest DeleteGroupsResponse,
         OffsetDelete OffsetDeleteRequest OffsetDeleteResponse,
+        AddRaftVoter AddRaftVoterRequest AddRaftVoterResponse,
+        RemoveRaftVoter RemoveRaftVoterRequest RemoveRaftVoterResponse,
         UnregisterBroker UnregisterBrokerRequest UnregisterBrokerResponse,
         ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse,
         ConsumerGroupDescribe ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse,
@@ -163,6 +165,7 @@ fn only_what_kafka_4_1_lacks_is_left_out() {
         (Key::Client(ApiKey::TxnOffsetCommit), 6),
         (Key::Client(ApiKey::DescribeLogDirs), 5),
         (Key::Client(ApiKey::DeleteGroups), 3),
+        (Key::Client(ApiKey::AddRaftVoter), 1),
         (Key::Controller(ControllerApi::BrokerHeartbeat), 2),
     ];
     let older = (0..3).map(|version| (Key::Client(ApiKey::Produce), version));

@@ -1,0 +1,36 @@
+//! `AddRaftVoter`: an observer of the quorum becomes a voter (KIP-853).
+//!
+//! The response always waits for the commit, which also satisfies a client that has not set `ack_when_committed`.
+
+use ottla_raft::members::Order;
+use ottla_wire::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
+
+use super::quorum_order::{carry_out, voter};
+use crate::context::Context;
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: AddRaftVoterRequest<'r>,
+) -> AddRaftVoterResponse<'r> {
+    let cluster_id = request.cluster_id.as_deref();
+    let (error_code, error_message) =
+        carry_out(cx, cluster_id, order(cx, &request), request.timeout_ms).await;
+    AddRaftVoterResponse {
+        throttle_time_ms: 0,
+        error_code,
+        error_message,
+    }
+}
+
+/// The endpoint must be there, as in Kafka. Its address is not used, because the leader already replicates to the observer.
+fn order(cx: &Context, request: &AddRaftVoterRequest<'_>) -> Result<Order, String> {
+    let (node, directory) = voter(request.voter_id, request.voter_directory_id)?;
+    let name = &cx.broker.config.security.quorum.name;
+    let mut listeners = request.listeners.iter();
+    if !listeners.any(|listener| listener.name.eq_ignore_ascii_case(name)) {
+        return Err(format!(
+            "the request has no endpoint for the quorum's listener {name}: check the new voter's controller.listener.names"
+        ));
+    }
+    Ok(Order::Add { node, directory })
+}

@@ -1,0 +1,44 @@
+//! `DescribeNodes`: what `DescribeQuorum` has no fields for, namely the roles of the members and the votes that are still to come.
+
+use std::collections::BTreeSet;
+
+use ottla_metadata::BrokerId;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_nodes::{
+    DescribeNodesRequest, DescribeNodesResponse, DescribedNode,
+};
+
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
+use crate::members;
+
+#[allow(clippy::unused_async, reason = "every handler is called the same way")]
+pub(crate) async fn handle(cx: &Context, request: DescribeNodesRequest) -> DescribeNodesResponse {
+    let refused = |error_code| DescribeNodesResponse {
+        error_code,
+        ..DescribeNodesResponse::default()
+    };
+    if !authorize(cx, Operation::Describe, Resource::Cluster) {
+        return refused(ErrorCode::ClusterAuthorizationFailed);
+    }
+    if cx.unanswered.is_some() {
+        return refused(ErrorCode::NotLeaderOrFollower);
+    }
+    let (quorum, image) = (cx.broker.admin.quorum.metrics(), cx.broker.metadata.image());
+    let wanted = BTreeSet::from_iter(request.node_ids);
+    let named = members::all(&quorum).filter(|(id, _)| wanted.contains(&id.get()));
+    let nodes = named.map(|(id, _)| {
+        let record = image.node(id);
+        DescribedNode {
+            node_id: id.get(),
+            is_broker: record.is_none_or(|it| it.is_broker),
+            is_controller: record.is_none_or(|it| it.is_controller),
+        }
+    });
+    let awaited = members::awaited_voters(&quorum, &image);
+    DescribeNodesResponse {
+        nodes: nodes.collect(),
+        awaited_voters: awaited.into_iter().map(BrokerId::get).collect(),
+        ..DescribeNodesResponse::default()
+    }
+}

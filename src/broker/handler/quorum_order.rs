@@ -1,0 +1,86 @@
+//! What the requests that change the quorum share: their checks in Kafka's order, and the error codes for the leader's refusals.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use ottla_controller::ControllerError;
+use ottla_metadata::record::NODES_SINCE;
+use ottla_raft::members::{Order, OrderError};
+use ottla_raft::{DirectoryId, NodeId};
+use ottla_wire::Uuid;
+use ottla_wire::error_code::ErrorCode;
+
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
+
+const PATIENCE_MIN: Duration = Duration::from_secs(1);
+/// It is shorter than the time for which a node waits on a forwarded request.
+const PATIENCE_MAX: Duration = Duration::from_secs(25);
+
+/// The error code and the message of a response.
+pub(super) type Outcome = (ErrorCode, Option<Cow<'static, str>>);
+
+/// The voter that a request names, or what is wrong with it.
+pub(super) fn voter(id: i32, directory: Uuid) -> Result<(NodeId, Option<DirectoryId>), String> {
+    match u64::try_from(id) {
+        Ok(id) if !directory.is_nil() => {
+            Ok((NodeId(id), Some(DirectoryId(directory.into_bytes()))))
+        }
+        _ => Err("the request must name a voter by its node id and its directory id".to_owned()),
+    }
+}
+
+/// Checks a request, and waits until the quorum has carried it out. An error in `order` says why the request is invalid.
+pub(super) async fn carry_out(
+    cx: &Context,
+    cluster_id: Option<&str>,
+    order: Result<Order, String>,
+    timeout_ms: i32,
+) -> Outcome {
+    let refused = |code, message: String| (code, Some(message.into()));
+    if !authorize(cx, Operation::Alter, Resource::Cluster) {
+        let code = ErrorCode::ClusterAuthorizationFailed;
+        return (code, Some(code.message().into()));
+    }
+    let image = cx.broker.metadata.image();
+    let own = cx.broker.cluster_id(&image);
+    if cluster_id.is_some_and(|given| given != own) {
+        let message = format!("the request names another cluster than this one, whose id is {own}");
+        return refused(ErrorCode::InconsistentClusterId, message);
+    }
+    let order = match order {
+        Ok(order) => order,
+        Err(message) => return refused(ErrorCode::InvalidRequest, message),
+    };
+    let result = match cx.unanswered {
+        Some(ControllerError::OutcomeUnknown) => Err(OrderError::OutcomeUnknown),
+        Some(_) => Err(OrderError::NotLeader),
+        None if image.feature_level() < NODES_SINCE => Err(OrderError::Unsupported),
+        None => {
+            let patience = Duration::from_millis(timeout_ms.try_into().unwrap_or(0));
+            let patience = patience.clamp(PATIENCE_MIN, PATIENCE_MAX);
+            let done = tokio::time::timeout(patience, cx.broker.admin.quorum.order(order));
+            done.await.unwrap_or(Err(OrderError::OutcomeUnknown))
+        }
+    };
+    match result {
+        Ok(()) => (ErrorCode::None, None),
+        Err(error) => refused(code(order, error), error.to_string()),
+    }
+}
+
+fn code(order: Order, error: OrderError) -> ErrorCode {
+    use OrderError as E;
+    match error {
+        E::NotLeader => ErrorCode::NotLeaderOrFollower,
+        E::Unsupported => ErrorCode::UnsupportedVersion,
+        E::InProgress | E::OutcomeUnknown | E::Behind(_) => ErrorCode::RequestTimedOut,
+        // To Kafka, a new voter that it has never heard from is one that has not caught up yet.
+        E::NotAMember(_) | E::OtherDirectory(_) if matches!(order, Order::Add { .. }) => {
+            ErrorCode::RequestTimedOut
+        }
+        E::NotAMember(_) | E::OtherDirectory(_) | E::NotAVoter(_) => ErrorCode::VoterNotFound,
+        E::AlreadyVoter(_) => ErrorCode::DuplicateVoter,
+        E::NotAController(_) | E::CostsMajority | E::NoSuccessor => ErrorCode::InvalidRequest,
+    }
+}

@@ -1,0 +1,76 @@
+//! The members of the quorum, as requests and health checks report them.
+
+use std::time::Duration;
+
+use ottla_metadata::image::Assignments;
+use ottla_metadata::node::Seat;
+use ottla_metadata::{BrokerId, MetadataImage};
+use ottla_raft::members::is_vote_due;
+use ottla_raft::{Member, Metrics, NodeId};
+
+/// A node that is not a broker counts as running for this long after its last answer to the leader.
+const RUNNING_FOR: Duration = Duration::from_secs(3);
+/// Below this number of voters, a node that has joined gets a vote too.
+const VOTERS_MIN: usize = 3;
+
+/// The voters, and then the observers.
+pub(crate) fn all(quorum: &Metrics) -> impl Iterator<Item = (BrokerId, &Member)> {
+    let members = quorum.voters.iter().chain(&quorum.observers);
+    members
+        .filter_map(|(node, member)| Some((BrokerId::from_wire(node.0.try_into().ok()?)?, member)))
+}
+
+/// A broker is the quorum's node of the same number.
+pub fn node_id(id: BrokerId) -> NodeId {
+    NodeId(id.get().unsigned_abs().into())
+}
+
+/// The host and the port of a member's quorum listener. A node that is alone has none.
+pub(crate) fn endpoint(member: &Member) -> Option<(String, u16)> {
+    let (host, port) = member.address.rsplit_once(':')?;
+    Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
+}
+
+/// The running nodes that may be about to get a vote. While there are any, stopping a voter may cost the majority.
+///
+/// Only the leader knows whether a node that is not a broker is running. Any other node counts only the brokers and itself.
+pub fn awaited_voters(quorum: &Metrics, image: &MetadataImage) -> Vec<BrokerId> {
+    let has_answered = |id| {
+        let since = quorum
+            .replicas
+            .get(&node_id(id))
+            .and_then(|it| it.since_answer);
+        node_id(id) == quorum.node || since.is_some_and(|since| since < RUNNING_FOR)
+    };
+    let votes = |id| {
+        quorum
+            .voter_sets
+            .iter()
+            .all(|set| set.contains(&node_id(id)))
+    };
+    let brokers = image.brokers().iter().filter(|one| !one.is_fenced);
+    let others = image
+        .nodes()
+        .filter(|(id, node)| !node.is_broker && has_answered(*id));
+    let running = brokers.map(|one| one.id).chain(others.map(|(id, _)| id));
+    let (mut awaited, mut peers) = (Vec::new(), Vec::new());
+    for id in running.filter(|id| !votes(*id) && image.assignments(*id) != Assignments::Nothing) {
+        let node = image.node(id).cloned().unwrap_or_default();
+        if !node.is_controller || node.seat == Seat::Withdrawn {
+            continue;
+        }
+        let is_being_added = quorum
+            .voter_sets
+            .last()
+            .is_some_and(|set| set.contains(&node_id(id)));
+        if is_being_added || node.seat == Seat::Promised || quorum.voters.len() < VOTERS_MIN {
+            awaited.push(id);
+        } else if !node.has_joined {
+            peers.push(id);
+        }
+    }
+    if quorum.voter_sets.len() > 1 || is_vote_due(quorum.voters.len(), peers.len()) {
+        awaited.append(&mut peers);
+    }
+    awaited
+}
