@@ -134,7 +134,7 @@ enum Command {
     Cluster(cluster::Command),
     /// Look for mistakes in the setup of a cluster (exit code 10 if there are any)
     Doctor(doctor::Options),
-    /// Show the status of the metadata quorum
+    /// Show and change the metadata quorum
     #[command(subcommand)]
     Quorum(quorum::Command),
     /// Measure throughput and latency

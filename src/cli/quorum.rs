@@ -1,12 +1,16 @@
-//! `ottla quorum status`: who leads the metadata quorum and how far its members are.
+//! `ottla quorum`: who leads the metadata quorum, which roles its members have, and how far they are.
+
+mod change;
 
 use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use ottla_client::Client;
+use ottla_client::{Answer, Client, ClientError};
 use ottla_raft::majority;
+use ottla_raft::members::is_vote_due;
 use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_nodes::{DescribeNodesRequest, DescribeNodesResponse};
 use ottla_wire::messages::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, PartitionData, ReplicaState,
     RequestedPartitionData, RequestedTopicData,
@@ -25,6 +29,12 @@ const LEADER: &str = "leader";
 const VOTER: &str = "voter";
 const OBSERVER: &str = "observer";
 
+const BROKER: &str = "broker";
+const CONTROLLER: &str = "controller";
+
+/// A voter that has not answered the leader for this long has missed several heartbeats.
+const SILENT_AFTER_MS: i64 = 1000;
+
 /// The node that was asked knows of no leader that a majority of the voters confirms.
 #[derive(Debug, thiserror::Error)]
 #[error("the metadata quorum has no leader now: {}", .reason.as_deref().unwrap_or(USUAL_REASON))]
@@ -39,6 +49,12 @@ const USUAL_REASON: &str = "more than half of its voters must run and reach each
 pub(super) enum Command {
     /// Show the leader, the voters and the observers
     Status(Options),
+    /// Make an observer a voter
+    Add(change::Voter),
+    /// Make a voter an observer
+    Remove(change::Voter),
+    /// Hand the leadership to another voter
+    Transfer(change::Transfer),
 }
 
 #[derive(Debug, clap::Args)]
@@ -54,6 +70,9 @@ pub(super) struct Quorum {
     term: i32,
     high_watermark: i64,
     members: Vec<Member>,
+    /// The nodes that are about to get a vote. Older releases and Kafka do not report them.
+    #[serde(skip)]
+    awaited_voters: Option<Vec<i32>>,
 }
 
 #[derive(Debug, Serialize)]
@@ -62,6 +81,8 @@ struct Member {
     directory_id: Option<String>,
     /// `leader`, `voter` or `observer`
     role: &'static str,
+    /// The values of `process.roles`. Older releases and Kafka do not report them.
+    process_roles: Option<Vec<&'static str>>,
     log_end_offset: Option<i64>,
     lag: Option<i64>,
     last_fetch_ms: Option<i64>,
@@ -70,13 +91,38 @@ struct Member {
 }
 
 pub(super) async fn run(command: Command) -> Result<()> {
-    let Command::Status(Options { reporting }) = command;
-    let quorum = ask(&mut reporting.connect.client()?).await?;
-    print(&quorum, reporting.format())
+    match command {
+        Command::Status(Options { reporting }) => {
+            let quorum = ask(&mut reporting.connect.client()?).await?;
+            print(&quorum, reporting.format())
+        }
+        Command::Add(options) => change::add(options).await,
+        Command::Remove(options) => change::remove(options).await,
+        Command::Transfer(options) => change::transfer(options).await,
+    }
 }
 
 /// Asks for the quorum; whichever broker is asked, its leader answers.
 pub(super) async fn ask(client: &mut Client) -> Result<Quorum> {
+    let (mut quorum, _) = describe(client).await?;
+    let node_ids = quorum.members.iter().map(|one| one.id).collect();
+    match client.call_any(&DescribeNodesRequest { node_ids }).await {
+        Ok(answer) => {
+            let nodes = answer.decode()?;
+            if nodes.error_code == ErrorCode::NotLeaderOrFollower {
+                bail!(NoLeader { reason: None });
+            }
+            answer.check(nodes.error_code)?;
+            quorum.add_roles(nodes);
+        }
+        Err(ClientError::NoCommonVersion { .. }) => {}
+        Err(error) => return Err(error.into()),
+    }
+    Ok(quorum)
+}
+
+/// The quorum without the roles of its members, and the response that it was read from.
+async fn describe(client: &mut Client) -> Result<(Quorum, Answer<DescribeQuorumRequest<'static>>)> {
     let request = DescribeQuorumRequest {
         topics: vec![RequestedTopicData {
             topic_name: METADATA_TOPIC.into(),
@@ -102,7 +148,7 @@ pub(super) async fn ask(client: &mut Client) -> Result<Quorum> {
     if let reason @ Some(_) = quorum.lost_majority() {
         bail!(NoLeader { reason });
     }
-    Ok(quorum)
+    Ok((quorum, answer))
 }
 
 impl Quorum {
@@ -117,6 +163,47 @@ impl Quorum {
     pub(super) fn voters(&self) -> Vec<i32> {
         let voters = self.members.iter().filter(|one| one.role != OBSERVER);
         voters.map(|one| one.id).collect()
+    }
+
+    /// The nodes that are about to get a vote. If the cluster does not say, each of its `live` brokers is a candidate.
+    pub(super) fn awaited_voters(&self, mut live: Vec<i32>) -> Vec<i32> {
+        if let Some(awaited) = &self.awaited_voters {
+            return awaited.clone();
+        }
+        let voters = self.voters();
+        live.retain(|id| !voters.contains(id));
+        if !is_vote_due(voters.len(), live.len()) {
+            live.clear();
+        }
+        live
+    }
+
+    /// The voters that are not brokers and do not answer the leader. Nothing else shows that they are down, because only brokers are fenced.
+    pub(super) fn silent_controllers(&self) -> Vec<i32> {
+        let leader = self.members.iter().find(|one| one.role == LEADER);
+        let limit = leader
+            .and_then(|it| it.last_fetch_ms)
+            .map(|now| now - SILENT_AFTER_MS);
+        let silent = self.members.iter().filter(|one| {
+            one.role == VOTER
+                && one.process_roles.as_deref() == Some(&[CONTROLLER])
+                && one.last_fetch_ms < limit
+        });
+        silent.map(|one| one.id).collect()
+    }
+
+    fn add_roles(&mut self, described: DescribeNodesResponse) {
+        for member in &mut self.members {
+            let node = described.nodes.iter().find(|one| one.node_id == member.id);
+            member.process_roles = node.map(|node| {
+                let roles = [
+                    node.is_broker.then_some(BROKER),
+                    node.is_controller.then_some(CONTROLLER),
+                ];
+                roles.into_iter().flatten().collect()
+            });
+        }
+        self.awaited_voters = Some(described.awaited_voters);
     }
 
     /// How far the slowest voter is behind, as far as the leader has heard of them.
@@ -159,6 +246,7 @@ impl Quorum {
             term: partition.leader_epoch,
             high_watermark: partition.high_watermark,
             members: members.collect(),
+            awaited_voters: None,
         }
     }
 }
@@ -177,6 +265,7 @@ impl Member {
             id: state.replica_id,
             directory_id: directory.map(topic_id),
             role,
+            process_roles: None,
             log_end_offset: end,
             lag: leader_end
                 .zip(end)
@@ -209,6 +298,7 @@ impl Report for Quorum {
             "LAST-CAUGHT-UP",
             "DIRECTORY",
             "ADDRESS",
+            "PROCESS-ROLES",
         ]);
         for member in &self.members {
             members.row([
@@ -220,6 +310,7 @@ impl Report for Quorum {
                 &optional(member.last_caught_up_ms.map(rfc3339)),
                 &optional(member.directory_id.as_ref()),
                 &optional(member.address.as_ref()),
+                &optional(member.process_roles.as_ref().map(|it| it.join(","))),
             ]);
         }
         members.write(out)

@@ -12,6 +12,7 @@ use ottla_wire::header::decode_response_header;
 use ottla_wire::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
 };
+use ottla_wire::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use ottla_wire::messages::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse,
 };
@@ -47,6 +48,7 @@ use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeCon
 use ottla_wire::messages::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
 use ottla_wire::messages::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use ottla_wire::messages::describe_logs::{DescribeLogsRequest, DescribeLogsResponse};
+use ottla_wire::messages::describe_nodes::{DescribeNodesRequest, DescribeNodesResponse};
 use ottla_wire::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse,
 };
@@ -85,9 +87,11 @@ use ottla_wire::messages::offset_delete::{OffsetDeleteRequest, OffsetDeleteRespo
 use ottla_wire::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 use ottla_wire::messages::produce::{ProduceRequest, ProduceResponse};
 use ottla_wire::messages::purge_topic::{PurgeTopicRequest, PurgeTopicResponse};
+use ottla_wire::messages::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use ottla_wire::messages::repair_logs::{RepairLogsRequest, RepairLogsResponse};
 use ottla_wire::messages::restore_topic::{RestoreTopicRequest, RestoreTopicResponse};
 use ottla_wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+use ottla_wire::messages::transfer_quorum::{TransferQuorumRequest, TransferQuorumResponse};
 use ottla_wire::messages::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use ottla_wire::messages::write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use ottla_wire::reader::{DecodeError, Reader};
@@ -194,6 +198,10 @@ calls! {
     ElectReplica ElectReplicaRequest<'_> => ElectReplicaResponse<'a>;
     AlterReplicaLogDirs AlterReplicaLogDirsRequest<'_> => AlterReplicaLogDirsResponse<'a>;
     DescribeLogDirs DescribeLogDirsRequest<'_> => DescribeLogDirsResponse<'a>;
+    AddRaftVoter AddRaftVoterRequest<'_> => AddRaftVoterResponse<'a>;
+    RemoveRaftVoter RemoveRaftVoterRequest<'_> => RemoveRaftVoterResponse<'a>;
+    TransferQuorum TransferQuorumRequest => TransferQuorumResponse<'a>;
+    DescribeNodes DescribeNodesRequest => DescribeNodesResponse;
     DescribeQuorum DescribeQuorumRequest<'_> => DescribeQuorumResponse<'a>;
     DescribeTopicPartitions DescribeTopicPartitionsRequest<'_> => DescribeTopicPartitionsResponse<'a>;
     DescribeCluster DescribeClusterRequest => DescribeClusterResponse<'a>;

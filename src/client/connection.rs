@@ -8,7 +8,7 @@ use std::time::Duration;
 use ottla_net::peer::{PeerConnection, PeerError, PeerLimits};
 use ottla_wire::api::ApiKey;
 use ottla_wire::frame::encode_request;
-use ottla_wire::header::RequestHeader;
+use ottla_wire::header::{OWN_CLIENT_ID, RequestHeader};
 use ottla_wire::writer::{EncodeError, Segments};
 
 use super::address::HostPort;
@@ -20,9 +20,6 @@ use super::versions::Versions;
 
 /// What Kafka's producers allow: with it an idempotent producer keeps its order.
 const IN_FLIGHT_MAX: usize = 5;
-
-/// What brokers see in their logs and quotas.
-const CLIENT_ID: &str = "ottla-cli";
 
 /// Larger than any answer we ask for (see `consume`), smaller than a mistake: `HTTP` read as a
 /// length is 1.2 GB.
@@ -185,7 +182,7 @@ fn frame(
         api: request.api(),
         version,
         correlation_id,
-        client_id: Some(CLIENT_ID.into()),
+        client_id: Some(OWN_CLIENT_ID.into()),
     };
     encode_request(&header, |writer| request.write(writer, version))
 }

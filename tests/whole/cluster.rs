@@ -1,6 +1,7 @@
 //! Three nodes as real processes: they find each other, agree on what there is, and miss one that dies.
 
 mod bootstrap;
+mod controllers;
 mod copies;
 mod damaged_metadata;
 mod elections;

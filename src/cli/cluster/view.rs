@@ -165,12 +165,18 @@ impl View {
         {
             Some(quorum) => {
                 // Who stops another voter now may take the majority with it.
-                let voters = quorum.voters();
-                let waiting = self.ids(|broker| !broker.fenced && !voters.contains(&broker.id));
-                if ottla_raft::members::is_vote_due(voters.len(), waiting.len()) {
+                let waiting = quorum.awaited_voters(self.ids(|broker| !broker.fenced));
+                if !waiting.is_empty() {
                     let waiting = joined(&waiting);
                     missing.push(format!(
                         "without a vote in the metadata quorum yet: node {waiting}"
+                    ));
+                }
+                let silent = quorum.silent_controllers();
+                if !silent.is_empty() {
+                    missing.push(format!(
+                        "not answering the leader of the metadata quorum: controller {}",
+                        joined(&silent)
                     ));
                 }
             }
@@ -216,10 +222,13 @@ impl View {
         let ids = |is_fenced: bool| or_none(joined(&self.ids(|broker| broker.fenced == is_fenced)));
         let leader = self.quorum.as_ref().and_then(Quorum::leader);
         let voters = self.quorum.as_ref().map(|quorum| joined(&quorum.voters()));
+        let silent = self.quorum.as_ref().map(Quorum::silent_controllers);
+        let silent = silent.filter(|ids| !ids.is_empty());
+        let silent = optional(silent.map(|ids| format!(" silent-controllers={}", joined(&ids))));
         format!(
             "live={} fenced={} controller={} quorum-leader={} voters={} topics={topics} partitions={partitions} \
              under-replicated={under_replicated_partitions} under-min-isr={under_min_isr_partitions} \
-             leaderless={leaderless_partitions} offline={offline_replicas} bad-directories={} damaged={}",
+             leaderless={leaderless_partitions} offline={offline_replicas} bad-directories={} damaged={}{silent}",
             ids(false),
             ids(true),
             or_none(optional(self.controller)),

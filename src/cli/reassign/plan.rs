@@ -134,7 +134,9 @@ pub(crate) async fn without(
 ) -> Result<(BTreeSet<String>, String)> {
     let mut layout = Layout::ask(client, &[]).await?;
     let Some(broker) = layout.brokers.get_mut(&id) else {
-        bail!("there is no broker {id}: `ottla broker list` shows them");
+        bail!(
+            "there is no broker {id}: `ottla broker list` shows them. To take out a node that is only a controller, run `ottla quorum remove {id}` and stop it"
+        );
     };
     let has_begun = std::mem::replace(&mut broker.is_decommissioned, true);
     let its = layout

@@ -20,7 +20,7 @@ export interface Broker { id: number; rack: string | null; host: string; port: n
 export interface Directory { path: string; error: string | null; log_bytes: number; free_bytes: number | null; total_bytes: number | null }
 export interface Offsets { start_offset: number; end_offset: number }
 export interface DamagedReplica { topic: string; partition: number; broker: number; state: string; missing: Offsets[]; lost: Offsets[] }
-export interface Voter { id: number; role: string; lag: number | null; address: string | null }
+export interface Voter { id: number; role: string; process_roles: string[] | null; lag: number | null; address: string | null }
 export interface Move { topic: string; partition: number; adding: number[]; removing: number[]; copied_bytes: number; total_bytes: number; waits_for: number[] }
 export interface DirectoryMove { topic: string; partition: number; broker: number; to: string; copied_bytes: number; total_bytes: number }
 export interface Member { member_id: string; client_id: string; host: string; assignment: { topic: string; partitions: number[] }[] | null }

@@ -66,6 +66,7 @@ export function brokers(place) {
   const quorum = table((/** @type {Voter} */ one) => one.id, [
     { title: "Node", value: (one) => one.id, number: count },
     { title: "Role", value: (one) => one.role },
+    { title: "Runs as", value: (one) => one.process_roles?.join(", ") ?? null, wide: true },
     { title: "Address", value: (one) => one.address, wide: true },
     { title: "Entries behind", value: (one) => one.lag, number: count },
   ], { empty: "The quorum has no leader." });

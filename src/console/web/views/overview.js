@@ -62,9 +62,10 @@ export function overview(place) {
     health.className = `notice ${wrong.length > 0 ? "bad" : "good"}`;
     if (wrong.length > 0) fill(health, h("strong", {}, "The cluster needs attention"), h("ul", {}, wrong.map((line) => h("li", {}, line))));
     else fill(health, h("strong", {}, "Healthy."), " Every broker is live, and every partition has all its replicas.");
+    const isSeparate = status.controller !== null && !status.brokers.some(({ id }) => id === status.controller);
     cluster.set({
       Brokers: link(`${status.brokers.filter(({ fenced }) => !fenced).length} of ${status.brokers.length}`, "brokers"),
-      Controller: brokerLink(status.controller),
+      Controller: isSeparate ? link(`Node ${status.controller}`, "brokers") : brokerLink(status.controller),
       Topics: link(count(status.topics), "topics"),
       Partitions: count(status.partitions),
       Repaired: bytes(status.repairs.reduce((total, one) => total + one.repaired_bytes, 0)),
