@@ -65,9 +65,10 @@ class World:
         # Without a name server an unknown name is known to be unknown at once.
         (self.work / "resolv.conf").write_text("")
 
-    def container(self, name, is_known=True):
+    def container(self, name, is_known=True, beside=None):
+        """With `beside`, the new container shares that container's network."""
         self.count += 1
-        container = Container(self, self.count, name)
+        container = Container(self, self.count, name, beside)
         self.containers.append(container)
         if is_known:
             self.make_known(container)
@@ -91,19 +92,25 @@ class World:
 
 
 class Container:
-    def __init__(self, world, number, name):
+    def __init__(self, world, number, name, beside):
         self.world, self.name, self.process, self.doors = world, name, None, []
         self.address, self.space = f"{NETWORK}.{number + 10}", f"c{number}"
         self.directory = world.work / self.space
         self.root, self.log = self.directory / "root", self.directory / "log"
+        self.has_own_network = beside is None
+        if beside:
+            self.address, self.space = beside.address, beside.space
+        else:
+            self.make_network(f"veth{number}")
+        self.make_root()
+
+    def make_network(self, link):
         run("ip", "netns", "add", self.space)
-        link = f"veth{number}"
         run("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0", "netns", self.space)
         run("ip", "link", "set", link, "master", "bridge", "up")
         run("ip", "-n", self.space, "addr", "add", f"{self.address}/24", "dev", "eth0")
         run("ip", "-n", self.space, "link", "set", "lo", "up")
         run("ip", "-n", self.space, "link", "set", "eth0", "up")
-        self.make_root()
 
     def make_root(self):
         self.root.mkdir(parents=True)
@@ -190,7 +197,8 @@ class Container:
         if self.process and self.process.poll() is None:
             self.process.kill()
             self.process.wait()
-        run("ip", "netns", "del", self.space)
+        if self.has_own_network:
+            run("ip", "netns", "del", self.space)
         for name in ("tmp", "data"):
             shutil.rmtree(self.root / name)
 

@@ -1,4 +1,4 @@
-"""One Apache Kafka process, which is both broker and controller, in the version that tests/clients/versions names."""
+"""One Apache Kafka process, by default both broker and controller, in the version that tests/clients/versions names."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -28,6 +28,8 @@ class Kafka(Server):
         super().__init__(data, config, **server)
         self.jvm = list(jvm)
         self.properties = self.data / "server.properties"
+        #: Further options of `kafka-storage format`.
+        self.format_options: list[str] = []
         install("kafka")
 
     def data_directories(self) -> list[Path]:
@@ -44,9 +46,9 @@ class Kafka(Server):
         directories = self.data_directories()
         lines = [*DEFAULTS, f"node.id={self.number}", f"controller.quorum.voters={self.cluster.peers if self.cluster else self.quorum}",
                  *listeners, f"log.dirs={','.join(map(str, directories))}", *self.settings()]
-        self.properties.write_text("".join(f"{line}\n" for line in lines))
+        self.properties.write_text(self.file.read_text() if self.file else "".join(f"{line}\n" for line in lines))
         if not (directories[0] / "meta.properties").exists():
-            output(*self.java("kafka.tools.StorageTool", "format", f"--cluster-id={CLUSTER_ID}", "-c", str(self.properties)))
+            output(*self.java("kafka.tools.StorageTool", "format", f"--cluster-id={CLUSTER_ID}", "-c", str(self.properties), *self.format_options))
 
     def command(self) -> list[str]:
         return self.java("kafka.Kafka", str(self.properties))

@@ -31,6 +31,8 @@ class Node(Server):
         return [self.data / name for name in self.directories] or [self.data / "data" if self.lossy else self.data]
 
     def command(self) -> list[str]:
+        if self.file:
+            return [self.binary, "node", "start", "--config-file", str(self.file), *self.options]
         settings = self.settings()
         if self.listeners:
             settings = [*listening([Listener("PLAINTEXT", "PLAINTEXT", port=self.port), *self.listeners]), *settings]

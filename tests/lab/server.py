@@ -46,6 +46,8 @@ class Server:
         #: A command that runs the server, such as `taskset -c 0` or `ip netns exec NAME`.
         self.under = list(under)
         self.env = dict(env or {})
+        #: A complete configuration file. If it is set, the server starts from it alone.
+        self.file: Path | None = None
         self.log = self.data.parent / f"{self.data.name}.log"
         #: The `subprocess.Popen` of the last start, or None before the first.
         self.process: Any = None

@@ -35,7 +35,7 @@ JVM = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", f"-XX:
        "-cp", f"{WORK}/tools/*:{WORK}/resident"]
 #: These scripts read no input and keep no state, so they can take turns in one JVM.
 RESIDENT = {"kafka-topics", "kafka-configs", "kafka-consumer-groups", "kafka-reassign-partitions", "kafka-get-offsets", "kafka-log-dirs",
-            "kafka-delete-records", "kafka-metadata-quorum", "kafka-cluster", "kafka-dump-log"}
+            "kafka-delete-records", "kafka-metadata-quorum", "kafka-cluster", "kafka-features", "kafka-dump-log"}
 #: The JVMs that have no script to run. Each exits when its input closes, at the latest with this process.
 IDLE_RESIDENTS = queue.SimpleQueue()
 SECONDS = 60
