@@ -7,6 +7,7 @@
 
 mod application;
 mod bootstrap;
+mod census;
 mod damage;
 mod following;
 mod hello;
@@ -45,6 +46,7 @@ use keeper::Keeper;
 use transport::Peers;
 
 pub use crate::broker::members::node_id;
+pub(crate) use census::{Presence, census};
 pub(crate) use joining::{Admission, Joining};
 pub(crate) use keeper::{QuorumHandle, Registry};
 pub(crate) use left_behind::LeftBehind;
@@ -184,8 +186,9 @@ pub enum QuorumError {
     Start(#[from] ottla_raft::StartError),
     /// The log is gone, and the disk still has its identity: with an empty log it would vote against what it has promised.
     #[error(
-        "{dir} held this node's part of the quorum's log, which is gone, and with it the topics' names and settings: restore \
-         it from a backup. A node copies it from other nodes only if --peers names at least three"
+        "{dir} held this node's part of the quorum's log, which is gone, and with it the topics' names and settings: run \
+         `ottla quorum recover` with this node's flags, after restoring a backup of it if you have one. A node copies it from \
+         other nodes only if it has --join, or if --peers names at least three"
     )]
     LogLost {
         /// Where it was.
@@ -194,7 +197,8 @@ pub enum QuorumError {
     /// The log or the snapshot is damaged, and there are too few other nodes to copy the metadata from.
     #[error(
         "{damage}. Changes to topics, settings and users that were stored there are lost; the partitions' records are not \
-         affected. Replace {dir} with a backup, or with a copy from another node of the cluster"
+         affected. Run `ottla quorum recover --dry-run` with this node's flags to see what can be saved from {dir}, or \
+         from a backup or another node's copy of it"
     )]
     LogDamaged {
         /// The quorum's directory.
@@ -590,14 +594,14 @@ impl Said {
 }
 
 /// A member as the quorum keeps it.
-fn member(directory: Uuid, address: String) -> Member {
+pub(crate) fn member(directory: Uuid, address: String) -> Member {
     Member {
         directory: DirectoryId(*directory.as_bytes()),
         address,
     }
 }
 
-fn broker_id(node: NodeId) -> Option<BrokerId> {
+pub(crate) fn broker_id(node: NodeId) -> Option<BrokerId> {
     BrokerId::from_wire(node.0.try_into().ok()?)
 }
 

@@ -1,6 +1,7 @@
 //! `ottla quorum`: who leads the metadata quorum, which roles its members have, and how far they are.
 
 mod change;
+pub mod recover;
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -55,6 +56,13 @@ pub(super) enum Command {
     Remove(change::Voter),
     /// Hand the leadership to another voter
     Transfer(change::Transfer),
+    /// Recover from a lost majority or a damaged quorum log, on a stopped node
+    ///
+    /// Stop all nodes, and run this on the surviving node that has the newest metadata, with the
+    /// flags that start that node. It becomes the only voter of a new quorum. Changes and records
+    /// that only the lost nodes had are gone, so begin with --dry-run. Other nodes that still have
+    /// data then need --rejoin. docs/recovery.md describes the procedure.
+    Recover(Box<recover::Options>),
 }
 
 #[derive(Debug, clap::Args)]
@@ -99,6 +107,7 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::Add(options) => change::add(options).await,
         Command::Remove(options) => change::remove(options).await,
         Command::Transfer(options) => change::transfer(options).await,
+        Command::Recover(_) => bail!("this command needs a process of its own"),
     }
 }
 

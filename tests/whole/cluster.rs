@@ -3,13 +3,16 @@
 mod bootstrap;
 mod controllers;
 mod copies;
+mod cordons;
 mod damaged_metadata;
 mod elections;
 mod fetchers;
 mod joining;
 mod kept;
 mod leaving;
+mod members;
 mod moves;
+mod recovery;
 
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::describe_cluster::DescribeClusterRequest;

@@ -142,11 +142,13 @@ impl TryFrom<Newest> for Record {
             | Newest::Administrator { .. }
             | Newest::Acl { .. }
             | Newest::Quota { .. } => return Err(super::NO_SECURITY),
+            Newest::DirectoryStates { .. } => return Err(super::NO_DIRECTORY_STATES),
             Newest::UncleanElection { .. } => return Err(super::NO_UNCLEAN_ELECTIONS),
             Newest::TopicDeletion { .. }
             | Newest::TopicRestoration { .. }
             | Newest::TopicPurge { .. }
             | Newest::DeferredMarker { .. } => return Err(super::NO_KEPT_TOPICS),
+            Newest::Node { .. } => return Err(super::NO_NODES),
         })
     }
 }
