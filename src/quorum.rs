@@ -45,6 +45,7 @@ use hello::{Hello, PeersDigest};
 use keeper::Keeper;
 use transport::Peers;
 
+pub use crate::broker::members::node_id;
 pub(crate) use census::{Presence, census};
 pub(crate) use joining::{Admission, Joining};
 pub(crate) use keeper::{QuorumHandle, Registry};
@@ -308,7 +309,8 @@ impl QuorumMember {
         };
         let doors = Doors::new(me, roster.clone());
         let limits = listener_config(config.policy.clone());
-        let serve = |listener| Server::start_guarded(listener, &limits, GUARD, &doors);
+        let visits = listener::Visits(doors.clone(), config.policy.clone());
+        let serve = |listener| Server::start_guarded(listener, &limits, GUARD, &visits);
         let server = listener.map(serve).transpose()?;
         let asking = Asking {
             peers: config.peers.clone(),
@@ -600,11 +602,6 @@ pub(crate) fn member(directory: Uuid, address: String) -> Member {
         directory: DirectoryId(*directory.as_bytes()),
         address,
     }
-}
-
-/// A broker is the quorum's node of the same number.
-pub fn node_id(broker: BrokerId) -> NodeId {
-    NodeId(u64::from(broker.get().unsigned_abs()))
 }
 
 pub(crate) fn broker_id(node: NodeId) -> Option<BrokerId> {
