@@ -42,7 +42,7 @@ pub(super) async fn keep_contact(
     while admission.changed().await.is_ok() {
         match *admission.borrow_and_update() {
             Admission::Granted(sent, _) if !broker.config.roles.is_broker => {
-                broker.heard_controller(sent)
+                broker.heard_controller(sent);
             }
             Admission::Decommissioned => endings.end(Ending::Decommissioned),
             Admission::Granted(..) | Admission::Pending => {}

@@ -125,6 +125,11 @@ impl Roster {
         own.is_some_and(|own| expected.members.iter().flatten().any(|it| *it == own))
     }
 
+    /// Whether `--peers` contains this address.
+    pub(super) fn has(&self, address: &str) -> bool {
+        self.peers.iter().any(|peer| peer.address() == address)
+    }
+
     /// `theirs` are the other node's `--peers`, which the earliest releases do not tell.
     fn judge_by_peers(&self, address: &str, hello: &Hello, theirs: Option<&[Peer]>) -> Verdict {
         let expected = theirs.and_then(|theirs| self.own_address_in(theirs));

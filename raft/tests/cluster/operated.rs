@@ -311,8 +311,11 @@ impl Operated {
     async fn until(&self, what: &str, holds: impl AsyncFn() -> bool) {
         let began = Instant::now();
         while !holds().await {
-            let all =
-                || Vec::from_iter(self.processes().map(|it| (it.raft.metrics(), it.seating())));
+            let all = || {
+                self.processes()
+                    .map(|it| (it.raft.metrics(), it.seating()))
+                    .collect::<Vec<_>>()
+            };
             assert!(
                 began.elapsed() < Duration::from_secs(30),
                 "liveness: {what}: {:?}",

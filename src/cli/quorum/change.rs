@@ -111,7 +111,7 @@ fn directory_of(quorum: &DescribeQuorumResponse<'_>, node: i32) -> Result<Uuid, 
     let member = members.find(|one| one.replica_id == node);
     member
         .map(|it| it.replica_directory_id)
-        .ok_or(OrderError::NotAMember(node_id(node)))
+        .ok_or_else(|| OrderError::NotAMember(node_id(node)))
 }
 
 /// A leader that has just taken over describes the quorum only after a majority has answered it, so this waits for that.
@@ -120,7 +120,7 @@ async fn report(client: &mut Client, reporting: &Reporting) -> Result<()> {
     let (quorum, _) = loop {
         match describe(client).await {
             Err(error) if error.is::<NoLeader>() && Instant::now() < deadline => {
-                sleep(RETRY_BACKOFF).await
+                sleep(RETRY_BACKOFF).await;
             }
             described => {
                 break described.context("the change was made, but its result cannot be shown")?;

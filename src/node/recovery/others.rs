@@ -54,7 +54,7 @@ pub(super) fn obstacles(
         let is_given_up = addresses[&address].is_some_and(|id| request.lost.contains(&id.get()));
         match presence {
             Presence::Unknown(reason) if !is_given_up => {
-                obstacles.push(RecoveryError::Unidentified(address, reason))
+                obstacles.push(RecoveryError::Unidentified(address, reason));
             }
             Presence::Node {
                 node,

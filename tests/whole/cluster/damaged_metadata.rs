@@ -163,7 +163,7 @@ fn the_node_with_the_newer_history_says_so_and_keeps_it() {
     lab.until_live(&[1, 2]);
     lab.run("topic create kept --replication-factor 2", "");
     lab.run("produce kept", "one\n");
-    lab.stop(1);
+    lab.take(1).kill().unwrap();
     lab.take(2).kill().unwrap();
     lab.wipe(2);
     fs::rename(yesterday, lab.data(2)).unwrap();

@@ -91,7 +91,7 @@ impl Operated {
                     }
                 }
                 Some(Step::Transfer(to)) => {
-                    self.count_if(raft.transfer(to).await.is_ok(), "removals of the leader")
+                    self.count_if(raft.transfer(to).await.is_ok(), "removals of the leader");
                 }
                 None => {}
             }

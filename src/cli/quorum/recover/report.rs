@@ -90,7 +90,7 @@ impl RecoveryReport {
         write!(out, "Node {node} of cluster {cluster} has ")?;
         match self.inventory.metadata {
             Some(Position { term, index }) => {
-                writeln!(out, "the metadata up to term {term}, entry {index}.")?
+                writeln!(out, "the metadata up to term {term}, entry {index}.")?;
             }
             None => writeln!(out, "no usable metadata.")?,
         }

@@ -375,7 +375,7 @@ fn a_recovered_quorum_waits_for_every_survivor_and_for_no_lost_node() {
     for settings in [&[][..], &[FLUSHED], &[UNCLEAN]] {
         let mut world = world(settings);
         world.recover_quorum(Vec::new());
-        assert_eq!(Vec::from_iter(world.image.lost_brokers()), ids(&[3]));
+        assert_eq!(world.image.lost_brokers().collect::<Vec<_>>(), ids(&[3]));
         world.restart(1, true);
         assert_eq!(world.recover(&[(1, 0, 50, true)], MUCH_LATER), None);
         world.restart(2, false);
