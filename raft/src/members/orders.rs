@@ -110,7 +110,9 @@ impl Order {
         let mut after = voters(metrics);
         match self {
             Self::Add { .. } => {
-                refuse_if(!after.insert(node), OrderError::AlreadyVoter(node))?;
+                // The opposite order cancels one that is stored and not carried out.
+                let is_change = after.insert(node) || seating.withdrawn.contains(&node);
+                refuse_if(!is_change, OrderError::AlreadyVoter(node))?;
                 refuse_if(
                     !seating.may_be_controller(node),
                     OrderError::NotAController(node),
@@ -118,7 +120,8 @@ impl Order {
                 refuse_if(is_behind, OrderError::Behind(node))?;
             }
             Self::Remove { .. } => {
-                refuse_if(!after.remove(&node), OrderError::NotAVoter(node))?;
+                let is_change = after.remove(&node) || seating.promised.contains(&node);
+                refuse_if(!is_change, OrderError::NotAVoter(node))?;
                 // Removals that are stored but not carried out yet count too.
                 after.retain(|voter| !seating.withdrawn.contains(voter));
             }
