@@ -256,10 +256,10 @@ mod tests {
         for bytes in [
             {
                 let mut bytes = entry(0, vec![]);
-                bytes[4] = 9;
+                bytes[4] = 99;
                 bytes
             },
-            entry(0, vec![feature(9)]),
+            entry(0, vec![feature(99)]),
         ] {
             let (mut machine, publisher, fatal) = machine();
             machine.apply(LogIndex(7), &bytes);

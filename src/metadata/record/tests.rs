@@ -14,6 +14,7 @@ const GOLDEN_V5: &[u8] = include_bytes!("golden-v5.bin");
 const GOLDEN_V6: &[u8] = include_bytes!("golden-v6.bin");
 const GOLDEN_V7: &[u8] = include_bytes!("golden-v7.bin");
 const GOLDEN_V8: &[u8] = include_bytes!("golden-v8.bin");
+const GOLDEN_V9: &[u8] = include_bytes!("golden-v9.bin");
 
 #[test]
 fn version_4_has_users_acls_and_quotas_and_no_older_one_takes_them() {
@@ -120,6 +121,31 @@ fn version_8_has_kept_topics_and_no_older_one_takes_them() {
             assert_eq!(entry.clone().encode(level), Err(NO_KEPT_TOPICS));
         }
     }
+}
+
+#[test]
+fn version_9_has_records_of_nodes_and_directories_and_no_older_one_takes_them() {
+    let value = NodeRecord {
+        is_broker: false,
+        has_joined: true,
+        rack: Some("a".to_owned()),
+        feature_min: 1,
+        feature_max: 9,
+        seat: crate::node::Seat::Withdrawn,
+        ..NodeRecord::default()
+    };
+    let mut newest = Entry::decode(GOLDEN_V8).unwrap();
+    newest
+        .records
+        .extend([Some(value), None].map(|value| Record::Node { node: 4, value }));
+    newest.records.push(Record::DirectoryStates {
+        broker: 4,
+        full: vec![[7; 16]],
+        cordoned: vec![[8; 16]],
+    });
+    assert_eq!(newest.clone().encode(9).unwrap(), GOLDEN_V9);
+    assert_eq!(Entry::decode(GOLDEN_V9).unwrap(), newest);
+    assert_eq!(newest.encode(8), Err(NO_NODES));
 }
 
 /// A3: `ottla log` prints facts as `Debug` has them.
