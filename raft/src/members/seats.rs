@@ -29,7 +29,7 @@ pub struct Seating {
     pub can_promise: bool,
     /// The nodes that an operator has removed from the voters.
     pub withdrawn: BTreeSet<NodeId>,
-    /// The nodes that have been silent for so long that they are to be replaced.
+    /// The nodes that have been silent for so long that they are to be replaced. A node that has come back with a new disk is not among them.
     pub dead: BTreeSet<NodeId>,
     /// The rack of each node that has one.
     pub racks: BTreeMap<NodeId, String>,

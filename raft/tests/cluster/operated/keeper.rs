@@ -72,6 +72,12 @@ impl Operated {
                     member: self.member(node),
                 })
                 .collect();
+            for arriving in seen
+                .iter()
+                .filter(|it| metrics.voters.get(&it.node) != Some(&it.member))
+            {
+                seating.dead.remove(&arriving.node);
+            }
             match seating.next_step(&metrics, &seen) {
                 Some(Step::Change(change)) => {
                     let event = self.check(&change, &metrics, &seating);
