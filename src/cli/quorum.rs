@@ -35,6 +35,8 @@ const CONTROLLER: &str = "controller";
 
 /// A voter that has not answered the leader for this long has missed several heartbeats.
 const SILENT_AFTER_MS: i64 = 1000;
+/// A voter that lacks more entries than this is still catching up.
+const LAG_MAX: i64 = 100;
 
 /// The node that was asked knows of no leader that a majority of the voters confirms.
 #[derive(Debug, thiserror::Error)]
@@ -187,8 +189,8 @@ impl Quorum {
         live
     }
 
-    /// The voters that are not brokers and do not answer the leader. Nothing else shows that they are down, because only brokers are fenced.
-    pub(super) fn silent_controllers(&self) -> Vec<i32> {
+    /// The voters that are not brokers and are down or far behind. Nothing else shows that, because only brokers are fenced.
+    pub(super) fn absent_controllers(&self) -> Vec<i32> {
         let leader = self.members.iter().find(|one| one.role == LEADER);
         let limit = leader
             .and_then(|it| it.last_fetch_ms)
@@ -196,7 +198,7 @@ impl Quorum {
         let silent = self.members.iter().filter(|one| {
             one.role == VOTER
                 && one.process_roles.as_deref() == Some(&[CONTROLLER])
-                && one.last_fetch_ms < limit
+                && (one.last_fetch_ms < limit || one.lag.is_none_or(|lag| lag > LAG_MAX))
         });
         silent.map(|one| one.id).collect()
     }

@@ -172,11 +172,11 @@ impl View {
                         "without a vote in the metadata quorum yet: node {waiting}"
                     ));
                 }
-                let silent = quorum.silent_controllers();
-                if !silent.is_empty() {
+                let absent = quorum.absent_controllers();
+                if !absent.is_empty() {
                     missing.push(format!(
-                        "not answering the leader of the metadata quorum: controller {}",
-                        joined(&silent)
+                        "down or behind in the metadata quorum: controller {}",
+                        joined(&absent)
                     ));
                 }
             }
@@ -222,13 +222,13 @@ impl View {
         let ids = |is_fenced: bool| or_none(joined(&self.ids(|broker| broker.fenced == is_fenced)));
         let leader = self.quorum.as_ref().and_then(Quorum::leader);
         let voters = self.quorum.as_ref().map(|quorum| joined(&quorum.voters()));
-        let silent = self.quorum.as_ref().map(Quorum::silent_controllers);
-        let silent = silent.filter(|ids| !ids.is_empty());
-        let silent = optional(silent.map(|ids| format!(" silent-controllers={}", joined(&ids))));
+        let absent = self.quorum.as_ref().map(Quorum::absent_controllers);
+        let absent = absent.filter(|ids| !ids.is_empty());
+        let absent = optional(absent.map(|ids| format!(" absent-controllers={}", joined(&ids))));
         format!(
             "live={} fenced={} controller={} quorum-leader={} voters={} topics={topics} partitions={partitions} \
              under-replicated={under_replicated_partitions} under-min-isr={under_min_isr_partitions} \
-             leaderless={leaderless_partitions} offline={offline_replicas} bad-directories={} damaged={}{silent}",
+             leaderless={leaderless_partitions} offline={offline_replicas} bad-directories={} damaged={}{absent}",
             ids(false),
             ids(true),
             or_none(optional(self.controller)),
