@@ -11,6 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use ottla_config::SecurityProtocol;
+use ottla_config::security::ListenerSecurity;
 use ottla_metadata::quota::QuotaKey;
 use ottla_metadata::record::{KEPT_TOPICS_SINCE, NODES_SINCE};
 use ottla_security::principal;
@@ -168,6 +170,17 @@ impl Dispatcher {
             return Some(CloseReason::OnlyForBrokers(api));
         }
         let caller = &self.connection.principal;
+        let is_status = matches!(
+            api,
+            ApiKey::ApiVersions
+                | ApiKey::SaslHandshake
+                | ApiKey::DescribeCluster
+                | ApiKey::DescribeQuorum
+                | ApiKey::DescribeNodes
+        );
+        if !is_status && **caller == *principal::ANONYMOUS && relies_on_logins(&self.broker) {
+            return Some(CloseReason::Anonymous(api));
+        }
         let needs_acls = api != ApiKey::ApiVersions && !principal::is_node(caller);
         (needs_acls && self.broker.security.access.is_too_early_for(caller))
             .then_some(CloseReason::Starting)
@@ -284,6 +297,32 @@ pub fn is_for_controller(api: ApiKey) -> bool {
             | ApiKey::AlterClientQuotas
             | ApiKey::AlterUserScramCredentials
     )
+}
+
+/// Whether only the logins of the client listeners keep strangers out, so that an open quorum listener would be a way around them.
+fn relies_on_logins(broker: &Broker) -> bool {
+    if broker.security.access.has_authorizer() {
+        return false;
+    }
+    if broker.config.roles.is_broker {
+        return broker
+            .config
+            .security
+            .listeners
+            .iter()
+            .all(ListenerSecurity::authenticates);
+    }
+    // A separate controller knows only the brokers' protocols. It assumes that TLS listeners ask for certificates.
+    let (image, plain) = (
+        broker.metadata.image(),
+        SecurityProtocol::Plaintext.wire_code(),
+    );
+    let mut endpoints = image
+        .brokers()
+        .iter()
+        .flat_map(|it| &it.endpoints)
+        .peekable();
+    endpoints.peek().is_some() && endpoints.all(|it| it.security_protocol != plain)
 }
 
 /// Whether the quorum's listener serves the API to clients (KIP-919). None of these needs replicas or coordinators.

@@ -91,9 +91,7 @@ impl End {
             Self::LeftInFrame | Self::Stalled { .. } | Self::Frame(_) => true,
             Self::Closed(reason) => !matches!(
                 reason,
-                CloseReason::UnacknowledgedProduceFailed
-                    | CloseReason::SessionEnded
-                    | CloseReason::Starting
+                CloseReason::UnacknowledgedProduceFailed | CloseReason::SessionEnded
             ),
             // TLS errors have this kind.
             Self::Socket(error) => error.kind() == io::ErrorKind::InvalidData,

@@ -158,6 +158,11 @@ pub enum CloseReason {
     /// A client has reached the quorum's listener of a node that is still starting.
     #[error("this node cannot answer clients before it has loaded the cluster's metadata")]
     Starting,
+    /// An anonymous client has tried to administer, through the quorum's listener, a cluster whose clients must authenticate.
+    #[error(
+        "{0} is not served anonymously on the quorum's port, because the brokers require authentication: connect the client to a broker"
+    )]
+    Anonymous(ApiKey),
 }
 
 /// A finished request, and where its time went.

@@ -16,6 +16,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use ottla_raft::Raft;
@@ -209,6 +210,10 @@ impl Service for Visit {
             client.authenticated(principal.clone());
         }
         self.principal = principal;
+    }
+
+    fn throttle(&self) -> Option<Duration> {
+        self.client.get()?.throttle()
     }
 
     fn finished(&self, served: &Served) {

@@ -125,6 +125,16 @@ impl Access {
         self.decide(caller, operation, resource, |_, _| {})
     }
 
+    /// Whether the caller is a super user, or an ACL lets it describe the cluster. The absence of rules is not enough.
+    pub(super) fn is_operator(&self, caller: Caller<'_>) -> bool {
+        self.config.as_ref().is_some_and(|config| {
+            let image = self.metadata.load();
+            let verdict =
+                authorizer(config, &image).judge(caller, Operation::Describe, Resource::Cluster);
+            verdict.is_allowed() && !matches!(verdict, Verdict::Unprotected)
+        })
+    }
+
     /// See [`Authorizer::may_write_any_topic`].
     pub fn may_write_any_topic(&self, caller: Caller<'_>) -> bool {
         self.config.as_ref().is_none_or(|config| {

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::tls::ClientAuth;
-use ottla_metadata::acl::Operation;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 
 use super::access::Access;
-use super::authorizer::{Caller, Resource};
+use super::authorizer::Caller;
 use super::subject::{MappingRules, distinguished_name};
 use super::tls::ServerTls;
 use super::users::{Exchange, Refusal, Step, Users};
@@ -143,13 +142,9 @@ impl Policy {
             .as_ref()
             .filter(|_| principal != principal::ANONYMOUS);
         match (self.admit(principal), operators) {
-            (Err(_), Some(rules))
-                if rules.permits(caller, Operation::Describe, Resource::Cluster) =>
-            {
-                Ok(())
-            }
+            (Err(_), Some(rules)) if rules.is_operator(caller) => Ok(()),
             (Err(refusal), Some(_)) => Err(Refusal(format!(
-                "{refusal}. To use this port as an operator, it needs the Describe permission on the cluster"
+                "{refusal}. To use this port as an operator, it needs the Describe permission on the cluster from an ACL"
             ))),
             (verdict, _) => verdict,
         }

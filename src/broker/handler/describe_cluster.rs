@@ -126,5 +126,8 @@ fn controllers(cx: &Context, image: &MetadataImage) -> Listing {
             ..DescribeClusterBroker::default()
         })
     });
-    (cx.broker.admin.quorum.leader(), controllers.collect())
+    let controllers: Vec<_> = controllers.collect();
+    let is_listed = |id: &BrokerId| controllers.iter().any(|it| it.broker_id == id.get());
+    let leader = cx.broker.admin.quorum.leader().filter(is_listed);
+    (leader, controllers)
 }

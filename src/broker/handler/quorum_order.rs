@@ -14,8 +14,6 @@ use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
-/// It is shorter than the time for which a node waits on a forwarded request.
-const PATIENCE_MAX: Duration = Duration::from_secs(25);
 
 /// The error code and the message of a response.
 pub(super) type Outcome = (ErrorCode, Option<Cow<'static, str>>);
@@ -58,7 +56,7 @@ pub(super) async fn carry_out(
         None if image.feature_level() < NODES_SINCE => Err(OrderError::Unsupported),
         None => {
             let patience = Duration::from_millis(timeout_ms.try_into().unwrap_or(0));
-            let patience = patience.clamp(PATIENCE_MIN, PATIENCE_MAX);
+            let patience = patience.max(PATIENCE_MIN);
             let done = tokio::time::timeout(patience, cx.broker.admin.quorum.order(order));
             done.await.unwrap_or(Err(OrderError::OutcomeUnknown))
         }

@@ -249,6 +249,7 @@ fn an_operator_on_the_quorums_port_is_subject_to_acls_and_is_never_a_node() {
         "listener.name.controller.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
         "sasl.mechanism.controller.protocol=PLAIN",
         "super.users=User:ANONYMOUS;User:broker",
+        "allow.everyone.if.no.acl.found=true",
         "audit.log={}/audit",
         jaas,
     ];
@@ -306,6 +307,25 @@ fn an_operator_on_the_quorums_port_is_subject_to_acls_and_is_never_a_node() {
             "{api}"
         );
     }
+}
+
+#[test]
+fn an_open_quorum_port_is_no_way_around_the_logins_of_clients() {
+    let mut lab = Lab::three().with_keys();
+    let settings = [
+        "cluster.secret.file={}/secret.txt",
+        "cluster.allow.unauthenticated.nodes=true",
+    ];
+    listen(&mut lab, "SASL_PLAINTEXT", &settings);
+    let is_open = |api| {
+        is_answered(
+            Client::connect(lab.quorum[0]),
+            &generated_request(api, 0, &[]),
+        )
+    };
+    assert!(is_open(ApiKey::DescribeQuorum));
+    assert!(!is_open(ApiKey::AlterUserScramCredentials));
+    assert_says(lab.node(1), &["is not served anonymously"]);
 }
 
 #[test]
