@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use ottla_config::describe::{self, ConfigEntry};
-use ottla_config::{Layers, StaticConfig};
+use ottla_config::{ConfigSource, Layers, StaticConfig};
 use ottla_controller::command::{AlterConfigsError, NamedResource};
 use ottla_controller::decide::check_name;
 use ottla_metadata::{BrokerId, ConfigResource};
@@ -173,8 +173,10 @@ fn broker(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
         return Err((ErrorCode::InvalidRequest, Some(message.into())));
     }
     // As the controller chooses it.
-    let count = image.brokers().iter().count();
-    let count = count.max(cx.broker.config.peers.len());
+    let mut count = image.brokers().iter().count();
+    if !image.has_separate_controllers() {
+        count = count.max(cx.broker.config.peers.len());
+    }
     Ok(describe::broker_entries(
         &cx.broker.config_layers(&image, None),
         count.clamp(1, 3),
@@ -185,10 +187,17 @@ fn broker(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
 fn cluster_defaults(cx: &Context) -> Vec<ConfigEntry> {
     let image = cx.broker.metadata.image();
     let set = image.cluster_overrides();
-    only_set(Layers {
+    let mut entries = only_set(Layers {
         cluster: set,
         ..Layers::of_static(&StaticConfig::default())
-    })
+    });
+    // As in Kafka, the layers below are left out, because they differ from broker to broker.
+    for entry in &mut entries {
+        entry
+            .synonyms
+            .retain(|it| it.source == ConfigSource::Cluster);
+    }
+    entries
 }
 
 /// What stands in the metadata: of other brokers, and of all together, nothing else is known here.

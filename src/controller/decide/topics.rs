@@ -175,6 +175,7 @@ fn place(
         topic.replication_factor,
         settings.replication_factor_default,
     ) {
+        (-1, None) if image.has_separate_controllers() => placer.broker_count().clamp(1, 3),
         (-1, None) => placer
             .broker_count()
             .max(

@@ -49,6 +49,11 @@ impl MetadataImage {
         self.nodes.by_id.find(&node)
     }
 
+    /// Whether some node is only a controller. The number of voters then says nothing about the number of brokers.
+    pub fn has_separate_controllers(&self) -> bool {
+        self.nodes().any(|(_, node)| !node.is_broker)
+    }
+
     /// All records of nodes, by id.
     pub fn nodes(&self) -> impl Iterator<Item = (BrokerId, &NodeRecord)> {
         self.nodes.by_id.iter().map(|(id, value)| (*id, value))

@@ -46,6 +46,8 @@ impl Lab {
 fn an_operator_chooses_the_voters_and_their_leader() {
     let lab = with_voters(2, "controller");
     let json = |line| lab.json_through(3, line);
+    // The default replication factor counted the controllers as brokers.
+    lab.through(3, "topic create t").succeeded();
     assert_eq!(json("quorum transfer 2")["leader"], 2);
     assert_eq!(json("quorum transfer")["leader"], 1);
     let removed = json("quorum remove 1");
