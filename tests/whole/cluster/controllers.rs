@@ -135,7 +135,11 @@ fn a_controller_that_is_no_broker_is_reported_and_answers_what_brokers_forward()
         response.replica_election_results[0].partition_result[0].error_code
     });
     assert_eq!(result, ErrorCode::None);
+
+    lab.start_all();
+    let _leaving = lab.take(3);
     for line in [
+        "cluster health --wait",
         "topic alter t --replication-factor 1",
         "broker decommission 3 --yes --wait",
     ] {
