@@ -46,6 +46,8 @@ impl Lab {
 fn an_operator_chooses_the_voters_and_their_leader() {
     let lab = with_voters(2, "controller");
     let json = |line| lab.json_through(3, line);
+    // The default replication factor counted the controllers as brokers.
+    lab.through(3, "topic create t").succeeded();
     assert_eq!(json("quorum transfer 2")["leader"], 2);
     assert_eq!(json("quorum transfer")["leader"], 1);
     let removed = json("quorum remove 1");
@@ -133,7 +135,11 @@ fn a_controller_that_is_no_broker_is_reported_and_answers_what_brokers_forward()
         response.replica_election_results[0].partition_result[0].error_code
     });
     assert_eq!(result, ErrorCode::None);
+
+    lab.start_all();
+    let _leaving = lab.take(3);
     for line in [
+        "cluster health --wait",
         "topic alter t --replication-factor 1",
         "broker decommission 3 --yes --wait",
     ] {
