@@ -4,6 +4,7 @@
 
 mod disks;
 mod error;
+mod incarnation;
 mod others;
 mod plan;
 
@@ -12,7 +13,6 @@ use std::sync::{Arc, OnceLock};
 use ottla_cli::recovery::{Execute, Inventory, Position, RecoveryReport, RecoveryRequest};
 use ottla_raft::{Raft, Remains};
 use ottla_storage::journal::LogKey;
-use uuid::Uuid;
 
 use super::directories::cluster_id;
 use super::{Disks, StartError, identity};
@@ -43,11 +43,12 @@ pub(crate) fn prepare(
         done: false,
         damage: remains.damage.iter().map(ToString::to_string).collect(),
         lost_entries: remains.lost_count,
-        warnings: Vec::new(),
+        warnings: own.warnings.clone(),
         plan: None,
         inventory: Inventory {
             cluster_id: cluster_id(own.cluster),
             node: config.node_id.get(),
+            generation: incarnation::generation(own.incarnation()),
             metadata: remains.last.map(|(term, index)| Position {
                 term: term.0,
                 index: index.0,
@@ -78,7 +79,10 @@ pub(crate) fn prepare(
         .filter_map(broker_id)
         .collect();
     let (new, plan) = plan::decide(&request, &report.inventory, (&old, &voters), clock::wall())?;
-    report.warnings = plan::warnings(&request, &report.inventory, &old, &plan);
+    report
+        .warnings
+        .extend(plan::warnings(&request, &report.inventory, &old, &plan));
+    let incarnation = incarnation::new(plan::next_generation(&request, &report.inventory));
     report
         .warnings
         .extend(obstacles.iter().map(|obstacle| format!("{obstacle}.")));
@@ -98,7 +102,7 @@ pub(crate) fn prepare(
                 plan::has_replica(&new, TopicId::new(key.log.uuid()), index, node)
             })
         };
-        Ok(own.enter(Uuid::new_v4(), &is_replica, &|dir, voter| {
+        Ok(own.enter(incarnation, &is_replica, &|dir, voter| {
             remains.begin_anew(
                 &*fs,
                 dir,

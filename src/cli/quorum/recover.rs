@@ -39,6 +39,9 @@ pub(crate) struct Options {
     /// Adopt all logs that the metadata does not know
     #[arg(long, conflicts_with = "adopt")]
     adopt_all: bool,
+    /// Turn off retention and compaction for all topics, because the recovered settings may be outdated
+    #[arg(long, conflicts_with = "rejoin")]
+    keep_records: bool,
     /// Print a table or JSON
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     output: OutputFormat,
@@ -62,6 +65,7 @@ pub struct RecoveryRequest {
     pub lost: Vec<i32>,
     pub adopt: Vec<String>,
     pub adopts_all: bool,
+    pub keeps_records: bool,
 }
 
 /// Carries a prepared recovery out. The node's directories stay locked until it is called or dropped.
@@ -86,6 +90,7 @@ pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
         lost: options.lost,
         adopt: options.adopt,
         adopts_all: options.adopt_all,
+        keeps_records: options.keep_records,
     })?;
     if !options.dry_run {
         if !options.yes {

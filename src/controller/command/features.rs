@@ -114,6 +114,11 @@ pub enum FeatureErrorKind {
         /// The first such node.
         node: BrokerId,
     },
+    /// A release that works at the lower level does not know incarnations.
+    #[error(
+        "The quorum was recovered, and an older release would not refuse the nodes from before the recovery."
+    )]
+    Recovered,
     /// Transactions were used, and a release that works at the lower level takes their records for plain ones.
     #[error(
         "Transactions were used, and an older release would show aborted records to every consumer: ask for an unsafe downgrade if that does no harm."

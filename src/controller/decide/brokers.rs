@@ -332,7 +332,11 @@ fn depart(
     };
     let leave = |update: &mut PartitionUpdate<'_>| match departure(update.old()) {
         Departure::Clean => update.leave_isr(broker),
-        Departure::Restored if update.is_recovered_by_logs() => update.replace(broker),
+        Departure::Restored
+            if update.is_recovered_by_logs() && !update.old().awaits_survivors() =>
+        {
+            update.replace(broker)
+        }
         Departure::Unclean | Departure::Restored => update.lose(broker),
         Departure::Lost => {
             update.lose(broker);
@@ -368,7 +372,6 @@ pub(super) fn update_partitions(
                 let min_insync = settings.min_insync_replicas(image, topic);
                 (min_insync, settings.allows_unclean_election(image, topic))
             });
-            let is_unclean_allowed = is_unclean_allowed && !partition.awaits_survivors();
             let mut begun =
                 PartitionUpdate::new(partition, candidates, min_insync, is_unclean_allowed);
             update(&mut begun);

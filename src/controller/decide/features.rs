@@ -95,6 +95,9 @@ fn update_one(
         FeatureChange::Upgrade if wanted < current => return Err(FeatureErrorKind::Lower),
         FeatureChange::Upgrade => {}
         _ if wanted > current => return Err(FeatureErrorKind::Higher),
+        _ if wanted < NODES_SINCE && image.is_recovered() => {
+            return Err(FeatureErrorKind::Recovered);
+        }
         change => {
             let has_transactions = image.topics().by_name(TRANSACTION_TOPIC).is_some();
             if has_transactions

@@ -121,7 +121,7 @@ impl<'a> PartitionUpdate<'a> {
             partition,
             Candidates::new(image),
             settings.min_insync_replicas(image, topic),
-            settings.allows_unclean_election(image, topic) && !partition.awaits_survivors(),
+            settings.allows_unclean_election(image, topic),
         )
     }
 
@@ -184,7 +184,10 @@ impl<'a> PartitionUpdate<'a> {
     /// Notes that a damaged or lost replica is online again. It may have cut or recreated its log, so an unclean recovery must not
     /// rely on it to hold every acknowledged record.
     pub(super) fn restore(&mut self, broker: BrokerId) {
-        if self.is_recovered_by_logs() && !self.elr.contains(&broker) {
+        if self.is_recovered_by_logs()
+            && !self.elr.contains(&broker)
+            && !self.old.awaits_survivors()
+        {
             self.forgotten = Some(broker);
         }
     }

@@ -3,7 +3,7 @@
 //! - The lost history may have used higher epochs and producer ids, so all of them jump.
 //! - It may have changed every ISR, so no partition keeps a leader, an ISR or an ELR. The replicas on surviving nodes become the last
 //!   known members, and the controller elects the one with the most complete log.
-//! - Only records of the image's own feature level are used.
+//! - The feature level rises to one that no release without incarnations can read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,8 +16,8 @@ use crate::image::{
     ASSIGNMENTS, Assignments, MetadataImage, PartitionImage, RecoveryState, Rejection, TopicImage,
 };
 use crate::node::Seat;
-use crate::record::{PartitionState, Record, Resource};
-use crate::{BrokerEpoch, BrokerId, PartitionIndex, TopicId};
+use crate::record::{FEATURE, NODES_SINCE, PartitionState, Record, Resource};
+use crate::{BrokerEpoch, BrokerId, PartitionIndex, TopicId, is_internal};
 
 /// Leader and partition epochs jump by more than this, to a multiple of it.
 const EPOCH_MARGIN: i32 = 1_000_000;
@@ -27,6 +27,12 @@ const COUNTER_MARGIN: i64 = 1_000_000_000;
 const KEPT_FOR: Duration = Duration::from_hours(30 * 24);
 /// This much of a name leaves room for the topic's id behind it.
 const RENAMED_LENGTH_MAX: usize = 200;
+/// The topic settings under which no record expires or is compacted away.
+pub const KEEPING_SETTINGS: &[(&str, &str)] = &[
+    ("cleanup.policy", "delete"),
+    ("retention.ms", "-1"),
+    ("retention.bytes", "-1"),
+];
 
 /// The log of a partition on a surviving node.
 #[derive(Clone, Debug)]
@@ -43,6 +49,8 @@ pub struct SurvivingLog {
     pub partition: PartitionIndex,
     /// The last leader epoch in the log, if it is known.
     pub last_epoch: Option<LeaderEpoch>,
+    /// Whether it was set aside, or gave its name up to a newer topic.
+    pub is_displaced: bool,
 }
 
 /// What a recovery knows besides the old image.
@@ -56,6 +64,10 @@ pub struct QuorumRecovery {
     pub logs: Vec<SurvivingLog>,
     /// The internal topics with their numbers of partitions, on which it depends where a coordinator looks for a key.
     pub internal_topics: Vec<(&'static str, i32)>,
+    /// The number of this recovery. Its epochs are above those of every recovery with a lower number.
+    pub generation: u16,
+    /// Whether the known topics get [`KEEPING_SETTINGS`] too.
+    pub keeps_records: bool,
     /// The time of the recovery.
     pub now: WallMillis,
 }
@@ -84,6 +96,11 @@ impl MetadataImage {
     pub fn lost_brokers(&self) -> impl Iterator<Item = BrokerId> {
         let lost = self.brokers.iter().filter(|it| it.incarnation.0.is_nil());
         lost.map(|broker| broker.id)
+    }
+
+    /// Whether the quorum was ever recovered. No cluster reaches such a broker epoch by registrations.
+    pub const fn is_recovered(&self) -> bool {
+        self.next_broker_epoch.get() >= COUNTER_MARGIN
     }
 
     /// The first image of the next incarnation.
@@ -125,18 +142,28 @@ impl MetadataImage {
                 value: None,
             });
         }
-        let mut image = Self::default();
-        image.apply_records(&records)?;
-        for (id, logs) in &logs {
-            if self.existing_or_kept(*id).is_none() {
-                image.apply_records(&recovery.new_topic(&image, *id, logs))?;
+        records.push(Record::FeatureLevel {
+            name: FEATURE.to_owned(),
+            level: self.feature_level().max(NODES_SINCE),
+        });
+        for topic in self.topics.iter() {
+            if recovery.keeps_records && !is_internal(topic.name()) {
+                records.extend(configs(topic.id(), KEEPING_SETTINGS));
             }
         }
-        // Without any metadata, only the clock is sure to be above the counters, which an earlier recovery may have raised.
-        let floor = match self.version.0 {
-            0 => recovery.now.as_millis().saturating_mul(1000),
-            _ => 0,
-        };
+        let mut image = Self::default();
+        image.apply_records(&records)?;
+        // Of two topics with one name, the one that was in use keeps it.
+        for is_displaced in [false, true] {
+            for (id, logs) in &logs {
+                let is_due = is_displaced || !logs.values().flatten().any(|log| log.is_displaced);
+                if is_due && image.existing_or_kept(*id).is_none() {
+                    image.apply_records(&recovery.new_topic(&image, *id, logs))?;
+                }
+            }
+        }
+        // An earlier recovery may have begun with the same metadata, and only the clock tells the two apart.
+        let floor = recovery.now.as_millis().saturating_mul(1000);
         let jump = |counter: i64| counter.max(floor).saturating_add(COUNTER_MARGIN);
         let epoch = BrokerEpoch::from_wire(jump(self.next_broker_epoch.get()));
         Ok(image.with_counters(
@@ -202,25 +229,14 @@ impl QuorumRecovery {
                 .leader_epoch
                 .max(log.last_epoch.map_or(0, LeaderEpoch::get));
         }
-        // Below feature level 7 the first member leads, so the one that was most likely in sync comes first.
-        let ranked = [
-            &[state.leader][..],
-            &state.isr,
-            &state.elr,
-            &state.last_known_elr,
-            &state.replicas,
-        ];
-        let has_survivor = state.replicas.iter().any(|id| !self.is_lost(*id));
-        let mut members = Vec::new();
-        for id in ranked.concat() {
-            let counts = state.replicas.contains(&id) && !(has_survivor && self.is_lost(id));
-            if counts && !members.contains(&id) {
-                members.push(id);
-            }
+        let mut members = state.replicas.clone();
+        if !members.iter().all(|id| self.is_lost(*id)) {
+            members.retain(|id| !self.is_lost(*id));
         }
         // The image rejects a negative epoch.
         let jump = |epoch: i32| {
             (epoch / EPOCH_MARGIN + 2)
+                .max(2 * i32::from(self.generation))
                 .checked_mul(EPOCH_MARGIN)
                 .unwrap_or(-1)
         };
@@ -269,22 +285,22 @@ impl QuorumRecovery {
                 ("cleanup.policy", "compact"),
                 ("unclean.leader.election.enable", "false"),
             ],
-            None => &[
-                ("cleanup.policy", "delete"),
-                ("retention.ms", "-1"),
-                ("retention.bytes", "-1"),
-            ],
+            None => KEEPING_SETTINGS,
         };
         let mut records = vec![Record::Topic {
             id: id.to_bytes(),
             name,
         }];
         records.extend(self.new_partitions(id, logs, 0, internal.map_or(0, |it| it.1)));
-        records.extend(settings.iter().map(|&(key, value)| Record::Config {
-            resource: Resource::Topic(id.to_bytes()),
-            key: key.to_owned(),
-            value: Some(value.to_owned()),
-        }));
+        records.extend(configs(id, settings));
         records
     }
+}
+
+fn configs(topic: TopicId, settings: &'static [(&str, &str)]) -> impl Iterator<Item = Record> {
+    settings.iter().map(move |&(key, value)| Record::Config {
+        resource: Resource::Topic(topic.to_bytes()),
+        key: key.to_owned(),
+        value: Some(value.to_owned()),
+    })
 }

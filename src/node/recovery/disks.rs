@@ -22,6 +22,8 @@ use crate::node::{Disks, quorum};
 
 pub(super) struct StoppedNode {
     pub(super) cluster: Uuid,
+    /// A sentence for each log that cannot be adopted.
+    pub(super) warnings: Vec<String>,
     /// The one with the quorum's log comes first.
     dirs: Vec<StoppedDir>,
     /// Each log with the position of its directory. A stray is included only if the node has no better copy.
@@ -56,10 +58,23 @@ impl StoppedNode {
                 std::cmp::Reverse((log.last_epoch, log.bytes)),
             )
         });
-        let mut seen = BTreeSet::new();
-        logs.retain(|(_, log)| seen.insert(log.key) || !log.is_stray);
+        let (mut seen, mut warnings) = (BTreeSet::new(), Vec::new());
+        logs.retain(|(_, log)| {
+            let reason = if log.key.log.uuid().is_nil() {
+                "its partition.metadata is missing or damaged. Copy that file from another partition of the topic"
+            } else if !seen.insert(log.key) && log.is_stray {
+                "this node has another log of the same partition"
+            } else {
+                return true;
+            };
+            if log.bytes > 0 {
+                warnings.push(format!("{} is kept but cannot be adopted, because {reason}.", log.dir.display()));
+            }
+            false
+        });
         Ok(Self {
             cluster,
+            warnings,
             dirs,
             logs,
         })
@@ -94,6 +109,7 @@ impl StoppedNode {
                     .unwrap_or(crate::metadata::ids::DIRECTORY_UNASSIGNED)
                     .to_string(),
                 bytes: log.bytes,
+                displaced: log.is_stray || log.is_parked,
                 last_epoch: log.last_epoch.map(LeaderEpoch::get),
             }
         });

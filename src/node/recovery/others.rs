@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::disks::StoppedNode;
 use super::error::RecoveryError;
+use super::incarnation::generation;
 use crate::config::NodeConfig;
 use crate::metadata::{BrokerId, Publisher};
 use crate::node::StartError;
@@ -71,11 +72,13 @@ pub(super) fn obstacles(
                 {
                     votes.insert(node_id(node));
                 }
-                obstacles.push(if is_same || incarnation.is_none() {
-                    RecoveryError::Running(node, address)
-                } else {
-                    RecoveryError::Recovered(node, address)
-                });
+                obstacles.push(
+                    if generation(incarnation) <= generation(own.incarnation()) {
+                        RecoveryError::Running(node, address)
+                    } else {
+                        RecoveryError::Recovered(node, address)
+                    },
+                );
             }
             _ => {}
         }
@@ -122,6 +125,12 @@ pub(super) fn incarnation_at(
             }
             _ if incarnation == own.incarnation() && !own.is_unfinished() => {
                 "this node already belongs to that incarnation. Start it"
+            }
+            // A node whose command did not finish has never run in the generation that it has stored.
+            _ if generation(incarnation)
+                <= generation(own.incarnation()).saturating_sub(own.is_unfinished().into()) =>
+            {
+                "this node took part in a recovery that the other node does not know. Stop all nodes and recover again, with a current --survivor report from each"
             }
             _ if config.peers.len() < 2 && config.membership.join.is_empty() => {
                 "without its metadata this node could not find the cluster. Give --peers or --join, here and when you start it"

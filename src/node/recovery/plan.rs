@@ -10,10 +10,10 @@ use ottla_storage::time::WallMillis;
 
 use super::error::RecoveryError;
 use crate::controller::decide::check_name;
-use crate::metadata::image::{QuorumRecovery, SurvivingLog};
-use crate::metadata::record::REPAIR_SINCE;
+use crate::metadata::image::{KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
+use crate::metadata::record::NODES_SINCE;
 use crate::metadata::{
-    BrokerId, GROUP_TOPIC, MetadataImage, PartitionIndex, TRANSACTION_TOPIC, TopicId,
+    BrokerId, GROUP_TOPIC, MetadataImage, PartitionIndex, TRANSACTION_TOPIC, TopicId, is_internal,
 };
 
 /// Adopting a partition creates all lower ones, so a wrong number in a report must not be believed.
@@ -56,9 +56,11 @@ pub(super) fn decide(
                         node,
                         partitions: Vec::new(),
                         bytes: 0,
+                        displaced: false,
                         adopted_as: None,
                     });
                 found.partitions.push(log.partition.get());
+                found.displaced |= listed.displaced;
                 found.bytes = found.bytes.saturating_add(listed.bytes);
             }
             logs.push(log);
@@ -74,10 +76,12 @@ pub(super) fn decide(
             (GROUP_TOPIC, config.group.topic.partitions),
             (TRANSACTION_TOPIC, config.transaction.topic.partitions),
         ],
+        generation: next_generation(request, own),
+        keeps_records: request.keeps_records,
         now,
     };
     let new = old.recovered(&recovery).map_err(RecoveryError::Image)?;
-    let mut plan = losses(old, &new, &recovery);
+    let mut plan = losses(old, &new, &recovery, &seen);
     for ((id, _), mut found) in unknown {
         let topic = new.existing_or_kept(id).filter(|_| adopted.contains(&id));
         found.adopted_as = topic.map(|topic| topic.name().to_string());
@@ -86,6 +90,12 @@ pub(super) fn decide(
         plan.unknown.push(found);
     }
     Ok((new, plan))
+}
+
+/// A generation above those of all known survivors.
+pub(super) fn next_generation(request: &RecoveryRequest, own: &Inventory) -> u16 {
+    let others = request.survivors.iter().map(|other| other.generation);
+    others.fold(own.generation, u16::max).saturating_add(1)
 }
 
 fn parse(node: i32, listed: &ListedLog) -> Option<SurvivingLog> {
@@ -98,6 +108,7 @@ fn parse(node: i32, listed: &ListedLog) -> Option<SurvivingLog> {
         topic: listed.topic_id.parse().ok()?,
         partition: PartitionIndex::from_wire(partition.cast_signed())?,
         last_epoch: listed.last_epoch.and_then(LeaderEpoch::from_wire),
+        is_displaced: listed.displaced,
     })
 }
 
@@ -139,7 +150,17 @@ fn adopted(
     Ok(wanted.map(|((id, _), _)| *id).collect())
 }
 
-fn losses(old: &MetadataImage, new: &MetadataImage, recovery: &QuorumRecovery) -> Plan {
+fn losses(
+    old: &MetadataImage,
+    new: &MetadataImage,
+    recovery: &QuorumRecovery,
+    reported: &BTreeSet<i32>,
+) -> Plan {
+    let found: BTreeSet<_> = recovery
+        .logs
+        .iter()
+        .map(|log| (log.topic, log.partition))
+        .collect();
     let survives = |id: &BrokerId| !recovery.lost.contains(id);
     let holders = new.topics().loads().map(|(id, _)| id);
     let awaited = holders.filter(|id| survives(id) && *id != recovery.node);
@@ -152,12 +173,17 @@ fn losses(old: &MetadataImage, new: &MetadataImage, recovery: &QuorumRecovery) -
         let known = old.topics().by_id(topic.id());
         for (index, partition) in topic.partitions() {
             let before = known.and_then(|known| known.partition(index));
-            let list = if before.is_some_and(|it| it.isr.iter().chain(&it.elr).any(survives)) {
-                &mut plan.in_sync
-            } else if partition.replicas.iter().any(survives) {
-                &mut plan.behind
-            } else {
+            let is_unseen = |id: &BrokerId| survives(id) && !reported.contains(&id.get());
+            let list = if !partition.replicas.iter().any(survives) {
                 &mut plan.lost
+            } else if !found.contains(&(topic.id(), index))
+                && !partition.replicas.iter().any(is_unseen)
+            {
+                &mut plan.empty
+            } else if before.is_some_and(|it| it.isr.iter().chain(&it.elr).any(survives)) {
+                &mut plan.in_sync
+            } else {
+                &mut plan.behind
             };
             match list.last_mut().filter(|last| *last.topic == **topic.name()) {
                 Some(last) => last.partitions.push(index.get()),
@@ -189,10 +215,33 @@ pub(super) fn warnings(
     if !plan.awaited_nodes.iter().all(is_reported) {
         warnings.push("some nodes that must rejoin were not given with --survivor, so their unknown logs are neither listed nor adopted.".to_owned());
     }
-    if (1..REPAIR_SINCE).contains(&old.feature_level()) && !plan.awaited_nodes.is_empty() {
-        warnings.push(format!(
-            "below feature level {REPAIR_SINCE} the controller cannot compare logs. It elects the last known leader, or another replica that was in sync, and the other replicas set aside the records that it lacks."
-        ));
+    match old.feature_level() {
+        0 => warnings.push("all users, ACLs, quotas and dynamic settings are lost, and the first users get their initial passwords again. Keep clients away until you have restored them.".to_owned()),
+        level @ 1..NODES_SINCE => warnings.push(format!(
+            "the feature level rises from {level} to {NODES_SINCE} for good. Install this release on every node before you start it; see docs/upgrade.md."
+        )),
+        _ => {}
+    }
+    if request.keeps_records {
+        for topic in old
+            .topics()
+            .iter_by_name()
+            .filter(|it| !is_internal(it.name()))
+        {
+            for (key, new) in KEEPING_SETTINGS {
+                let value = old
+                    .topic_overrides(topic.id())
+                    .and_then(|all| all.get(*key));
+                if let Some(value) = value.filter(|value| value.as_str() != *new) {
+                    warnings.push(format!(
+                        "--keep-records replaces {key}={value} of {}.",
+                        topic.name()
+                    ));
+                }
+            }
+        }
+    } else if old.topics().count() > 0 {
+        warnings.push("retention and compaction resume with the settings in this metadata. If you changed them later, recover with --keep-records before you start the node, or it may delete records that you meant to keep.".to_owned());
     }
     if plan.unknown.iter().any(|logs| logs.adopted_as.is_some()) {
         warnings.push("an adopted topic keeps its records for ever, and may have fewer partitions and replicas than it had. Check it with `ottla topic describe` before producers use it.".to_owned());

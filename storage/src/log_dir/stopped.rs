@@ -8,7 +8,7 @@ use super::identity::Identity;
 use super::start::{StartError, fault, lock};
 use super::{names, remove};
 use crate::fs::{File, Fs, OpenMode};
-use crate::ids::LeaderEpoch;
+use crate::ids::{LeaderEpoch, LogId};
 use crate::journal::LogKey;
 use crate::meta_properties::{MetaProperties, guard};
 use crate::recovery::{OpenError, epochs, read_metadata};
@@ -36,7 +36,10 @@ pub struct StoredLog {
     pub last_epoch: Option<LeaderEpoch>,
     /// Whether it was set aside.
     pub is_stray: bool,
-    dir: PathBuf,
+    /// Whether it gave its name up to the log of another topic.
+    pub is_parked: bool,
+    /// Its directory.
+    pub dir: PathBuf,
 }
 
 impl StoppedDir {
@@ -72,7 +75,7 @@ impl StoppedDir {
         guard::write(&*self.fs, &self.path, properties).map_err(at(&self.path))
     }
 
-    /// Every log whose `partition.metadata` names its topic, including those that were set aside.
+    /// Every log, including those that were set aside. One without a readable `partition.metadata` has the nil topic id.
     ///
     /// # Errors
     /// The file system failed.
@@ -94,7 +97,7 @@ impl StoppedDir {
         let dir = self.path.join(name);
         let log = match read_metadata(&*self.fs, &dir) {
             Ok(Some(log)) => log,
-            Ok(None) | Err(OpenError::DamagedMetadata(_)) => return Ok(None),
+            Ok(None) | Err(OpenError::DamagedMetadata(_)) => LogId::new(uuid::Uuid::nil()),
             Err(error) => return Err(io::Error::other(error)),
         };
         let mut bytes = 0;
@@ -117,6 +120,7 @@ impl StoppedDir {
                 .latest()
                 .map(|it| it.epoch),
             is_stray: former.is_some(),
+            is_parked: names::unparked(topic) != topic,
             dir,
         }))
     }

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::lab::run::Done;
-use crate::lab::{IDS, Lab, named};
+use crate::lab::{IDS, Lab, copy_directory, free_addresses, named};
 
 impl Lab {
     fn recover(&self, id: i32, flags: &str) -> Done {
@@ -67,8 +67,13 @@ fn a_single_node_recovers_from_a_damaged_log_and_adopts_what_it_had_set_aside() 
     lab.run("produce the-late-one", "other\n");
     lab.stop(1);
 
-    lab.recover(1, "--yes --adopt the-late-one").succeeded();
+    lab.recover(1, "--yes --adopt the-late-one --keep-records")
+        .succeeded();
     lab.start_all();
+    assert!(
+        lab.run("topic describe early", "")
+            .contains("retention.bytes")
+    );
     let id = report["plan"]["unknown"][0]["topic_id"].as_str().unwrap();
     assert_eq!(lab.read_first(&format!("the-late-one-{id}"), 1), "one\n");
     assert_eq!(lab.read_first("the-late-one", 1), "other\n");
@@ -117,6 +122,15 @@ fn a_survivor_that_rejoins_brings_its_longer_logs_and_newer_topics() {
     lab.spawn(1);
     lab.until_ready();
     lab.recover(2, "--yes").assert_failed(&["add --rejoin"]);
+    // A copy of node 2 that was recovered by itself has used the same epochs as node 1.
+    copy_directory(&lab.data(2), &lab.path("copy"));
+    let copy = format!(
+        "quorum recover --data copy --id 2 --peers {}",
+        named(&free_addresses())
+    );
+    lab.run(&format!("{copy} --yes"), "");
+    lab.try_run(&format!("{copy} {through_1}"), "")
+        .assert_failed(&["recover again"]);
     lab.recover(2, &through_1).succeeded();
     lab.start_all();
     assert_eq!(lab.read_first("early", 2), "one\ntwo\n");

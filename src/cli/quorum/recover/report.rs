@@ -27,6 +27,8 @@ pub struct RecoveryReport {
 pub struct Inventory {
     pub cluster_id: String,
     pub node: i32,
+    /// The number of the last recovery in which the node took part, or 0.
+    pub generation: u16,
     /// The last usable entry of the quorum's log.
     pub metadata: Option<Position>,
     pub logs: Vec<ListedLog>,
@@ -48,6 +50,8 @@ pub struct ListedLog {
     pub directory_id: String,
     pub bytes: u64,
     pub last_epoch: Option<i32>,
+    /// Whether it was set aside, or gave its name up to a newer topic.
+    pub displaced: bool,
 }
 
 /// The consequences of a recovery.
@@ -60,6 +64,8 @@ pub struct Plan {
     pub in_sync: Vec<TopicPartitions>,
     /// Partitions whose surviving replicas are not known to have been in sync.
     pub behind: Vec<TopicPartitions>,
+    /// Partitions whose surviving replicas have no log.
+    pub empty: Vec<TopicPartitions>,
     /// Partitions without a surviving replica.
     pub lost: Vec<TopicPartitions>,
     pub unknown: Vec<UnknownLogs>,
@@ -80,6 +86,8 @@ pub struct UnknownLogs {
     pub node: i32,
     pub partitions: Vec<i32>,
     pub bytes: u64,
+    /// Whether any of them is displaced.
+    pub displaced: bool,
     /// The topic's name from now on, if the logs are adopted.
     pub adopted_as: Option<String>,
 }
@@ -145,6 +153,10 @@ impl Plan {
                 "No surviving replica is known to have been in sync. Acknowledged records may be lost",
                 &self.behind,
             ),
+            (
+                "No surviving replica has a log. Either nothing was ever written, or all records are lost",
+                &self.empty,
+            ),
             ("No replica survives. All records are lost", &self.lost),
         ] {
             if !topics.is_empty() {
@@ -163,7 +175,15 @@ impl Plan {
             out,
             "\nThe metadata does not know these logs. They are kept, and served if you add --adopt or --adopt-all:"
         )?;
-        let mut table = Table::new(&["TOPIC", "ID", "NODE", "PARTITIONS", "BYTES", "ADOPTED AS"]);
+        let mut table = Table::new(&[
+            "TOPIC",
+            "ID",
+            "NODE",
+            "PARTITIONS",
+            "BYTES",
+            "DISPLACED",
+            "ADOPTED AS",
+        ]);
         for one in &self.unknown {
             let name = one.adopted_as.as_deref().unwrap_or_default();
             table.row([
@@ -172,6 +192,7 @@ impl Plan {
                 &one.node,
                 &ranges(&one.partitions),
                 &one.bytes,
+                &one.displaced,
                 &name,
             ]);
         }

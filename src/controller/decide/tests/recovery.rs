@@ -86,6 +86,8 @@ impl World {
             lost: [broker(3)].into(),
             logs,
             internal_topics: Vec::new(),
+            generation: 1,
+            keeps_records: false,
             now: WallMillis::from_millis(0),
         });
         self.image = snapshot::decode(&snapshot::encode(&recovered.unwrap()).unwrap()).unwrap();
@@ -386,13 +388,20 @@ fn a_recovered_quorum_waits_for_every_survivor_and_for_no_lost_node() {
 }
 
 #[test]
-fn a_recovered_quorum_of_a_low_level_elects_the_last_leader_that_survived() {
-    let mut world = world(&[UNCLEAN]).before_repair();
+fn a_recovered_quorum_leaves_the_levels_of_older_releases_for_good() {
+    let mut world = world(&[]).before_repair();
     world.recover_quorum(Vec::new());
-    world.restart(3, false);
-    assert_eq!(world.partition("t", 0).leader, None);
-    world.restart(1, false);
-    assert_eq!(world.partition("t", 0).leader, Some(broker(1)));
+    assert_eq!(world.image.feature_level(), 9);
+    let lower = UpdateFeatures {
+        updates: vec![FeatureUpdate {
+            feature: FEATURE.to_owned(),
+            level: 8,
+            change: FeatureChange::UnsafeDowngrade,
+        }],
+        validate_only: false,
+    };
+    let refusal = update_features(&world.image, &lower).outcome.unwrap_err();
+    assert_eq!(refusal.kind, FeatureErrorKind::Recovered);
 }
 
 #[test]
@@ -406,6 +415,7 @@ fn a_recovered_quorum_adopts_replicas_partitions_and_a_topic_whose_name_is_taken
         topic,
         partition: PartitionIndex::from_wire(partition).unwrap(),
         last_epoch: LeaderEpoch::from_wire(5_000_000),
+        is_displaced: false,
     };
     world.recover_quorum(vec![log(known, 0), log(known, 2), log(other, 0)]);
     assert_eq!(world.partition("t", 0).last_known_elr, ids(&[1, 2, 4]));
