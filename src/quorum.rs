@@ -369,6 +369,7 @@ impl QuorumMember {
                 tracing::error!("the quorum listener panicked");
             }
         }
+        self.door.close();
     }
 }
 

@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use bytes::{Buf, BytesMut};
 use ottla_raft::Raft;
@@ -80,7 +80,12 @@ impl std::fmt::Debug for BrokerDoor {
 impl BrokerDoor {
     /// Lets the calls in. The first one set stays.
     pub fn serve(&self, brokers: Arc<dyn ServeBrokers>) {
-        let _ = self.0.0.brokers.set(brokers);
+        self.0.brokers().get_or_insert(brokers);
+    }
+
+    /// Drops the service. It refers back to the quorum, so a stopped node would otherwise keep its memory and threads.
+    pub(super) fn close(&self) {
+        self.0.brokers().take();
     }
 }
 
@@ -91,7 +96,7 @@ struct Inner {
     raft: OnceLock<Raft>,
     /// Set once `raft` has said that it is initialized.
     has_quorum: AtomicBool,
-    brokers: OnceLock<Arc<dyn ServeBrokers>>,
+    brokers: Mutex<Option<Arc<dyn ServeBrokers>>>,
 }
 
 impl Doors {
@@ -103,8 +108,15 @@ impl Doors {
             keeper: OnceLock::new(),
             raft: OnceLock::new(),
             has_quorum: AtomicBool::new(false),
-            brokers: OnceLock::new(),
+            brokers: Mutex::new(None),
         }))
+    }
+
+    fn brokers(&self) -> MutexGuard<'_, Option<Arc<dyn ServeBrokers>>> {
+        self.0
+            .brokers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn hello(&self) -> Hello {
@@ -186,7 +198,7 @@ pub(super) struct Visit {
 impl Visit {
     fn client(&self) -> Option<&Dispatcher> {
         if self.client.get().is_none() {
-            let brokers = self.doors.0.brokers.get()?;
+            let brokers = self.doors.brokers().clone()?;
             let _ =
                 self.client
                     .set(brokers.client(&self.core, self.peer, self.principal.clone())?);
@@ -196,7 +208,7 @@ impl Visit {
 
     fn calls(&self) -> Option<&dyn BrokerConnection> {
         if self.calls.get().is_none() {
-            let brokers = self.doors.0.brokers.get()?;
+            let brokers = self.doors.brokers().clone()?;
             let _ = self.calls.set(brokers.connected(&self.core));
         }
         self.calls.get().map(AsRef::as_ref)
