@@ -323,7 +323,7 @@ impl ControllerService {
             states,
         };
         if let Err(error) = self.0.controller.report_directories(command).await {
-            tracing::debug!(%broker, %error, "could not record the broker's full and cordoned directories");
+            tracing::warn!(%broker, %error, "could not record the broker's full and cordoned directories");
         }
     }
 

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_metadata::image::{Assignments, FeatureRange};
 use ottla_metadata::record::{
     CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, FEATURE, FEATURE_MAX, FEATURE_MIN,
@@ -108,8 +109,7 @@ fn update_one(
             }
             let mut brokers = image.brokers().iter().map(|broker| broker.id);
             if wanted < DIRECTORY_STATES_SINCE
-                && let Some(broker) =
-                    brokers.find(|id| !image.directory_states(*id).cordoned.is_empty())
+                && let Some(broker) = brokers.find(|id| has_cordon(image, *id))
             {
                 return Err(FeatureErrorKind::Cordoned { broker });
             }
@@ -172,6 +172,14 @@ fn ranges(image: &MetadataImage) -> impl Iterator<Item = (BrokerId, FeatureRange
         .iter()
         .map(|broker| (broker.id, broker.feature))
         .chain(controllers)
+}
+
+/// A stopped broker has not yet reported a cordon that was set for it.
+fn has_cordon(image: &MetadataImage, broker: BrokerId) -> bool {
+    let set = image
+        .broker_overrides(broker)
+        .and_then(|it| it.get(CORDONED_LOG_DIRS));
+    set.is_some_and(|it| !it.is_empty()) || !image.directory_states(broker).cordoned.is_empty()
 }
 
 /// The facts that forget every deletion.

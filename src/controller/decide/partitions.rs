@@ -424,7 +424,15 @@ impl<'a> PartitionUpdate<'a> {
                 .collect()
         };
         let (target, target_isr) = (keep(&self.replicas), keep(&self.isr));
-        let is_ready = |id: &BrokerId| target_isr.contains(id) && !self.is_damaged(*id);
+        // A full replica that stays cannot catch up, and two moves that are to free two disks would wait for each other.
+        // The move ends without it if that leaves no fewer replicas in sync than there were before.
+        let before = self.isr.iter().filter(|id| !self.adding.contains(id));
+        let minimum = self.min_insync_replicas.of(target.len()).min(target.len());
+        let has_enough = target_isr.len() >= before.count().max(minimum);
+        let is_excused =
+            |id: &BrokerId| has_enough && self.is_full(*id) && !self.adding.contains(id);
+        let is_ready =
+            |id: &BrokerId| (target_isr.contains(id) || is_excused(id)) && !self.is_damaged(*id);
         let is_complete = !target_isr.is_empty() && target.iter().all(is_ready);
         if is_complete {
             self.elr = keep(&self.elr);

@@ -1,7 +1,7 @@
 //! Where replicas go: striped over racks, then over the brokers of each rack.
 //!
 //! - The replicas of a partition are distinct; a fenced broker never comes first.
-//! - A cordoned broker gets no replica. A full one gets a replica only if the other brokers are too few.
+//! - A cordoned broker gets no replica. A full one gets a replica only if the other brokers or racks are too few.
 //! - Racks are used before one is used again; leaders spread evenly over unfenced brokers.
 //!
 //! semantics: each partition takes its leader from the next rack that has an unfenced broker and goes
@@ -54,6 +54,8 @@ struct Rack {
 pub(super) struct Placer {
     racks: Vec<Rack>,
     full: Ring,
+    /// The full brokers whose racks have no broker with room. They are not in `full`.
+    full_racks: Ring,
     cordoned_count: usize,
     start: usize,
     unfenced_count: usize,
@@ -103,6 +105,14 @@ impl Placer {
             };
             ring.brokers.push(broker.id);
         }
+        let mut full_racks = Ring::default();
+        let is_in_full_rack = |id: &mut BrokerId| {
+            let broker = image.brokers().find(*id);
+            broker.is_some_and(|it| !racks.contains_key(&it.rack.as_deref()))
+        };
+        full_racks
+            .brokers
+            .extend(full.brokers.extract_if(.., is_in_full_rack));
         let mut racks: Vec<Rack> = racks.into_values().collect();
         for rack in &mut racks {
             rack.unfenced.start = draw.position(rack.unfenced.brokers.len());
@@ -113,6 +123,7 @@ impl Placer {
         Self {
             racks,
             full,
+            full_racks,
             cordoned_count,
             start,
             unfenced_count,
@@ -122,7 +133,10 @@ impl Placer {
 
     /// The brokers that count for the default replication factor. A full disk or a cordon must not lower it for good.
     pub(super) fn broker_count(&self) -> usize {
-        self.striped_count() + self.full.brokers.len() + self.cordoned_count
+        self.striped_count()
+            + self.full.brokers.len()
+            + self.full_racks.brokers.len()
+            + self.cordoned_count
     }
 
     fn striped_count(&self) -> usize {
@@ -178,15 +192,22 @@ impl Placer {
         }
         // The leader's rack has had its turn of the first round already.
         let mut at = leader_rack;
-        let striped = replication_factor.min(self.striped_count());
+        // A placement outlasts a full disk, so one replica waits for room rather than share a rack, if two others can take writes.
+        let needs_rack =
+            replication_factor > self.racks.len().max(2) && !self.full_racks.brokers.is_empty();
+        let striped = (replication_factor - usize::from(needs_rack)).min(self.striped_count());
         while replicas.len() < striped {
             at = at.wrapping_add(1) % self.racks.len();
             if let Some(rack) = self.racks.get_mut(at) {
                 replicas.extend(rack.unfenced.take().or_else(|| rack.fenced.take()));
             }
         }
-        replicas.extend((striped..replication_factor).filter_map(|_| self.full.take()));
+        replicas.extend(
+            (striped..replication_factor)
+                .filter_map(|_| self.full_racks.take().or_else(|| self.full.take())),
+        );
         self.full.next_partition();
+        self.full_racks.next_partition();
         self.start = self.start.wrapping_add(1);
         for rack in &mut self.racks {
             rack.unfenced.next_partition();

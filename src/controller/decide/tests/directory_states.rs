@@ -124,6 +124,17 @@ fn a_full_directory_does_not_affect_the_brokers_other_one() {
 }
 
 #[test]
+fn a_move_waits_for_a_full_replica_only_if_it_would_cost_a_copy() {
+    let mut world = World::with_brokers(settings(), 4).with_replicas(&[1, 2, 3]);
+    set(&mut world, 2, Vacancy::Full);
+    world.reassign(Some(&[1, 2, 4])).unwrap();
+    world.propose(&[1, 3, 4]).unwrap();
+    assert_eq!(world.partition("t", 0).replicas, ids(&[1, 2, 4]));
+    world.reassign(Some(&[1, 2])).unwrap();
+    assert!(world.partition("t", 0).is_reassigning());
+}
+
+#[test]
 fn a_report_is_stored_only_with_the_last_of_its_partitions() {
     let mut world = World::with_brokers(settings(), 3);
     let count = i32::try_from(STEP_RECORDS_MAX).unwrap() + 1;
@@ -147,6 +158,21 @@ fn a_full_broker_gets_new_replicas_only_as_a_last_resort() {
     set(&mut world, 3, Vacancy::Full);
     world.create_one(sized("t", 1, 3)).unwrap();
     assert_eq!(world.partition("t", 0).isr.len(), 3);
+}
+
+#[test]
+fn a_full_disk_does_not_cost_new_partitions_a_rack() {
+    let mut world = World::new(settings());
+    for (id, rack) in [(1, "a"), (2, "a"), (3, "b"), (4, "c")] {
+        world.join(RegisterBroker {
+            rack: Some(rack.to_owned()),
+            ..registration(id)
+        });
+    }
+    set(&mut world, 4, Vacancy::Full);
+    world.create_one(sized("t", 6, 3)).unwrap();
+    let load = world.image.topics().load(broker(4));
+    assert_eq!((load.replicas, load.led), (6, 0));
 }
 
 #[test]
@@ -204,6 +230,12 @@ fn the_states_are_in_snapshots_and_no_lower_level_has_them() {
         Outcome::UpdateFeatures(Err(_))
     ));
     set(&mut world, 2, Vacancy::Open);
+    configure(&mut world, "2", "cordoned.log.dirs", "*").unwrap();
+    assert!(matches!(
+        world.run(lower.clone()),
+        Outcome::UpdateFeatures(Err(_))
+    ));
+    configure(&mut world, "2", "cordoned.log.dirs", "").unwrap();
     assert_eq!(world.run(lower), Outcome::UpdateFeatures(Ok(())));
     assert_eq!(world.image.vacancy(broker(3)), Vacancy::Open);
     set(&mut world, 1, Vacancy::Full);
