@@ -24,7 +24,8 @@ fn a_broker_is_cordoned_and_released_at_run_time() {
     let described = lab.json("broker describe 2");
     assert_eq!(described["replicas"], 0);
     assert_eq!(described["directories"][0]["cordoned"], true);
-    refused("topic create u", "cordoned");
+    let table = lab.try_run("topic create u", "").stdout();
+    assert!(table.contains("log directories cordoned"), "{table}");
     refused("reassign plan --replication-factor 3", "cordoned");
 
     lab.run("broker config unset cordoned.log.dirs --id 2", "");
