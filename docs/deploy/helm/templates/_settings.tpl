@@ -1,0 +1,36 @@
+{{/* The server.properties of all nodes. scripts/start.sh adds the settings that differ from pod to pod. */}}
+{{- define "ottla.settings" -}}
+{{- $transport := ternary "PLAINTEXT" "SSL" (empty .Values.tls.secretName) }}
+{{- $protocol := ternary $transport (print "SASL_" $transport) (empty .Values.auth.secretName) }}
+{{- $own := dict
+  "log.dirs" "/data/ottla"
+  "controller.listener.names" "CONTROLLER"
+  "listener.security.protocol.map" (printf "CONTROLLER:%s,INTERNAL:%s,EXTERNAL:%s" $transport $protocol $protocol)
+  "http.listener" (ternary ":9644" "https://:9644" (empty .Values.tls.secretName))
+  "http.anonymous" (ternary "health,metrics" "health" .Values.metrics.anonymous) }}
+{{- if .Values.tls.secretName }}
+  {{- $_ := set $own "ssl.keystore.location" "/etc/ottla/tls/tls.crt" }}
+  {{- $_ := set $own "ssl.key.location" "/etc/ottla/tls/tls.key" }}
+  {{- $_ := set $own "ssl.truststore.location" "/etc/ottla/tls/ca.crt" }}
+{{- end }}
+{{- if .Values.auth.secretName }}
+  {{- $_ := set $own "cluster.secret.file" "/etc/ottla/auth/cluster-secret" }}
+  {{- $_ := set $own "admin.password.file" "/etc/ottla/auth/admin-password" }}
+  {{- if .Values.auth.acls }}
+    {{- $_ := set $own "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer" }}
+  {{- end }}
+{{- end }}
+{{- $reserved := list "node.id" "broker.id" "broker.rack" "process.roles" "listeners" "advertised.listeners" "inter.broker.listener.name"
+  "log.dir" "metadata.log.dir" "admin.user" "controller.quorum.voters" "controller.quorum.bootstrap.servers" "controller.quorum.join"
+  "controller.quorum.listen" "controller.quorum.advertise" }}
+{{- range $key, $value := $own }}
+{{ $key }}={{ $value }}
+{{- end }}
+{{- range $key, $value := .Values.config }}
+  {{- if or (hasKey $own $key) (has $key $reserved) }}
+    {{- fail (printf "the chart manages the setting %s: remove it from config" $key) }}
+  {{- end }}
+  {{- /* Without toJson, a large number would be written as 6.048e+08. */}}
+{{ $key }}={{ kindIs "string" $value | ternary $value (toJson $value) | replace "\\" "\\\\" | replace "\n" "\\n" }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,99 @@
+# docs/kubernetes.md explains these values. Those marked "fixed" cannot change after the installation.
+
+image:
+  # No image is published. Build docs/deploy/Dockerfile and push the result to your own registry.
+  repository: ""
+  # The default is the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # The names of Secrets with credentials for the registry.
+  pullSecrets: []
+
+# The number of nodes that found the metadata quorum and vote in it: 1, 3 or 5. Fixed.
+voters: 3
+
+brokers:
+  # Change this with `helm upgrade`, which decommissions brokers before their pods go away. `kubectl scale` does not.
+  replicas: 3
+  # Fixed. An empty className selects the default storage class.
+  storage: {size: 100Gi, className: ""}
+  resources:
+    requests: {cpu: 500m, memory: 1Gi}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  podAnnotations: {}
+
+controllers:
+  # Whether the voters are pods of their own, which serve no clients. Otherwise the first brokers vote. Fixed.
+  enabled: false
+  # Fixed.
+  storage: {size: 10Gi, className: ""}
+  resources:
+    requests: {cpu: 250m, memory: 512Mi}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  podAnnotations: {}
+
+# Settings for every node, by their Kafka names, such as `log.retention.hours: 24`.
+config: {}
+# More environment variables for every node, in the format of a container's `env`.
+extraEnv: []
+
+tls:
+  # A Secret with the keys tls.crt, tls.key and ca.crt. It turns on TLS for all ports. Whether TLS is on is fixed.
+  secretName: ""
+
+auth:
+  # A Secret with the keys cluster-secret and admin-password. It turns on SCRAM. Whether SCRAM is on is fixed.
+  secretName: ""
+  # A Secret in which each key is the name of a user, and its value is the user's password.
+  usersSecretName: ""
+  # Whether users other than admin may do only what ACLs allow. This applies only if SCRAM is on.
+  acls: true
+
+rack:
+  # Where a pod reads the label that names its rack: "node", "pod", or "none" for no racks.
+  from: none
+  label: topology.kubernetes.io/zone
+  # With "node", an init container fetches the node's labels. Its image must have sh, cat and curl.
+  image: curlimages/curl:8.11.1
+
+external:
+  # The type of each broker's Service for clients outside Kubernetes: "LoadBalancer", "NodePort" or "none".
+  type: none
+  # The host that each broker advertises, such as kafka-{id}.example.com. With NodePort, the default is the IP address of its machine.
+  host: ""
+  # With NodePort, broker N uses this port plus N.
+  firstNodePort: 31090
+  # The annotations of each Service. Their values may contain {id}.
+  annotations: {}
+  loadBalancerSourceRanges: []
+
+metrics:
+  # Whether metrics can be read without a login although SCRAM is on.
+  anonymous: false
+  podMonitor:
+    # This needs the Prometheus Operator.
+    enabled: false
+    labels: {}
+    # A Secret with the keys username and password, with which Prometheus logs in.
+    secretName: ""
+
+# The bytes per second that each broker may copy while the cluster scales down, such as 50MiB. The default is no limit.
+decommissionThrottle: ""
+
+# The time that a stopping node has to hand over its leaderships and flush its logs.
+terminationGracePeriodSeconds: 120
+priorityClassName: ""
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# The DNS domain of the Kubernetes cluster. Fixed.
+clusterDomain: cluster.local
