@@ -23,7 +23,7 @@ USER = "10001"
 FROM_THE_MACHINE = ("bin", "lib", "lib32", "lib64", "sbin", "usr")
 # Containers can add files to these directories. They see the machine's entries through links, except for those in OWN.
 EXTENSIBLE = ("etc", "opt")
-OWN = ("hosts", "resolv.conf", "kafka", "bitnami")
+OWN = ("hosts", "resolv.conf", "kafka", "bitnami", "ottla")
 FROM_THE_KERNEL = ("dev", "proc", "sys")
 
 
@@ -159,15 +159,18 @@ class Container:
         """`docker run -p PORT:INNER`."""
         self.doors.append(Door(port, (self.address, inner)))
 
-    def start(self, environment, *words):
+    def command(self, environment, *words):
+        """The command of the machine that runs `words` in this container."""
         # Without root nobody can become somebody else.
         is_root = Path("/proc/self/uid_map").read_text().split()[2] != "1"
         user = [f"--userspec={USER}:{USER}"] if is_root else []
         become = ["chroot", *user, str(self.root), "env", "-i", "PATH=/usr/bin:/bin", *environment, *words]
         script = 'hostname "$0" && exec "$@"'
+        return ["ip", "netns", "exec", self.space, "unshare", "--uts", "sh", "-c", script, self.name, *become]
+
+    def start(self, environment, *words):
         self.process = subprocess.Popen(
-            ["ip", "netns", "exec", self.space, "unshare", "--uts", "sh", "-c", script, self.name, *become],
-            stdin=subprocess.DEVNULL, stdout=self.log.open("wb"), stderr=subprocess.STDOUT)
+            self.command(environment, *words), stdin=subprocess.DEVNULL, stdout=self.log.open("wb"), stderr=subprocess.STDOUT)
 
     def said(self):
         return self.log.read_text(errors="replace") if self.log.exists() else ""
@@ -198,8 +201,8 @@ class Container:
 class Door:
     """A port of the machine that leads into a container, as Docker's proxy has it."""
 
-    def __init__(self, port, inner):
-        self.inner, self.socket = inner, socket.create_server(("127.0.0.1", port))
+    def __init__(self, port, inner, host="127.0.0.1"):
+        self.inner, self.socket = inner, socket.create_server((host, port))
         threading.Thread(target=self.accept, daemon=True).start()
 
     def accept(self):
