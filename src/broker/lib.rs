@@ -21,6 +21,7 @@ pub mod contact;
 pub mod context;
 pub mod controller_channel;
 pub mod controller_service;
+mod cordon;
 pub mod core;
 pub mod dispatch;
 mod error_code;
@@ -29,6 +30,7 @@ pub mod handler;
 mod housekeeping;
 pub mod kept_topics;
 pub mod lifecycle;
+pub mod members;
 pub mod metrics;
 mod partitions;
 pub mod pauses;
@@ -206,6 +208,11 @@ impl Broker {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .len()
+    }
+
+    /// Notes that the controller has answered a call that was sent at `sent`, on a node that sends no heartbeats as a broker.
+    pub fn heard_controller(&self, sent: ottla_storage::time::MonoMillis) {
+        self.contact.heard(sent);
     }
 
     /// Whether the controller has answered within the last session.

@@ -12,6 +12,7 @@
 //! The public items of this crate exist for ottla's own parts and tests.
 
 pub mod broker_keys;
+pub mod cordon;
 pub mod describe;
 pub mod file;
 pub mod group;
@@ -22,6 +23,7 @@ pub mod key;
 pub mod layers;
 mod listener;
 mod live;
+mod membership;
 mod node;
 pub mod pattern;
 pub mod providers;
@@ -44,6 +46,7 @@ pub use layers::{ConfigSource, Layers, Overrides};
 pub use listener::Bracketed;
 pub use listener::{Endpoint, Listener, Peer, SecurityProtocol};
 pub use live::{DELETED_TOPIC_RETENTION, LiveConfig};
+pub use membership::{MembershipConfig, Roles};
 pub use node::{
     BrokerConfig, ControllerConfig, NetworkConfig, NodeConfig, QuotaWindows, ReplicaConfig,
     StorageConfig,

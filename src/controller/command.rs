@@ -7,6 +7,7 @@ mod directories;
 mod elections;
 mod features;
 mod kept;
+mod nodes;
 mod reassignments;
 mod recovery;
 mod replication;
@@ -27,10 +28,12 @@ use ottla_storage::time::WallMillis;
 
 pub use directories::{
     AssignReplicaError, AssignReplicas, AssignedReplica, AssignedReplicas, ByDirectory,
+    ReportDirectories,
 };
 pub use elections::{ElectLeaders, ElectionError, ElectionKind, TopicElections};
 pub use features::{FeatureChange, FeatureError, FeatureErrorKind, FeatureUpdate, UpdateFeatures};
 pub use kept::{AlterKeptTopics, KeptTopicError};
+pub use nodes::{AlterNodes, NodeError};
 pub use reassignments::{AlterReassignments, LogSizes, ReassignError, Reassignment};
 pub use recovery::{ElectReplica, ElectReplicaError, LogReport, PartitionLogs, RecoverPartitions};
 pub use replication::{
@@ -62,6 +65,8 @@ pub enum Command {
     AlterPartition(AlterPartition),
     /// Note in which directories a broker's replicas lie.
     AssignReplicas(AssignReplicas),
+    /// Note which of a broker's directories are full or cordoned.
+    ReportDirectories(ReportDirectories),
     /// Hear that a broker lives.
     Heartbeat(Heartbeat),
     /// Elect leaders.
@@ -74,6 +79,8 @@ pub enum Command {
     AlterReassignments(AlterReassignments),
     /// Raise or lower the levels of features.
     UpdateFeatures(UpdateFeatures),
+    /// Change the records of nodes.
+    AlterNodes(AlterNodes),
     /// Add ACLs.
     CreateAcls(Vec<Acl>),
     /// Remove the ACLs that match one of the filters.
@@ -102,7 +109,9 @@ impl Command {
             | Self::ChangeBroker(_)
             | Self::AlterPartition(_)
             | Self::AssignReplicas(_)
+            | Self::ReportDirectories(_)
             | Self::Heartbeat(_)
+            | Self::AlterNodes(_)
             | Self::RecoverPartitions(_)
             | Self::AllocateProducerIds { .. } => true,
             Self::CreateTopics(_)
@@ -145,6 +154,8 @@ pub enum Outcome {
     AlterPartition(Result<AlteredPartitions, ChangeBrokerError>),
     /// Of [`Command::AssignReplicas`].
     AssignReplicas(Result<AssignedReplicas, ChangeBrokerError>),
+    /// Of [`Command::ReportDirectories`].
+    ReportDirectories(Result<(), ChangeBrokerError>),
     /// Of [`Command::Heartbeat`].
     Heartbeat(Result<HeartbeatAnswer, ChangeBrokerError>),
     /// Of [`Command::ElectLeaders`].
@@ -157,6 +168,8 @@ pub enum Outcome {
     AlterReassignments(Vec<Result<(), ReassignError>>),
     /// Of [`Command::UpdateFeatures`].
     UpdateFeatures(Result<(), FeatureError>),
+    /// Of [`Command::AlterNodes`]: the id that was reserved, if one was asked for.
+    AlterNodes(Result<Option<BrokerId>, NodeError>),
     /// Of [`Command::CreateAcls`].
     CreateAcls(Result<(), SecurityError>),
     /// Of [`Command::DeleteAcls`]: what each filter matched.
@@ -332,6 +345,14 @@ pub enum AssignmentError {
         /// The broker.
         broker: i32,
     },
+    /// The broker has no directory for a new replica.
+    #[error(
+        "Broker {broker} takes no new replicas, because all its log directories are cordoned: choose another broker, or change its cordoned.log.dirs."
+    )]
+    Cordoned {
+        /// The broker.
+        broker: i32,
+    },
     /// Partitions with different numbers of replicas.
     #[error(
         "The manual partition assignment includes a partition with {found} replica(s), but this is \
@@ -372,6 +393,16 @@ pub enum PlacementError {
     /// Every broker is fenced.
     #[error("All brokers are currently fenced.")]
     NobodyActive,
+    /// Too few brokers are left without the cordoned ones.
+    #[error(
+        "The target replication factor of {wanted} cannot be reached because {cordoned} broker(s) have all their log directories cordoned: add a broker, or change cordoned.log.dirs."
+    )]
+    Cordoned {
+        /// Replicas wanted.
+        wanted: usize,
+        /// Brokers that take no new replicas.
+        cordoned: usize,
+    },
     /// More replicas than brokers.
     #[error(
         "The target replication factor of {wanted} cannot be reached because only {registered} broker(s) are registered."
@@ -712,6 +743,11 @@ pub enum AlterConfigsError {
     /// Nobody would be left to lead partitions.
     #[error("No other broker is there that leads partitions.")]
     NobodyLeft,
+    /// No node would be left that may vote in the quorum.
+    #[error(
+        "No other node can be the controller. Start a node with the role `controller`, or give one a vote with `ottla quorum add`."
+    )]
+    NoControllerLeft,
     /// A value isn't legal.
     #[error(transparent)]
     Value(#[from] ValueError),

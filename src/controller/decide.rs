@@ -7,12 +7,14 @@
 mod brokers;
 mod configs;
 mod directories;
+mod directory_states;
 mod draw;
 mod elections;
 mod features;
 mod heartbeat;
 mod isr;
 mod kept;
+mod nodes;
 mod partitions;
 mod placement;
 mod producer_ids;
@@ -191,6 +193,9 @@ pub fn decide(
             kept::turn_off_at_upgrade(settings, image, &mut decision.records);
             decision.map(Outcome::UpdateFeatures)
         }
+        Command::AlterNodes(command) => {
+            nodes::alter(settings, image, command).map(Outcome::AlterNodes)
+        }
         Command::CreateAcls(acls) => security::create_acls(image, acls).map(Outcome::CreateAcls),
         Command::DeleteAcls(filters) => {
             security::delete_acls(image, filters).map(Outcome::DeleteAcls)
@@ -215,6 +220,9 @@ pub fn decide(
         }
         Command::AssignReplicas(command) => {
             directories::assign(settings, image, command).map(Outcome::AssignReplicas)
+        }
+        Command::ReportDirectories(command) => {
+            directory_states::report(settings, image, command).map(Outcome::ReportDirectories)
         }
         Command::Heartbeat(command) => {
             heartbeat::hear(settings, image, command, sessions).map(Outcome::Heartbeat)

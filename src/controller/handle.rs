@@ -7,13 +7,13 @@ use ottla_storage::time::WallMillis;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::command::{
-    AllocateError, AlterConfigs, AlterConfigsError, AlterCredentials, AlterKeptTopics,
+    AllocateError, AlterConfigs, AlterConfigsError, AlterCredentials, AlterKeptTopics, AlterNodes,
     AlterPartition, AlterQuotas, AlterReassignments, AlteredPartitions, AssignReplicas,
     AssignedReplicas, ChangeBroker, ChangeBrokerError, CreatePartitions, CreatePartitionsError,
     CreateTopicError, CreateTopics, CreatedTopic, DeleteTopicError, DeleteTopics, DeletedTopic,
     ElectLeaders, ElectReplica, ElectReplicaError, FeatureError, Heartbeat, HeartbeatAnswer,
-    KeptTopicError, ProducerIdBlock, ReassignError, RegisterBroker, RegisterError, SecurityError,
-    TopicElections, UpdateFeatures,
+    KeptTopicError, NodeError, ProducerIdBlock, ReassignError, RegisterBroker, RegisterError,
+    ReportDirectories, SecurityError, TopicElections, UpdateFeatures,
 };
 use crate::{Command, Outcome};
 
@@ -175,6 +175,10 @@ macro_rules! typed {
 }
 
 typed! {
+    /// Changes the records of nodes.
+    alter_nodes, AlterNodes(AlterNodes) -> Result<Option<BrokerId>, NodeError>
+}
+typed! {
     /// Creates topics.
     create_topics, CreateTopics(CreateTopics) -> Vec<Result<CreatedTopic, CreateTopicError>>
 }
@@ -243,6 +247,10 @@ typed! {
 typed! {
     /// Notes in which directories a broker's replicas lie.
     assign_replicas, AssignReplicas(AssignReplicas) -> Result<AssignedReplicas, ChangeBrokerError>
+}
+typed! {
+    /// Notes which of a broker's directories are full or cordoned.
+    report_directories, ReportDirectories(ReportDirectories) -> Result<(), ChangeBrokerError>
 }
 typed! {
     /// Tells that a broker lives, and what it wants.

@@ -13,9 +13,12 @@ mod configs;
 pub(crate) mod cow_map;
 mod deletions;
 mod digest;
+mod directory_states;
 mod load;
+mod nodes;
 mod partition;
 mod quotas;
+mod recovery;
 mod topics;
 mod users;
 
@@ -32,13 +35,16 @@ pub use configs::{
     CLUSTER_ID, ConfigResource, ConfigsImage, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS, Overrides,
 };
 pub use deletions::{Deletion, DeletionsImage};
+pub use directory_states::{DirectoryStates, Vacancy};
 pub use load::BrokerLoad;
 pub use partition::{PartitionImage, RecoveryState};
 pub use quotas::QuotasImage;
+pub use recovery::{QuorumRecovery, SurvivingLog};
 pub use topics::{TopicImage, TopicsImage, squashed_name};
 pub use users::UsersImage;
 
 use digest::Digest;
+use directory_states::DirectoryStatesImage;
 
 /// Everything the cluster has agreed on.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -47,12 +53,14 @@ pub struct MetadataImage {
     rejected: u64,
     features: BTreeMap<String, u16>,
     brokers: BrokersImage,
+    nodes: nodes::NodesImage,
     topics: TopicsImage,
     deletions: DeletionsImage,
     configs: ConfigsImage,
     users: UsersImage,
     acls: AclsImage,
     quotas: QuotasImage,
+    directory_states: DirectoryStatesImage,
     next_broker_epoch: BrokerEpoch,
     next_producer_id: i64,
     brokers_and_acls_version: Stamp,
@@ -205,6 +213,12 @@ impl MetadataImage {
         if !self.deletions.is_empty() {
             digest.number(self.deletions.digest());
         }
+        if let Some(nodes) = self.nodes.digest() {
+            digest.number(nodes);
+        }
+        if let Some(states) = self.directory_states.digest() {
+            digest.number(states);
+        }
         digest.finish()
     }
 
@@ -218,9 +232,14 @@ impl MetadataImage {
         });
         let mut records: Vec<Record> = features.collect();
         self.brokers.to_records(&mut records);
+        records.extend(self.directory_states.records());
         self.deletions.to_records(&self.topics, &mut records);
         self.configs.to_records(&mut records);
         records.extend(self.security_records(true));
+        records.extend(self.nodes().map(|(id, value)| Record::Node {
+            node: id.get(),
+            value: Some(value.clone()),
+        }));
         records
     }
 

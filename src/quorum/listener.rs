@@ -1,5 +1,6 @@
-//! What other nodes of the quorum ask this one.
+//! What other nodes of the quorum ask this one, and the Kafka requests of operators' tools (KIP-919).
 //!
+//! - Only a principal that counts as a node may make a private call. Kafka requests go to the broker's handlers, which apply the ACLs.
 //! - Before this node has found its cluster it answers `Hello` and nothing else: a call of the quorum is answered
 //!   with no bytes, which no caller takes for a vote or an acknowledgement.
 //! - It never says that it has no quorum while it can't know: between the start of a disk that has a cluster and the
@@ -14,17 +15,23 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use bytes::{Buf, BytesMut};
 use ottla_raft::Raft;
 use uuid::Uuid;
 
 use super::hello::{Hello, PeersDigest};
+use super::keeper::Keeper;
+use super::roster::Roster;
 use crate::broker::core::Core;
-use crate::broker::reply::{CloseReason, Reply, Service};
-use crate::config::Peer;
+use crate::broker::dispatch::Dispatcher;
+use crate::broker::reply::{CloseReason, Reply, Served, Service};
+use crate::metadata::BrokerId;
 use crate::net::CoreStart;
+use crate::security::{Policy, principal};
+use crate::wire::api::ApiKey;
+use crate::wire::header::HeaderError;
 use crate::wire::private::{PrivateApi, PrivateRequest, encode_answer};
 
 /// The body of an answer, on its way. It stays on the listener's thread.
@@ -34,6 +41,11 @@ pub type CallAnswer = Pin<Box<dyn Future<Output = Vec<u8>>>>;
 pub trait ServeBrokers: Send + Sync {
     /// The part of one connection, made on the listener's thread; it is dropped when the connection ends.
     fn connected(&self, core: &Rc<Core>) -> Box<dyn BrokerConnection>;
+
+    /// What answers the Kafka requests of one connection. `None` closes the connection.
+    fn client(&self, _: &Rc<Core>, _: SocketAddr, _principal: Arc<str>) -> Option<Dispatcher> {
+        None
+    }
 }
 
 /// The calls of one connection.
@@ -74,8 +86,8 @@ impl BrokerDoor {
 
 struct Inner {
     hello: Mutex<Hello>,
-    /// The `--peers` of this node.
-    peers: Vec<Peer>,
+    roster: Roster,
+    keeper: OnceLock<Weak<Keeper>>,
     raft: OnceLock<Raft>,
     /// Set once `raft` has said that it is initialized.
     has_quorum: AtomicBool,
@@ -84,10 +96,11 @@ struct Inner {
 
 impl Doors {
     /// Doors behind which there is no quorum yet.
-    pub(super) fn new(hello: Hello, peers: Vec<Peer>) -> Self {
+    pub(super) fn new(hello: Hello, roster: Roster) -> Self {
         Self(Arc::new(Inner {
             hello: Mutex::new(hello),
-            peers,
+            roster,
+            keeper: OnceLock::new(),
             raft: OnceLock::new(),
             has_quorum: AtomicBool::new(false),
             brokers: OnceLock::new(),
@@ -99,9 +112,9 @@ impl Doors {
     }
 
     /// The disk belongs to a cluster from now on.
-    pub(super) fn set_cluster(&self, cluster: Uuid) {
+    pub(super) fn set_cluster(&self, cluster: Uuid, incarnation: Option<Uuid>) {
         let mut hello = self.0.hello.lock().unwrap_or_else(PoisonError::into_inner);
-        hello.cluster = Some(cluster);
+        (hello.cluster, hello.incarnation) = (Some(cluster), incarnation);
     }
 
     /// This node has another identity as a voter from now on.
@@ -120,6 +133,11 @@ impl Doors {
     pub(super) fn set_peers(&self, peers: PeersDigest) {
         let mut hello = self.0.hello.lock().unwrap_or_else(PoisonError::into_inner);
         hello.peers = peers;
+    }
+
+    /// Lets the applications of other nodes in.
+    pub(super) fn admit_through(&self, keeper: &Arc<Keeper>) {
+        let _ = self.0.keeper.set(Arc::downgrade(keeper));
     }
 
     /// Lets the calls of the quorum in.
@@ -158,10 +176,24 @@ impl Doors {
 pub(super) struct Visit {
     doors: Doors,
     core: Rc<Core>,
+    policy: Arc<Policy>,
+    peer: SocketAddr,
+    principal: Arc<str>,
     calls: OnceCell<Box<dyn BrokerConnection>>,
+    client: OnceCell<Dispatcher>,
 }
 
 impl Visit {
+    fn client(&self) -> Option<&Dispatcher> {
+        if self.client.get().is_none() {
+            let brokers = self.doors.0.brokers.get()?;
+            let _ =
+                self.client
+                    .set(brokers.client(&self.core, self.peer, self.principal.clone())?);
+        }
+        self.client.get()
+    }
+
     fn calls(&self) -> Option<&dyn BrokerConnection> {
         if self.calls.get().is_none() {
             let brokers = self.doors.0.brokers.get()?;
@@ -172,19 +204,43 @@ impl Visit {
 }
 
 impl Service for Visit {
+    fn authenticated(&mut self, principal: Arc<str>) {
+        if let Some(client) = self.client.get_mut() {
+            client.authenticated(principal.clone());
+        }
+        self.principal = principal;
+    }
+
+    fn finished(&self, served: &Served) {
+        if let Some(client) = self.client.get() {
+            client.finished(served);
+        }
+    }
+
     fn start(&self, mut frame: BytesMut) -> Reply {
         let request = match PrivateRequest::decode(&frame) {
             Ok(request) => request,
+            Err(HeaderError::UnknownApi { key, .. }) if ApiKey::from_code(key).is_some() => {
+                return match self.client() {
+                    Some(client) => client.start(frame),
+                    None => Reply::Close(CloseReason::Starting),
+                };
+            }
             Err(error) => return Reply::Close(error.into()),
         };
+        if let Err(refusal) = self.policy.admit(&self.principal) {
+            return Reply::Close(CloseReason::Refused(refusal));
+        }
         let correlation_id = request.correlation_id;
         let start = frame.len() - request.body.len();
         match request.api {
             PrivateApi::Hello => {
                 let doors = self.doors.clone();
+                let asker = request.body.try_into().ok().map(i32::from_be_bytes);
+                let expected = doors.0.roster.expected(asker.and_then(BrokerId::from_wire));
                 Reply::held(async move {
                     let hello = doors.introduce().await;
-                    let hello = hello.map(|hello| hello.encode_with(Some(&doors.0.peers)));
+                    let hello = hello.map(|hello| hello.encode_with(&expected));
                     answer(correlation_id, &hello.unwrap_or_default())
                 })
             }
@@ -199,6 +255,13 @@ impl Service for Visit {
                     _ => calls.forward(frame),
                 };
                 Reply::held(async move { answer(correlation_id, &answered.await) })
+            }
+            PrivateApi::Join => {
+                let Some(keeper) = self.doors.0.keeper.get().and_then(Weak::upgrade) else {
+                    return answer(correlation_id, b"");
+                };
+                frame.advance(start);
+                Reply::held(async move { answer(correlation_id, &keeper.answer(&frame).await) })
             }
             PrivateApi::Relay => {
                 frame.advance(start);
@@ -230,13 +293,21 @@ fn answer(correlation_id: i32, body: &[u8]) -> Reply {
     }
 }
 
-impl CoreStart for Doors {
+/// Makes the service of each connection. The policy is the listener's.
+#[derive(Clone)]
+pub(super) struct Visits(pub(super) Doors, pub(super) Arc<Policy>);
+
+impl CoreStart for Visits {
     type Service = Visit;
 
     fn start(self, _core: usize) -> Box<dyn Fn(SocketAddr) -> Visit> {
         let core = Core::start();
-        Box::new(move |_| Visit {
-            doors: self.clone(),
+        Box::new(move |peer| Visit {
+            doors: self.0.clone(),
+            policy: self.1.clone(),
+            peer,
+            principal: principal::ANONYMOUS.into(),
+            client: OnceCell::new(),
             core: core.clone(),
             calls: OnceCell::new(),
         })
@@ -247,7 +318,6 @@ impl CoreStart for Doors {
 mod tests {
     use super::super::hello::PeersDigest;
     use super::*;
-    use crate::metadata::BrokerId;
 
     fn introduced(cluster: Option<Uuid>) -> Option<Hello> {
         let hello = Hello {
@@ -256,8 +326,9 @@ mod tests {
             cluster,
             is_initialized: false,
             peers: PeersDigest(0),
+            incarnation: None,
         };
-        let doors = Doors::new(hello, Vec::new());
+        let doors = Doors::new(hello, Roster::default());
         let runtime = tokio::runtime::Builder::new_current_thread().build();
         runtime.unwrap().block_on(doors.introduce())
     }

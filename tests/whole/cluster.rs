@@ -1,14 +1,18 @@
 //! Three nodes as real processes: they find each other, agree on what there is, and miss one that dies.
 
 mod bootstrap;
+mod controllers;
 mod copies;
+mod cordons;
 mod damaged_metadata;
 mod elections;
 mod fetchers;
 mod joining;
 mod kept;
 mod leaving;
+mod members;
 mod moves;
+mod recovery;
 
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::describe_cluster::DescribeClusterRequest;

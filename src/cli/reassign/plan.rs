@@ -134,7 +134,9 @@ pub(crate) async fn without(
 ) -> Result<(BTreeSet<String>, String)> {
     let mut layout = Layout::ask(client, &[]).await?;
     let Some(broker) = layout.brokers.get_mut(&id) else {
-        bail!("there is no broker {id}: `ottla broker list` shows them");
+        bail!(
+            "there is no broker {id}: `ottla broker list` shows them. To take out a node that is only a controller, run `ottla quorum remove {id}` and stop it"
+        );
     };
     let has_begun = std::mem::replace(&mut broker.is_decommissioned, true);
     let its = layout
@@ -195,7 +197,7 @@ pub(super) fn targets(
     let moves = ottla_balance::plan(&layout.places(only)?, &movable, extent).map_err(|error| {
         let (topic, index) = name(error.partition);
         anyhow!(
-            "{topic}-{index}: {error}; brokers that are fenced, full or decommissioned get none"
+            "{topic}-{index}: {error}; brokers that are fenced, full, cordoned or decommissioned get none"
         )
     })?;
     let targets = moves.into_iter().map(|one| {

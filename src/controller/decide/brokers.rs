@@ -84,7 +84,8 @@ pub(super) fn register(
             in_controlled_shutdown: false,
         };
         records.push(Record::BrokerRegistration(registered.to_record()));
-        records.extend(features::first_level(settings, image, command));
+        let newcomer = [(command.broker, command.feature.max)];
+        records.extend(features::first_level(settings, image, newcomer.into()));
     }
     Decision {
         records,
@@ -367,6 +368,7 @@ pub(super) fn update_partitions(
                 let min_insync = settings.min_insync_replicas(image, topic);
                 (min_insync, settings.allows_unclean_election(image, topic))
             });
+            let is_unclean_allowed = is_unclean_allowed && !partition.awaits_survivors();
             let mut begun =
                 PartitionUpdate::new(partition, candidates, min_insync, is_unclean_allowed);
             update(&mut begun);

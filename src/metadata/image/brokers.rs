@@ -60,10 +60,12 @@ impl BrokerImage {
     }
 
     /// Its address on a listener.
+    ///
+    /// A node that is only a controller has no inter-broker listener. Its empty name selects the first endpoint, which is the broker's own.
     pub fn endpoint(&self, listener: &str) -> Option<&EndpointRecord> {
         self.endpoints
             .iter()
-            .find(|endpoint| endpoint.listener == listener)
+            .find(|endpoint| endpoint.listener == listener || listener.is_empty())
     }
 
     fn from_record(record: &BrokerRegistration) -> Result<Self, RecordError> {
@@ -235,7 +237,7 @@ impl BrokersImage {
     }
 }
 
-fn directories(named: &[[u8; 16]]) -> Result<Vec<DirectoryId>, RecordError> {
+pub(super) fn directories(named: &[[u8; 16]]) -> Result<Vec<DirectoryId>, RecordError> {
     let ids: Vec<DirectoryId> = named
         .iter()
         .map(|id| DirectoryId::new(Uuid::from_bytes(*id)))

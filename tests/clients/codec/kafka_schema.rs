@@ -11,7 +11,6 @@ use crate::schema::{Api, Field, Kind, Message, Struct, Versions, read_apis, read
 /// APIs of the reference that ottla does not serve. Whatever a new Kafka adds has to be put here or into
 /// `src/wire/schema`.
 const NOT_SERVED: &[&str] = &[
-    "AddRaftVoter",
     "AlterShareGroupOffsets",
     "BeginQuorumEpoch",
     "ControlledShutdown",
@@ -29,7 +28,6 @@ const NOT_SERVED: &[&str] = &[
     "LeaderAndIsr",
     "ReadShareGroupState",
     "ReadShareGroupStateSummary",
-    "RemoveRaftVoter",
     "RenewDelegationToken",
     "ShareAcknowledge",
     "ShareFetch",
@@ -51,6 +49,9 @@ const NOT_WRITTEN: &[&str] = &["ShareGroup", "StreamsGroup"];
 
 /// The oldest version of Produce that we describe; Kafka removed 0-2 and answers them by closing the connection.
 const PRODUCE_DESCRIBED_FROM: i16 = 0;
+
+/// The first tag of the fields that only ottla has.
+const OWN_TAGS_FROM: u32 = 31_000;
 
 struct Jar(ZipArchive<File>);
 
@@ -258,9 +259,10 @@ impl Comparison<'_> {
             // A keyword of Rust.
             .map(|name| if name == "match" { "matched".to_owned() } else { name })
             .collect();
-        let own_names: Vec<_> = own.fields.iter().map(|field| field.name.clone()).collect();
+        let shared = own.fields.iter().filter(|field| field.tag < Some(OWN_TAGS_FROM));
+        let own_names: Vec<_> = shared.clone().map(|field| field.name.clone()).collect();
         assert_eq!(own_names, names, "{} {}", self.ours.root().name, own.name);
-        for (field, theirs) in own.fields.iter().zip(theirs) {
+        for (field, theirs) in shared.zip(theirs) {
             let at = format!("{} {} {}", self.ours.root().name, own.name, field.name);
             self.field(field, theirs, within, &at);
         }
