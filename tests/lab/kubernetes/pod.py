@@ -176,6 +176,7 @@ class Pod:
         self.sandbox.start(self.environment(), *map(self.expand, container["command"] + container.get("args", [])))
         self.watch(container)
         process = self.sandbox.process
+        assert process
         process.terminate()
         with suppress(subprocess.TimeoutExpired):
             process.wait(self.spec["terminationGracePeriodSeconds"])
