@@ -54,10 +54,10 @@ auth:
   acls: true
 
 rack:
-  # Where a pod reads the label that names its rack: "node", "pod", or "none" for no racks.
-  from: none
+  # Whether each pod takes its rack from a label of its Kubernetes node. The chart then creates a ClusterRole that may get nodes.
+  enabled: false
   label: topology.kubernetes.io/zone
-  # With "node", an init container fetches the node's labels. Its image must have sh, cat and curl.
+  # An init container fetches the node's labels. Its image must have sh, cat and curl.
   image: curlimages/curl:8.11.1
 
 external:

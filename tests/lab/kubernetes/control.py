@@ -58,7 +58,7 @@ class ControlPlane:
                     f"--advertise-address={GATEWAY}", "--service-cluster-ip-range=10.98.0.0/24", "--tls-cert-file=api.crt",
                     "--tls-private-key-file=api.key", "--token-auth-file=tokens", "--authorization-mode=RBAC",
                     f"--service-account-issuer=https://{GATEWAY}", "--service-account-key-file=accounts.key",
-                    "--service-account-signing-key-file=accounts.key", "--feature-gates=PodTopologyLabelsAdmission=true")
+                    "--service-account-signing-key-file=accounts.key")
         wait_for("kube-apiserver", lambda: self.answers("/readyz"), pause=0.2)
         self.launch("kube-controller-manager", f"--kubeconfig={self.kubeconfig}", f"--controllers={CONTROLLERS}", "--leader-elect=false",
                     "--secure-port=0", "--root-ca-file=api.crt")

@@ -163,8 +163,6 @@ class Pod:
         if reference := source.get("configMapKeyRef"):
             return self.files("configMap", reference)[reference["key"]]
         path = source["fieldRef"]["fieldPath"]
-        if label := re.fullmatch(r"metadata\.labels\['(.*)'\]", path):
-            return str(self.metadata["labels"].get(label[1], ""))
         return str({"metadata.name": self.name, "spec.nodeName": self.spec["nodeName"], "status.hostIP": GATEWAY}[path])
 
     def run_container(self, container: Object) -> int:

@@ -26,14 +26,12 @@ if [[ -v EXTERNAL_HOST ]]; then
 fi
 
 if [[ -v RACK_LABEL ]]; then
-    if [[ $RACK_FROM == node ]]; then
-        RACK=$(sed -n '/^    "labels": {/,/^    }/s|^ *"'"$RACK_LABEL"'": "\(.*\)".*|\1|p' /etc/ottla/node/node.json)
-    fi
-    if [[ -z $RACK ]]; then
-        echo "error: the rack is unknown, because the $RACK_FROM has no label $RACK_LABEL: label the node, or change rack.from or rack.label" >&2
+    rack=$(sed -n '/^    "labels": {/,/^    }/s|^ *"'"$RACK_LABEL"'": "\(.*\)".*|\1|p' /etc/ottla/node/node.json)
+    if [[ -z $rack ]]; then
+        echo "error: the rack is unknown, because the Kubernetes node has no label $RACK_LABEL: label it and delete this pod, or change rack.label" >&2
         exit 1
     fi
-    flags+=(--rack "$RACK")
+    flags+=(--rack "$rack")
 fi
 
 exec ottla node start "${flags[@]}" -c "listeners=$listeners" -c "advertised.listeners=$advertised"

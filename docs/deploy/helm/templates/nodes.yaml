@@ -61,7 +61,7 @@ spec:
       terminationGracePeriodSeconds: {{ $.Values.terminationGracePeriodSeconds }}
       {{- pick $values "nodeSelector" "tolerations" "affinity" | toYaml | nindent 6 }}
       topologySpreadConstraints:
-        {{- range ternary (list) (list $rack.label) (eq $rack.from "none") | concat (list "kubernetes.io/hostname") | uniq }}
+        {{- range ternary (list $rack.label) (list) $rack.enabled | concat (list "kubernetes.io/hostname") | uniq }}
         - topologyKey: {{ quote . }}
           maxSkew: 1
           whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" (eq . $rack.label) }}
@@ -69,7 +69,7 @@ spec:
           labelSelector:
             matchLabels: {{ $labels }}
         {{- end }}
-      {{- if eq $rack.from "node" }}
+      {{- if $rack.enabled }}
       initContainers:
         - name: rack
           image: {{ quote $rack.image }}
@@ -97,12 +97,8 @@ spec:
             - {name: FIRST_ID, value: "{{ ternary 0 (include "ottla.firstControllerId" $) $isBroker }}"}
             - {name: ROLES, value: "{{ ternary $component "broker,controller" $separate }}"}
             - {name: PEERS, value: "{{ include "ottla.peers" $ }}"}
-            {{- if ne $rack.from "none" }}
-            - {name: RACK_FROM, value: {{ $rack.from }}}
+            {{- if $rack.enabled }}
             - {name: RACK_LABEL, value: {{ quote $rack.label }}}
-            {{- end }}
-            {{- if eq $rack.from "pod" }}
-            - {name: RACK, valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ $rack.label }}']"}}}
             {{- end }}
             {{- if $isExternal }}
             {{- with $.Values.external.host }}
@@ -156,14 +152,14 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: config, mountPath: /etc/ottla/config, readOnly: true}
-            {{- if eq $rack.from "node" }}
+            {{- if $rack.enabled }}
             - {name: node, mountPath: /etc/ottla/node, readOnly: true}
             {{- end }}
             {{- include "ottla.secretMounts" $secrets | trim | nindent 12 }}
       volumes:
         - name: config
           configMap: {name: {{ $name }}}
-        {{- if eq $rack.from "node" }}
+        {{- if $rack.enabled }}
         - name: node
           emptyDir: {}
         - name: api

@@ -2,7 +2,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   {{- include "ottla.metadata" (list . "") | nindent 2 }}
-{{- if eq .Values.rack.from "node" }}
+{{- if .Values.rack.enabled }}
 {{- $role := printf "%s:%s:rack" .Release.Namespace (include "ottla.name" .) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
