@@ -340,7 +340,8 @@ impl Directories {
                 }
                 Err(error) => {
                     let failure = failure_of(&error);
-                    if failure != OpenFailure::Unrecovered {
+                    // Both only wait for their turn, as most logs of a large node do after a restart.
+                    if !matches!(error, OpenError::Unrecovered | OpenError::Busy(_)) {
                         let error = &error as &dyn std::error::Error;
                         tracing::warn!(log = %key, error, "could not open a log");
                     }
