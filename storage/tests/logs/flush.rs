@@ -178,8 +178,11 @@ fn logs_that_are_due_settle_in_groups_of_limited_size() {
 fn a_log_that_settles_while_it_waits_for_a_flush_is_queued_once() {
     let disk = SimDisk::new();
     let (bench, mut logs) = many_logs(&disk, 1, 1);
+    // The directory's own timers go off first, so that the log's is the only one due.
+    bench.clock.advance(Duration::from_millis(59_999));
+    bench.dir.run_pending();
     logs[0].request_flush();
-    bench.clock.advance(Duration::from_secs(61));
+    bench.clock.advance(Duration::from_millis(1));
     let logs = Arc::new(Mutex::new(logs));
     let write = move || {
         let log = &mut logs.lock().unwrap()[0];
