@@ -72,7 +72,7 @@ fn a_single_node_recovers_from_a_damaged_log_and_adopts_what_it_had_set_aside() 
     lab.start_all();
     assert!(
         lab.run("topic describe early", "")
-            .contains("retention.bytes")
+            .contains("DYNAMIC_TOPIC_CONFIG")
     );
     let id = report["plan"]["unknown"][0]["topic_id"].as_str().unwrap();
     assert_eq!(lab.read_first(&format!("the-late-one-{id}"), 1), "one\n");
