@@ -238,11 +238,9 @@ impl World<'_> {
             // Segments that are full after a while, so that there are several.
             config("segment.ms", "300".to_owned()),
             config("file.delete.delay.ms", "50".to_owned()),
+            // A hole is as old as its file, and simulated files are all from 1970. Even a power cut can leave a hole.
+            config("retention.ms", "-1".to_owned()),
         ];
-        if shape.has_damage {
-            // A hole is as old as its file, and simulated files are all from 1970.
-            configs.push(config("retention.ms", "-1".to_owned()));
-        }
         configs.extend(
             more.iter()
                 .map(|(key, value)| config(key, (*value).to_owned())),

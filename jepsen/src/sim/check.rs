@@ -294,7 +294,8 @@ impl Oracle {
             }
         }
         let boot = scene.nodes.get(node).map_or(0, |machine| machine.boot);
-        let is_injured = scene.is_injured(node);
+        // Nobody can read the files of a disk without power.
+        let is_injured = scene.is_injured(node) || scene.nodes.get(node).is_some_and(Node::is_dark);
         if !is_injured {
             self.check_content((node, boot, key), (before, now), log, counts)?;
         }

@@ -253,9 +253,13 @@ impl Node {
 
     /// Whether the process can't go on: its only directory is lost, or the power went in the middle of a call.
     pub(super) fn has_failed(&self) -> bool {
-        let is_dark = self.disk.counts().crashes > self.power_cuts;
         let process = self.process.as_ref();
-        process.is_some_and(|process| is_dark || process.directory.failure().is_some())
+        process.is_some_and(|process| self.is_dark() || process.directory.failure().is_some())
+    }
+
+    /// Whether the disk has lost power in the middle of this step.
+    pub(super) fn is_dark(&self) -> bool {
+        self.disk.counts().crashes > self.power_cuts
     }
 
     /// The process ends at once. What its disk has is for the caller to say.
