@@ -39,6 +39,9 @@ const DAMAGE: [&str; 3] = [
     "how far logs were cleaned is not known",
 ];
 
+/// The controller gives this reason for any change that a broker's storage causes, including a full disk.
+const ANY_STORAGE_CAUSE: &str = "or a replica is damaged or repaired";
+
 /// The log of one node, over all its restarts.
 #[derive(Debug)]
 pub(super) struct NodeLog {
@@ -79,7 +82,8 @@ impl NodeLog {
             }
             self.epoch = epoch_in(line).or(self.epoch);
             let holds_any = |texts: &[&str]| texts.iter().any(|text| line.contains(text));
-            if holds_any(&BUGS) || !expects_damage && holds_any(&DAMAGE) {
+            let is_damage = holds_any(&DAMAGE) && !line.contains(ANY_STORAGE_CAUSE);
+            if holds_any(&BUGS) || !expects_damage && is_damage {
                 bugs.push(line.to_owned());
             }
         }
