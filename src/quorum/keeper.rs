@@ -200,10 +200,21 @@ impl Keeper {
                 .hello
                 .is_some_and(|it| it.cluster == me.cluster && it.quorum() != me.quorum())
         };
+        let is_of_other_cluster = |asked: &&Asked| {
+            let theirs = asked.hello.and_then(|it| it.cluster);
+            theirs.is_some() && theirs != me.cluster
+        };
         if let Some(stranger) = asked.iter().find(is_stranger) {
             noted
                 .strangers
                 .say(other_incarnation(&stranger.peer.address()));
+        } else if let Some(stranger) = asked.iter().find(is_of_other_cluster) {
+            noted.strangers.say(format!(
+                "the node at {} belongs to another cluster than this one, although --peers names it. A node that starts once with \
+                 an empty directory and without --peers creates a cluster of its own. If that happened, move its data directory \
+                 away and start it again. Otherwise correct --peers",
+                stranger.peer.address()
+            ));
         }
         let listed = asked.into_iter().filter_map(|Asked { peer, hello }| {
             let hello = hello.filter(|hello| {

@@ -152,7 +152,11 @@ impl Link {
         let reached = self.reach(address).await;
         if let Err(error) = &reached {
             tracing::debug!(%error, "a node was not found where it was looked for");
-            let is_of_a_copy = matches!(error, OpenError::Foreign { .. } | OpenError::Twin { .. });
+            let is_of_a_copy = match error {
+                // A node without --peers applies to the leader, whose answer names the cause.
+                OpenError::Foreign { .. } => !self.roster.peers.is_empty(),
+                other => matches!(other, OpenError::Twin { .. }),
+            };
             if is_of_a_copy && !self.has_warned.swap(true, Ordering::Relaxed) {
                 tracing::warn!("{error}");
             }
