@@ -59,7 +59,10 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let outcome = tokio::select! {
         outcome = watch(&mut nodes, &home, &mut served, options.json) => outcome,
         () = stops.next() => Ok(()),
-        outcome = end_of_input(), if options.until_eof => outcome,
+        outcome = end_of_input(), if options.until_eof => {
+            say("stopping, because standard input is closed and --until-eof is set");
+            outcome
+        }
     };
     // A test should not wait for a clean stop of data that is about to be removed.
     let is_disposable = options.json && options.dir.is_none();

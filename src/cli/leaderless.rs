@@ -115,7 +115,7 @@ impl Wait {
         match (self.down.is_empty(), self.running.is_empty()) {
             (false, true) => format!("{down} (down): start what is down"),
             (true, _) => format!(
-                "{running} (running, but without a usable log so far): put the disk with the log back if it is missing"
+                "{running} (running, but without a usable log so far): wait if it has just started, or put the disk with the log back if it is missing"
             ),
             (false, false) => format!(
                 "{down} (down) {} {running} (running, but without a usable log so far): start what is down",

@@ -22,7 +22,7 @@ pub enum ClientError {
     )]
     Connect { address: HostPort, cause: io::Error },
     #[error(
-        "{address} did not answer {api} within {} ms; raise --timeout if it is only slow",
+        "{address} did not answer {api} within {} ms; raise --timeout if it is only slow. If the node waits for its quorum, its log says why",
         after.as_millis()
     )]
     Timeout {

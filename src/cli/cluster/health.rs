@@ -12,17 +12,19 @@ use std::time::Duration;
 use anyhow::Result;
 use ottla_client::{Client, ClientError, HostPort, Security, if_denied};
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::view::View;
 use crate::credentials::Credentials;
-use crate::output::{OutputFormat, Report, print};
+use crate::output::{OutputFormat, Report, print, printable};
 use crate::{message, say, value};
 
 /// Between two looks of one that waits.
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long one look waits for one answer: a node that hangs must not use up the whole time.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// How long the other bootstrap addresses have to name their cluster. They are allowed to be down.
+const OTHERS_WITHIN: Duration = Duration::from_secs(1);
 
 /// Stands for a refused login while the command waits. The broker's own words would suggest a mistake where there may be none.
 const AWAITING_LOGIN: &str = "the login is not accepted yet; a new cluster creates its first administrator a moment after it starts";
@@ -114,7 +116,11 @@ async fn look(options: &mut Options, security: &Arc<Security>) -> (Vec<String>, 
         let within = ANSWER_WITHIN.min(options.timeout);
         let mut client = Client::new(options.bootstrap.clone(), within, Arc::clone(security));
         match View::ask(&mut client).await {
-            Ok(view) => return (view.missing(options.brokers), false),
+            Ok(view) => {
+                let mut missing = view.missing(options.brokers);
+                missing.extend(other_clusters(&view, &options.bootstrap, security).await);
+                return (missing, false);
+            }
             Err(error) => unreachable.get_or_insert(error),
         };
         options.bootstrap.rotate_left(1);
@@ -126,6 +132,28 @@ async fn look(options: &mut Options, security: &Arc<Security>) -> (Vec<String>, 
         format!("{message}{}", if_denied(&message))
     })];
     (missing, is_login_refused)
+}
+
+/// Names the bootstrap addresses at which another cluster answers, because the verdict could then be about the wrong cluster.
+async fn other_clusters(
+    view: &View,
+    bootstrap: &[HostPort],
+    security: &Arc<Security>,
+) -> Vec<String> {
+    let mut found = Vec::new();
+    for address in bootstrap
+        .iter()
+        .filter(|it| bootstrap.len() > 1 && !view.has_live_broker_at(it))
+    {
+        let mut client = Client::new(vec![address.clone()], OTHERS_WITHIN, Arc::clone(security));
+        if let Ok(Ok(other)) = timeout(OTHERS_WITHIN, client.cluster()).await
+            && other.id != view.cluster_id
+        {
+            let (theirs, ours) = (printable(&other.id), printable(&view.cluster_id));
+            found.push(format!("{address} belongs to cluster {theirs}, but another bootstrap address belongs to cluster {ours}"));
+        }
+    }
+    found
 }
 
 impl Report for Health {

@@ -21,7 +21,7 @@ use crate::topic::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
 
 #[derive(Debug, Serialize)]
 pub(super) struct View {
-    cluster_id: String,
+    pub(super) cluster_id: String,
     controller: Option<i32>,
     live_brokers: usize,
     fenced_brokers: usize,
@@ -62,6 +62,12 @@ struct BrokerView {
 }
 
 impl View {
+    pub(super) fn has_live_broker_at(&self, address: &ottla_client::HostPort) -> bool {
+        let address = address.to_string();
+        let mut live = self.brokers.iter().filter(|it| !it.fenced);
+        live.any(|it| format!("{}:{}", it.host, it.port) == address)
+    }
+
     pub(super) async fn ask(client: &mut Client) -> Result<Self> {
         let mut cluster = client.cluster().await?;
         let metadata = client.metadata(Topics::All).await?;

@@ -115,3 +115,22 @@ fn a_node_that_ends_unasked_ends_the_cluster() {
     }
     assert!(is_empty(temporary.path()), "nothing stays");
 }
+
+#[test]
+fn bootstrap_addresses_of_two_clusters_are_not_healthy() {
+    let temporary = tempfile::tempdir().unwrap();
+    let clusters = [(); 2].map(|()| Dev::start(temporary.path(), &["--until-eof"]));
+    clusters[0].run("cluster health", "").succeeded();
+    let both = format!("{},{}", clusters[0].bootstrap, clusters[1].bootstrap);
+    let health = run_against(&both, "cluster health", "");
+    assert_eq!(health.code(), 10);
+    assert!(
+        health.stdout().contains("belongs to cluster"),
+        "{}",
+        health.stdout()
+    );
+    for mut dev in clusters {
+        drop(dev.process.stdin.take());
+        assert!(dev.end().1.contains("standard input is closed"));
+    }
+}
