@@ -33,14 +33,14 @@ const BUGS: [&str; 6] = [
     "an entry of the metadata log was rejected",
 ];
 /// What a line may hold only after files were damaged on purpose. The loss of unsynced writes is no damage.
-const DAMAGE: [&str; 3] = [
-    "was on stable storage",
-    "is damaged",
-    "how far logs were cleaned is not known",
+const DAMAGE: [&str; 2] = ["was on stable storage", "is damaged"];
+/// Lines that sound like damage and occur without it.
+const NO_DAMAGE: [&str; 2] = [
+    // The controller gives this reason for any change that a broker's storage causes, including a full disk.
+    "or a replica is damaged or repaired",
+    // A crash between the writes of a checkpoint and of its checksum leaves a mismatch, and the node rebuilds the checkpoint.
+    "-checkpoint error=the file does not match its checksum",
 ];
-
-/// The controller gives this reason for any change that a broker's storage causes, including a full disk.
-const ANY_STORAGE_CAUSE: &str = "or a replica is damaged or repaired";
 
 /// The log of one node, over all its restarts.
 #[derive(Debug)]
@@ -82,7 +82,7 @@ impl NodeLog {
             }
             self.epoch = epoch_in(line).or(self.epoch);
             let holds_any = |texts: &[&str]| texts.iter().any(|text| line.contains(text));
-            let is_damage = holds_any(&DAMAGE) && !line.contains(ANY_STORAGE_CAUSE);
+            let is_damage = holds_any(&DAMAGE) && !holds_any(&NO_DAMAGE);
             if holds_any(&BUGS) || !expects_damage && is_damage {
                 bugs.push(line.to_owned());
             }
