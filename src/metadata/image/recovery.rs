@@ -163,7 +163,10 @@ impl MetadataImage {
             }
         }
         // An earlier recovery may have begun with the same metadata, and only the clock tells the two apart.
-        let floor = recovery.now.as_millis().saturating_mul(1000);
+        let clock = recovery.now.as_millis().saturating_mul(1000);
+        // Each earlier recovery may have put the counters a margin further ahead of the clock.
+        let lead = i64::from(recovery.generation.saturating_sub(1)) * COUNTER_MARGIN;
+        let floor = clock.saturating_add(lead);
         let jump = |counter: i64| counter.max(floor).saturating_add(COUNTER_MARGIN);
         let epoch = BrokerEpoch::from_wire(jump(self.next_broker_epoch.get()));
         Ok(image.with_counters(
