@@ -335,7 +335,7 @@ fn depart(
         Departure::Restored
             if update.is_recovered_by_logs() && !update.old().awaits_survivors() =>
         {
-            update.replace(broker)
+            update.replace(broker);
         }
         Departure::Unclean | Departure::Restored => update.lose(broker),
         Departure::Lost => {
