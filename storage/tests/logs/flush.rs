@@ -177,15 +177,21 @@ fn logs_that_are_due_settle_in_groups_of_limited_size() {
 #[test]
 fn a_log_that_settles_while_it_waits_for_a_flush_is_queued_once() {
     let disk = SimDisk::new();
-    let (bench, mut logs) = many_logs(&disk, 1, 1);
-    // The directory's own timers go off first, so that the log's is the only one due.
-    bench.clock.advance(Duration::from_millis(59_999));
-    bench.dir.run_pending();
-    logs[0].request_flush();
-    bench.clock.advance(Duration::from_millis(1));
-    let logs = Arc::new(Mutex::new(logs));
+    let bench = start(Arc::new(disk.mount()), Path::new("/data")).unwrap();
+    // The log's timer is due long before any timer of the directory.
+    let mut config = LogConfig::default();
+    config.flush.dirty_age = Duration::from_millis(5);
+    let mut log = bench.create(key(0), &Arc::new(config)).unwrap();
+    for value in ["flushed", "waiting"] {
+        bench.dir.run_pending();
+        append_values(&mut log, epoch(1), &[value]);
+        log.request_flush();
+    }
+    bench.events.partition.lock().unwrap().clear();
+    bench.clock.advance(Duration::from_millis(5));
+    let log = Arc::new(Mutex::new(log));
     let write = move || {
-        let log = &mut logs.lock().unwrap()[0];
+        let log = &mut log.lock().unwrap();
         append_values(log, epoch(1), &["more"]);
         log.request_flush();
     };
