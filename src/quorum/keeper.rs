@@ -94,9 +94,15 @@ impl Keeper {
     /// Runs for as long as the node does.
     pub(super) async fn run(self: Arc<Self>) {
         let (mut leaderless, mut reign) = (0_u32, Reign::default());
+        let (mut leadership, me) = (self.raft.leadership(), self.raft.node());
+        let mut greeted = None;
         loop {
-            drop(timeout(LOOK_EVERY, self.wake.notified()).await);
-            let (leader, me) = (self.raft.leader(), self.raft.node());
+            // A new leader looks at once, because an operator may be waiting for an order that the last one began.
+            tokio::select! {
+                _ = timeout(LOOK_EVERY, self.wake.notified()) => {}
+                Ok(now) = leadership.wait_for(move |now| now.leader == Some(me) && Some(now.term) != greeted) => greeted = Some(now.term),
+            }
+            let leader = self.raft.leader();
             leaderless = if leader.is_some() {
                 0
             } else {
