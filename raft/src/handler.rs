@@ -115,7 +115,12 @@ impl Inner {
                 let rpc = VoteRequest::new(vote.into(), last.map(Into::into));
                 let answer = self.engine.vote(rpc).await.map_err(|_| Refusal::Stopped)?;
                 let is_granted = answer.vote_granted;
-                if is_granted {
+                // A candidate that only the lease has kept from this vote asks again, as it does in a transfer. Standing against it
+                // would split the votes.
+                let is_put_off = answer.vote.committed
+                    && answer.vote.leader_id.term < vote.term
+                    && answer.last_log_id <= last.map(Into::into);
+                if is_granted || is_put_off {
                     self.elections.silence.voted();
                 }
                 tracing::debug!(candidate = from.node, is_granted, "was asked for a vote");

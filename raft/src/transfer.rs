@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::archive::VoteRecord;
 use crate::members::OrderError;
@@ -27,6 +27,16 @@ impl Raft {
 
     async fn hand_over(&self, to: NodeId) -> Result<(), OrderError> {
         let inner = &*self.inner;
+        // For one lease after its own election, a leader refuses its vote like any other voter.
+        let elected = inner
+            .engine
+            .with_raft_state(openraft::RaftState::vote_last_modified)
+            .await;
+        if let Some(elected) = elected.map_err(|_| OrderError::NotLeader)?
+            && to != inner.config.node
+        {
+            sleep_until(elected + inner.config.timing.lease).await;
+        }
         let _no_commands = inner.proposing.write().await;
         let is_leader = |leader| leader == Some(inner.config.node);
         let mut metrics = inner.engine.metrics();

@@ -107,7 +107,7 @@ impl Silence {
         self.note(Last::Leader);
     }
 
-    /// This node voted for another one.
+    /// This node voted for another one, or will once its lease has ended.
     pub(crate) fn voted(&self) {
         self.note(Last::Vote);
     }
