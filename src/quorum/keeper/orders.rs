@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_raft::Metrics;
 use ottla_raft::members::{Order, OrderError};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Keeper;
 use super::registry::AlterError;
@@ -85,18 +85,18 @@ impl Keeper {
                 .map_err(|_| OrderError::NotLeader)?;
             order.check(&self.raft.metrics(), &self.seating())
         };
-        let node = match check().await {
-            // Right after another change, a member may only seem to be behind.
-            Err(
-                OrderError::Behind(_)
-                | OrderError::CostsMajority
-                | OrderError::NoSuccessor
-                | OrderError::InProgress,
-            ) => {
-                sleep(HEARD_WITHIN).await;
-                check().await?
+        let heard_by = Instant::now() + HEARD_WITHIN;
+        let node = loop {
+            match check().await {
+                // Right after another change, a member may only seem to be behind.
+                Err(
+                    OrderError::Behind(_)
+                    | OrderError::CostsMajority
+                    | OrderError::NoSuccessor
+                    | OrderError::InProgress,
+                ) if Instant::now() < heard_by => sleep(CHECK_EVERY).await,
+                checked => break checked?,
             }
-            checked => checked?,
         };
         let seat = match order {
             Order::Add { .. } => Seat::Promised,
