@@ -275,6 +275,19 @@ impl ProducerStates {
         before - self.entries.len()
     }
 
+    /// Forgets what the batches below `offset` have left of the producers with ids below `id`. Another cluster wrote those batches,
+    /// so a producer of this one may have the same id.
+    pub(crate) fn forget_foreign(&mut self, offset: Offset, id: i64) {
+        self.entries.retain(|producer, entry| {
+            if producer.get() >= id {
+                return true;
+            }
+            entry.batches.retain(|batch| batch.at.base_offset >= offset);
+            entry.coordinator_epoch = -1;
+            !entry.batches.is_empty() || entry.txn_first_offset.is_some()
+        });
+    }
+
     /// The end of the log that this is the state of; a snapshot is named after it.
     pub const fn end(&self) -> Offset {
         self.end

@@ -20,6 +20,10 @@ use crate::time::WallMillis;
 
 /// Bytes written at once, so that one partition does not keep a core from the others for long.
 const RUN_BYTES_MAX: usize = 1 << 20;
+/// The offsets that one filler in a wide gap covers.
+const BRIDGE_SPAN: u64 = i32::MAX as u64 - 1;
+/// The widest gap that is bridged, with about 500 segments. The CRC does not cover a base offset, so a wider one may be damage.
+const GAP_MAX: u64 = 1 << 40;
 
 /// What a fetched set did to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,7 +112,13 @@ impl PartitionLog {
                         self.roll(now);
                         continue;
                     }
-                    None => break,
+                    None => match self.bridge_to(rest) {
+                        Some(bridge) => {
+                            appended += self.append_as_follower(&bridge, now)?.bytes;
+                            continue;
+                        }
+                        None => break,
+                    },
                     Some(fault) => return Err(fault),
                 }
             }
@@ -183,6 +193,25 @@ impl PartitionLog {
             .appended(&self.producers, run.headers.iter());
         self.finish_commit(first_offset, bytes.len() as u64);
         Ok(())
+    }
+
+    /// A filler for a part of the gap before `records`, if their first batch is too far ahead for the empty active segment. Kafka's
+    /// cleaner leaves such gaps between segments, and here a segment must begin where the one before it ends.
+    fn bridge_to(&self, records: &[u8]) -> Option<[u8; HEADER_SIZE]> {
+        let (batch, end) = (BatchView::parse(records).ok()?, self.bounds.log_end);
+        let gap = batch.header().base_offset().since(end)?;
+        let offsets = end..end.saturating_add(gap.min(BRIDGE_SPAN));
+        let fits = self.active.index.can_express(offsets.end);
+        ((1..=GAP_MAX).contains(&gap) && fits && batch.is_crc_valid())
+            .then(|| filler(&offsets, batch.header().leader_epoch()))
+    }
+
+    /// Forgets the producers of a mirror's source: those with ids below `first_id`, as far as they wrote before `first_epoch`.
+    pub fn forget_foreign_producers(&mut self, first_epoch: i32, first_id: i64) {
+        let mut epochs = self.epochs.entries().iter();
+        let own = epochs.find(|it| it.epoch.get() >= first_epoch);
+        self.producers
+            .forget_foreign(own.map_or(self.bounds.log_end, |it| it.start), first_id);
     }
 
     /// A leader that was repaired may have one filler where this log has some of the records. The rest of the filler can follow them.

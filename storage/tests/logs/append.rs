@@ -266,6 +266,15 @@ fn a_batch_beyond_31_bits_begins_a_segment() {
     assert_eq!(log.view().active_base(), offset(2));
     assert_eq!(log.log_end(), far.next());
     assert_eq!(contents(&log).len(), 3);
+    // A mirror of Kafka meets gaps that no single segment can span.
+    let farther = Offset::from_wire(9_000_000_000).unwrap();
+    log.append_as_follower(
+        &placed_batch(farther, epoch(2), &["farther"]),
+        arrival().now,
+    )
+    .unwrap();
+    assert_eq!(log.log_end(), farther.next());
+    assert_eq!(contents(&log).len(), 4);
 }
 
 /// An index without room for an entry made each empty segment seem full: a follower rolled for ever under its lock, and
