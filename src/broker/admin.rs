@@ -10,6 +10,7 @@ use std::time::Duration;
 use ottla_config::{Layers, Overrides};
 use ottla_controller::command::ProducerIdBlock;
 use ottla_controller::{ControllerError, ControllerHandle, QuorumView};
+use ottla_metadata::mirror::PRODUCER_ID_MARGIN;
 use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::ControllerRequest as _;
@@ -150,7 +151,9 @@ impl Broker {
     /// A producer id that nobody else has.
     pub(crate) async fn next_producer_id(&self) -> Result<i64, NoAnswer> {
         let mut block = self.admin.producer_ids.lock().await;
-        if block.is_none_or(|block| block.count == 0) {
+        // A block from before a mirror's promotion may have ids that the source has used.
+        let floor = self.metadata.load().next_producer_id() - PRODUCER_ID_MARGIN;
+        if block.is_none_or(|block| block.count == 0 || block.first < floor) {
             *block = Some(self.fetch_producer_ids().await?);
         }
         let Some(current) = block.as_mut() else {

@@ -54,7 +54,9 @@ impl ToErrorCode for CreatePartitionsError {
             Self::Unchanged { .. } | Self::Fewer { .. } => ErrorCode::InvalidPartitions,
             Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
             Self::Placement(_) => ErrorCode::InvalidReplicationFactor,
-            Self::TooLarge(_) | Self::TooMany { .. } => ErrorCode::PolicyViolation,
+            Self::TooLarge(_) | Self::TooMany { .. } | Self::Mirrored(_) => {
+                ErrorCode::PolicyViolation
+            }
         }
     }
 }
@@ -141,7 +143,7 @@ impl ToErrorCode for AlterConfigsError {
             | Self::NoControllerLeft
             | Self::ValueTooLong { .. } => ErrorCode::InvalidConfig,
             Self::NoRoom { .. } | Self::NobodyLeft => ErrorCode::InvalidReplicationFactor,
-            Self::TooLarge(_) => ErrorCode::PolicyViolation,
+            Self::TooLarge(_) | Self::Mirrored(_) => ErrorCode::PolicyViolation,
         }
     }
 }

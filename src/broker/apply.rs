@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::{Layers, LiveConfig, StaticConfig, TopicConfig};
+use ottla_config::{Layers, LiveConfig, StaticConfig, TopicConfig, TopicOrigin};
+use ottla_metadata::mirror::Phase;
 use ottla_metadata::publisher::{Published, Subscription};
 use ottla_metadata::{
     BrokerId, BrokerImage, ConfigResource, ImageVersion, MetadataDelta, MetadataImage,
@@ -53,7 +54,19 @@ pub fn topic_config(here: Here<'_>, image: &MetadataImage, topic: TopicId) -> To
         cluster: image.cluster_overrides(),
         fixed: here.fixed,
     };
-    TopicConfig::resolve(&layers)
+    let origin = match image.mirrors().topic(topic).map(|it| &it.phase) {
+        None => TopicOrigin::Clients,
+        Some(Phase::Following | Phase::Frozen(_)) => TopicOrigin::Mirror,
+        Some(Phase::Aborting(_)) => TopicOrigin::Aborts,
+        Some(Phase::Promoted(promotion)) => TopicOrigin::Promoted {
+            first_epoch: promotion.first_epoch,
+            first_producer_id: promotion.first_producer_id,
+        },
+    };
+    TopicConfig {
+        origin,
+        ..TopicConfig::resolve(&layers)
+    }
 }
 
 /// Applies every published change, and sees to what needs doing from time to time, until the
@@ -199,7 +212,8 @@ impl Configs {
     }
 
     fn key(image: &MetadataImage, topic: TopicId) -> Option<TopicId> {
-        image.topic_overrides(topic).map(|_| topic)
+        (image.topic_overrides(topic).is_some() || image.mirrors().topic(topic).is_some())
+            .then_some(topic)
     }
 }
 

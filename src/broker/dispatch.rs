@@ -14,7 +14,7 @@ use bytes::{Bytes, BytesMut};
 use ottla_config::SecurityProtocol;
 use ottla_config::security::ListenerSecurity;
 use ottla_metadata::quota::QuotaKey;
-use ottla_metadata::record::{KEPT_TOPICS_SINCE, NODES_SINCE};
+use ottla_metadata::record::{KEPT_TOPICS_SINCE, MIRRORS_SINCE, NODES_SINCE};
 use ottla_security::principal;
 use ottla_telemetry::callers::CallerTraffic;
 use ottla_wire::api::ApiKey;
@@ -290,6 +290,7 @@ pub fn is_for_controller(api: ApiKey) -> bool {
             | ApiKey::RemoveRaftVoter
             | ApiKey::TransferQuorum
             | ApiKey::DescribeNodes
+            | ApiKey::UpdateMirror
             | ApiKey::UpdateFeatures
             | ApiKey::UnregisterBroker
             | ApiKey::CreateAcls
@@ -356,6 +357,7 @@ fn is_answered_here(cx: &Context, body: &Body) -> bool {
         | ApiKey::RemoveRaftVoter
         | ApiKey::TransferQuorum
         | ApiKey::DescribeNodes => cx.broker.metadata.load().feature_level() < NODES_SINCE,
+        ApiKey::UpdateMirror => cx.broker.metadata.load().feature_level() < MIRRORS_SINCE,
         ApiKey::CreateAcls
         | ApiKey::DeleteAcls
         | ApiKey::AlterClientQuotas
@@ -479,6 +481,9 @@ fn dispatch(cx: Context, body: Body) -> Reply {
         ApiKey::RemoveRaftVoter => handle!(cx, body, remove_raft_voter::RemoveRaftVoterRequest),
         ApiKey::TransferQuorum => handle!(cx, body, transfer_quorum::TransferQuorumRequest),
         ApiKey::DescribeNodes => handle!(cx, body, describe_nodes::DescribeNodesRequest),
+        ApiKey::DescribeMirrors => handle!(cx, body, describe_mirrors::DescribeMirrorsRequest),
+        ApiKey::ManageMirror => handle!(cx, body, manage_mirror::ManageMirrorRequest),
+        ApiKey::UpdateMirror => handle!(cx, body, update_mirror::UpdateMirrorRequest),
         ApiKey::DescribeCluster => handle!(cx, body, describe_cluster::DescribeClusterRequest),
         ApiKey::UpdateFeatures => handle!(cx, body, update_features::UpdateFeaturesRequest),
         ApiKey::UnregisterBroker => {

@@ -29,6 +29,7 @@ impl ToErrorCode for Refusal {
             Self::NotEnoughReplicas => ErrorCode::NotEnoughReplicas,
             Self::TimedOut => ErrorCode::RequestTimedOut,
             Self::OffsetOutOfRange => ErrorCode::OffsetOutOfRange,
+            Self::Mirrored => ErrorCode::PolicyViolation,
         }
     }
 }

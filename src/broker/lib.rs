@@ -32,6 +32,7 @@ pub mod kept_topics;
 pub mod lifecycle;
 pub mod members;
 pub mod metrics;
+pub mod mirrors;
 mod partitions;
 pub mod pauses;
 pub mod peers;
@@ -121,6 +122,8 @@ pub struct Broker {
     pub callers: Arc<Callers>,
     /// Who computes rates and lag for `ottla top`.
     pub activity: OnceLock<Weak<dyn Activity>>,
+    /// Where requests about mirrors go, once the node runs them.
+    pub mirrors: OnceLock<tokio::sync::mpsc::Sender<mirrors::Call>>,
     /// The version of the metadata that this broker's replicas have taken in.
     pub applied: watch::Sender<ImageVersion>,
     /// The registration of this process, once it has one.
@@ -183,6 +186,7 @@ impl Broker {
             peers: OnceLock::new(),
             callers: Arc::default(),
             activity: OnceLock::new(),
+            mirrors: OnceLock::new(),
             purgatory: Purgatory::new(PARKED_FETCHES_MAX),
             pulses: Pulses::default(),
             pauses,

@@ -48,6 +48,7 @@ use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeCon
 use ottla_wire::messages::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
 use ottla_wire::messages::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use ottla_wire::messages::describe_logs::{DescribeLogsRequest, DescribeLogsResponse};
+use ottla_wire::messages::describe_mirrors::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 use ottla_wire::messages::describe_nodes::{DescribeNodesRequest, DescribeNodesResponse};
 use ottla_wire::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse,
@@ -81,6 +82,7 @@ use ottla_wire::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 use ottla_wire::messages::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
+use ottla_wire::messages::manage_mirror::{ManageMirrorRequest, ManageMirrorResponse};
 use ottla_wire::messages::metadata::{MetadataRequest, MetadataResponse};
 use ottla_wire::messages::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use ottla_wire::messages::offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
@@ -93,6 +95,7 @@ use ottla_wire::messages::restore_topic::{RestoreTopicRequest, RestoreTopicRespo
 use ottla_wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_wire::messages::transfer_quorum::{TransferQuorumRequest, TransferQuorumResponse};
 use ottla_wire::messages::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
+use ottla_wire::messages::update_mirror::{UpdateMirrorRequest, UpdateMirrorResponse};
 use ottla_wire::messages::write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use ottla_wire::reader::{DecodeError, Reader};
 use ottla_wire::writer::Writer;
@@ -234,6 +237,9 @@ calls! {
     RepairLogs RepairLogsRequest => RepairLogsResponse<'a>;
     ListKeptTopics ListKeptTopicsRequest<'_> => ListKeptTopicsResponse<'a>;
     RestoreTopic RestoreTopicRequest<'_> => RestoreTopicResponse<'a>;
+    DescribeMirrors DescribeMirrorsRequest<'_> => DescribeMirrorsResponse<'a>;
+    ManageMirror ManageMirrorRequest<'_> => ManageMirrorResponse<'a>;
+    UpdateMirror UpdateMirrorRequest<'_> => UpdateMirrorResponse<'a>;
     PurgeTopic PurgeTopicRequest<'_> => PurgeTopicResponse<'a>;
 }
 
@@ -304,6 +310,11 @@ impl<R: Call> Answer<R> {
 
     pub fn decode(&self) -> Result<R::Response<'_>, ClientError> {
         self.decode_in(self.version)
+    }
+
+    /// The bytes from which a decoded response borrows.
+    pub fn frame(&self) -> &Bytes {
+        &self.frame
     }
 
     pub(super) fn decode_in(&self, version: i16) -> Result<R::Response<'_>, ClientError> {

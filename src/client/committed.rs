@@ -95,6 +95,15 @@ impl Link {
         &self,
         groups: &[String],
     ) -> Result<BTreeMap<String, CommittedOffsets>, ClientError> {
+        self.committed_with(groups, false).await
+    }
+
+    /// As `committed`. With `require_stable`, an offset that an open transaction may change is an error.
+    pub async fn committed_with(
+        &self,
+        groups: &[String],
+        require_stable: bool,
+    ) -> Result<BTreeMap<String, CommittedOffsets>, ClientError> {
         let (mut found, mut rest) = (BTreeMap::new(), groups);
         while let Some(first) = rest.first() {
             let batch = rest.iter().take(GROUPS_MAX);
@@ -107,7 +116,7 @@ impl Link {
                 group_id: first.clone().into(),
                 topics: None,
                 groups: batch.collect(),
-                require_stable: false,
+                require_stable,
             };
             let answer = self.call(&request).await?;
             let response = answer.decode()?;

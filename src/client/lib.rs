@@ -21,6 +21,7 @@ mod coordinator;
 mod error;
 mod link;
 mod metadata;
+pub mod mirror;
 mod offsets;
 mod relay;
 mod security;
@@ -107,6 +108,11 @@ impl Client {
         Self::new(vec![address], self.timeout, Arc::clone(&self.security))
     }
 
+    /// A link to a broker that shares its connection with no other.
+    pub fn own_link(&self, address: HostPort) -> Link {
+        Link::new(address, self.timeout, Arc::clone(&self.security))
+    }
+
     pub fn timeout(&self) -> Duration {
         self.timeout
     }
@@ -119,16 +125,29 @@ impl Client {
     /// Asks any broker. Only a broker that cannot be reached is passed over: a request that was sent
     /// may have been carried out.
     pub async fn call_any<R: Call>(&mut self, request: &R) -> Result<Answer<R>, ClientError> {
-        self.send_to_any(request).await.map(Incoming::typed)
+        self.call_any_waiting(request, Duration::ZERO).await
     }
 
-    async fn send_to_any(&mut self, request: &dyn Outgoing) -> Result<Incoming, ClientError> {
+    /// As `call_any`, for a request that the broker may hold for up to `held`.
+    async fn call_any_waiting<R: Call>(
+        &mut self,
+        request: &R,
+        held: Duration,
+    ) -> Result<Answer<R>, ClientError> {
+        self.send_to_any(request, held).await.map(Incoming::typed)
+    }
+
+    async fn send_to_any(
+        &mut self,
+        request: &dyn Outgoing,
+        held: Duration,
+    ) -> Result<Incoming, ClientError> {
         let mut unreachable = None;
         for position in 0..self.bootstrap.len() {
             let Some(link) = self.bootstrap.get(position).map(Arc::clone) else {
                 break;
             };
-            match link.send(request, Duration::ZERO).await {
+            match link.send(request, held).await {
                 Err(error @ (ClientError::Connect { .. } | ClientError::Handshake { .. })) => {
                     unreachable.get_or_insert(error);
                 }
@@ -175,6 +194,14 @@ impl Client {
 
     /// Asks for brokers and topics, and remembers the brokers.
     pub async fn metadata(&mut self, topics: Topics<'_>) -> Result<Metadata, ClientError> {
+        Ok(self.identified_metadata(topics).await?.1)
+    }
+
+    /// As `metadata`, with the id of the cluster that has answered.
+    pub async fn identified_metadata(
+        &mut self,
+        topics: Topics<'_>,
+    ) -> Result<(String, Metadata), ClientError> {
         let named = |name: &'_ String| MetadataRequestTopic {
             name: Some(name.clone().into()),
             ..MetadataRequestTopic::default()
@@ -194,7 +221,10 @@ impl Client {
         let response = answer.decode()?;
         let metadata = Metadata::of(&response);
         self.adopt(&metadata);
-        Ok(metadata)
+        Ok((
+            response.cluster_id.unwrap_or_default().into_owned(),
+            metadata,
+        ))
     }
 
     /// As `metadata`, for the first question of a command that is to live through a restart of the
@@ -216,7 +246,7 @@ impl Client {
     }
 
     /// Asks a bootstrap broker, or when none answers, one that we learned of.
-    async fn call_known<R: Call>(&mut self, request: &R) -> Result<Answer<R>, ClientError> {
+    pub async fn call_known<R: Call>(&mut self, request: &R) -> Result<Answer<R>, ClientError> {
         let mut outcome = self.call_any(request).await;
         for link in self.brokers.values() {
             match &outcome {

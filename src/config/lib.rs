@@ -56,6 +56,6 @@ pub use source::{ConfigError, Origin, Sources, StaticConfig, StaticValue};
 pub use topic::min_insync_replicas;
 pub use topic::{
     Cleanup, Compression, MinInsyncReplicas, TimestampType, TopicConfig, TopicConfigError,
-    ValidateRecords,
+    TopicOrigin, ValidateRecords,
 };
 pub use transaction::TransactionConfig;

@@ -14,6 +14,24 @@ pub struct Cleanup {
     pub compact: bool,
 }
 
+/// Where the records of a topic come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TopicOrigin {
+    /// This cluster's clients write them.
+    Clients,
+    /// A mirror copies them from another cluster.
+    Mirror,
+    /// A mirror has ended, and only the markers that abort its open transactions are written.
+    Aborts,
+    /// A mirror has copied the first records, and clients write the rest.
+    Promoted {
+        /// The leader epoch in which this cluster's records begin.
+        first_epoch: i32,
+        /// The source had no producer with this id or a higher one.
+        first_producer_id: i64,
+    },
+}
+
 /// What batches are stored with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compression {
@@ -58,6 +76,8 @@ pub enum ValidateRecords {
     reason = "they are independent settings"
 )]
 pub struct TopicConfig {
+    /// This is no setting. The broker takes it from the state of the topic's mirror.
+    pub origin: TopicOrigin,
     /// `segment.bytes`.
     pub segment_size: u32,
     /// `segment.ms`.
@@ -176,6 +196,7 @@ impl TopicConfig {
     pub fn resolve(layers: &Layers<'_>) -> Self {
         let typed = Typed(layers);
         Self {
+            origin: TopicOrigin::Clients,
             segment_size: typed.number("segment.bytes"),
             segment_age_max: typed.millis("segment.ms"),
             segment_jitter_max: typed.millis("segment.jitter.ms"),

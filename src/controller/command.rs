@@ -7,6 +7,7 @@ mod directories;
 mod elections;
 mod features;
 mod kept;
+mod mirrors;
 mod nodes;
 mod reassignments;
 mod recovery;
@@ -33,6 +34,7 @@ pub use directories::{
 pub use elections::{ElectLeaders, ElectionError, ElectionKind, TopicElections};
 pub use features::{FeatureChange, FeatureError, FeatureErrorKind, FeatureUpdate, UpdateFeatures};
 pub use kept::{AlterKeptTopics, KeptTopicError};
+pub use mirrors::{MirrorError, Mirrored, UpdateMirror};
 pub use nodes::{AlterNodes, NodeError};
 pub use reassignments::{AlterReassignments, LogSizes, ReassignError, Reassignment};
 pub use recovery::{ElectReplica, ElectReplicaError, LogReport, PartitionLogs, RecoverPartitions};
@@ -81,6 +83,8 @@ pub enum Command {
     UpdateFeatures(UpdateFeatures),
     /// Change the records of nodes.
     AlterNodes(AlterNodes),
+    /// Change a mirror and its topics.
+    UpdateMirror(UpdateMirror),
     /// Add ACLs.
     CreateAcls(Vec<Acl>),
     /// Remove the ACLs that match one of the filters.
@@ -115,6 +119,7 @@ impl Command {
             | Self::RecoverPartitions(_)
             | Self::AllocateProducerIds { .. } => true,
             Self::CreateTopics(_)
+            | Self::UpdateMirror(_)
             | Self::DeleteTopics(_)
             | Self::DeleteAndKeepTopics(..)
             | Self::AlterKeptTopics(_)
@@ -170,6 +175,8 @@ pub enum Outcome {
     UpdateFeatures(Result<(), FeatureError>),
     /// Of [`Command::AlterNodes`]: the id that was reserved, if one was asked for.
     AlterNodes(Result<Option<BrokerId>, NodeError>),
+    /// Of [`Command::UpdateMirror`].
+    UpdateMirror(Result<(), MirrorError>),
     /// Of [`Command::CreateAcls`].
     CreateAcls(Result<(), SecurityError>),
     /// Of [`Command::DeleteAcls`]: what each filter matched.
@@ -519,6 +526,9 @@ pub enum CreatePartitionsError {
         /// How many were asked for.
         total: i32,
     },
+    /// The number follows a mirror's source.
+    #[error(transparent)]
+    Mirrored(#[from] Mirrored),
     /// What is in which of its partitions follows from their number.
     #[error(
         "The number of partitions of {topic} can't be changed: coordinators would look for what it holds elsewhere."
@@ -748,6 +758,9 @@ pub enum AlterConfigsError {
         "No other node can be the controller. Start a node with the role `controller`, or give one a vote with `ottla quorum add`."
     )]
     NoControllerLeft,
+    /// The setting follows a mirror's source.
+    #[error(transparent)]
+    Mirrored(#[from] Mirrored),
     /// A value isn't legal.
     #[error(transparent)]
     Value(#[from] ValueError),

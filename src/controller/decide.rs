@@ -14,6 +14,7 @@ mod features;
 mod heartbeat;
 mod isr;
 mod kept;
+mod mirrors;
 mod nodes;
 mod partitions;
 mod placement;
@@ -195,6 +196,9 @@ pub fn decide(
         }
         Command::AlterNodes(command) => {
             nodes::alter(settings, image, command).map(Outcome::AlterNodes)
+        }
+        Command::UpdateMirror(command) => {
+            mirrors::update(settings, image, command, draw).map(Outcome::UpdateMirror)
         }
         Command::CreateAcls(acls) => security::create_acls(image, acls).map(Outcome::CreateAcls),
         Command::DeleteAcls(filters) => {

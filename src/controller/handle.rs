@@ -12,8 +12,8 @@ use crate::command::{
     AssignedReplicas, ChangeBroker, ChangeBrokerError, CreatePartitions, CreatePartitionsError,
     CreateTopicError, CreateTopics, CreatedTopic, DeleteTopicError, DeleteTopics, DeletedTopic,
     ElectLeaders, ElectReplica, ElectReplicaError, FeatureError, Heartbeat, HeartbeatAnswer,
-    KeptTopicError, NodeError, ProducerIdBlock, ReassignError, RegisterBroker, RegisterError,
-    ReportDirectories, SecurityError, TopicElections, UpdateFeatures,
+    KeptTopicError, MirrorError, NodeError, ProducerIdBlock, ReassignError, RegisterBroker,
+    RegisterError, ReportDirectories, SecurityError, TopicElections, UpdateFeatures, UpdateMirror,
 };
 use crate::{Command, Outcome};
 
@@ -177,6 +177,10 @@ macro_rules! typed {
 typed! {
     /// Changes the records of nodes.
     alter_nodes, AlterNodes(AlterNodes) -> Result<Option<BrokerId>, NodeError>
+}
+typed! {
+    /// Changes a mirror and its topics.
+    update_mirror, UpdateMirror(UpdateMirror) -> Result<(), MirrorError>
 }
 typed! {
     /// Creates topics.

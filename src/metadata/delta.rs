@@ -43,7 +43,7 @@ pub struct MetadataDelta {
     pub topics_released: BTreeMap<TopicId, Arc<TopicImage>>,
     /// New and different partitions.
     pub partitions: BTreeMap<(TopicId, PartitionIndex), PartitionDelta>,
-    /// Resources whose dynamic configs are different. A deleted topic is not among them.
+    /// Resources whose dynamic configs are different, and topics whose phase in a mirror is. A deleted topic is not among them.
     pub configs: BTreeSet<ConfigResource>,
     /// Registrations that are different.
     pub brokers: BTreeMap<BrokerId, BrokerDelta>,
@@ -56,6 +56,7 @@ impl MetadataDelta {
         delta.compare_topics(old, new);
         delta.compare_deletions(old, new);
         delta.compare_configs(old, new);
+        delta.compare_mirrored_topics(old, new);
         delta.compare_brokers(old, new);
         delta
     }
@@ -157,6 +158,16 @@ impl MetadataDelta {
                 | ConfigResource::ClientMetrics(_) => true,
             })
             .collect();
+    }
+
+    fn compare_mirrored_topics(&mut self, old: &MetadataImage, new: &MetadataImage) {
+        let (was, is) = (&old.mirrors().topics, &new.mirrors().topics);
+        for change in was.diff(is, |was, is| was.phase == is.phase) {
+            let (Change::Added(id, _) | Change::Removed(id, _) | Change::Changed(id, ..)) = change;
+            if new.topics().by_id(*id).is_some() {
+                self.configs.insert(ConfigResource::Topic(*id));
+            }
+        }
     }
 
     fn compare_brokers(&mut self, old: &MetadataImage, new: &MetadataImage) {

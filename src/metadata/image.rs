@@ -15,6 +15,7 @@ mod deletions;
 mod digest;
 mod directory_states;
 mod load;
+mod mirrors;
 mod nodes;
 mod partition;
 mod quotas;
@@ -37,6 +38,7 @@ pub use configs::{
 pub use deletions::{Deletion, DeletionsImage};
 pub use directory_states::{DirectoryStates, Vacancy};
 pub use load::BrokerLoad;
+pub use mirrors::MirrorsImage;
 pub use partition::{PartitionImage, RecoveryState};
 pub use quotas::QuotasImage;
 pub use recovery::{KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
@@ -61,6 +63,7 @@ pub struct MetadataImage {
     acls: AclsImage,
     quotas: QuotasImage,
     directory_states: DirectoryStatesImage,
+    mirrors: MirrorsImage,
     next_broker_epoch: BrokerEpoch,
     next_producer_id: i64,
     brokers_and_acls_version: Stamp,
@@ -141,6 +144,11 @@ impl MetadataImage {
         &self.quotas
     }
 
+    /// The mirrors of other clusters.
+    pub const fn mirrors(&self) -> &MirrorsImage {
+        &self.mirrors
+    }
+
     /// The number the next registration gets.
     pub const fn next_broker_epoch(&self) -> BrokerEpoch {
         self.next_broker_epoch
@@ -219,6 +227,9 @@ impl MetadataImage {
         if let Some(states) = self.directory_states.digest() {
             digest.number(states);
         }
+        if self.mirrors.revision() != 0 {
+            digest.number(self.mirrors.revision());
+        }
         digest.finish()
     }
 
@@ -236,6 +247,7 @@ impl MetadataImage {
         self.deletions.to_records(&self.topics, &mut records);
         self.configs.to_records(&mut records);
         records.extend(self.security_records(true));
+        records.extend(self.mirrors.records());
         records.extend(self.nodes().map(|(id, value)| Record::Node {
             node: id.get(),
             value: Some(value.clone()),

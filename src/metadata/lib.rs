@@ -15,6 +15,7 @@ pub mod credential;
 pub mod delta;
 pub mod ids;
 pub mod image;
+pub mod mirror;
 pub mod node;
 pub mod publisher;
 pub mod quota;

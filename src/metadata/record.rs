@@ -14,6 +14,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::acl::Acl;
 use crate::credential::{Credential, ScramHash};
+use crate::mirror::{Mirror, MirroredTopic};
 use crate::node::NodeRecord;
 use crate::quota::{QuotaEntity, QuotaKey, QuotaValue};
 
@@ -26,7 +27,7 @@ pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this build works with.
 pub const FEATURE_MIN: u16 = 1;
 /// The highest: the format versions of entries and snapshots are levels of this feature.
-pub const FEATURE_MAX: u16 = 9;
+pub const FEATURE_MAX: u16 = 10;
 /// The level from which on consumer groups can have configs.
 pub const GROUP_CONFIGS_SINCE: u16 = 2;
 /// The first level at which every node can send entries of many MiB when it leads the quorum.
@@ -48,6 +49,8 @@ pub const KEPT_TOPICS_SINCE: u16 = 8;
 pub const NODES_SINCE: u16 = 9;
 /// The first level at which the metadata name the directories that are full or cordoned.
 pub const DIRECTORY_STATES_SINCE: u16 = 9;
+/// The first level at which the cluster can mirror another one.
+pub const MIRRORS_SINCE: u16 = 10;
 
 /// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -190,6 +193,20 @@ pub enum Record {
         /// The directories that `cordoned.log.dirs` names.
         cordoned: Vec<[u8; 16]>,
     },
+    /// A mirror is like this. Since version 10.
+    Mirror {
+        /// Its name.
+        name: String,
+        /// `None` removes it.
+        value: Option<Box<Mirror>>,
+    },
+    /// A topic is mirrored, or was promoted. The record stays while the topic is kept. Since version 10.
+    MirroredTopic {
+        /// The topic.
+        topic: [u8; 16],
+        /// Its state.
+        value: Box<MirroredTopic>,
+    },
 }
 
 /// A transaction marker that could not be written, because its topic was deleted.
@@ -255,8 +272,10 @@ const NO_KEPT_TOPICS: EncodeError = EncodeError::Unknown("kept topics");
 const NO_NODES: EncodeError = EncodeError::Unknown("records of nodes");
 /// Versions below [`DIRECTORY_STATES_SINCE`] cannot hold this record.
 const NO_DIRECTORY_STATES: EncodeError = EncodeError::Unknown("full or cordoned directories");
+/// Versions below [`MIRRORS_SINCE`] cannot hold these records.
+const NO_MIRRORS: EncodeError = EncodeError::Unknown("mirrors");
 
-/// Refuses facts that readers of a level's format version do not know. Versions 4 and 6 to 9 only appended variants, so the others have the
+/// Refuses facts that readers of a level's format version do not know. Versions 4 and 6 to 10 only appended variants, so the others have the
 /// same bytes from version 2 on.
 pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeError> {
     if level < SECURITY_SINCE && records.iter().any(Record::is_security) {
@@ -277,6 +296,11 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
     let has_states = |it: &Record| matches!(it, Record::DirectoryStates { .. });
     if level < DIRECTORY_STATES_SINCE && records.iter().any(has_states) {
         return Err(NO_DIRECTORY_STATES);
+    }
+    let is_mirror =
+        |it: &Record| matches!(it, Record::Mirror { .. } | Record::MirroredTopic { .. });
+    if level < MIRRORS_SINCE && records.iter().any(is_mirror) {
+        return Err(NO_MIRRORS);
     }
     Ok(())
 }

@@ -36,6 +36,7 @@ mod append;
 mod chores;
 mod follow;
 mod log;
+mod mirror;
 mod publish;
 mod repair;
 mod waiting;
@@ -72,6 +73,8 @@ pub(crate) enum Event {
     FollowerFetch(FollowerFetch),
     /// The leader has answered this follower.
     FromLeader(Box<FromLeader>),
+    /// A mirror changes the log.
+    Mirror(Box<super::mirrored::Asked>),
     /// The controller has answered the proposal made at this epoch.
     IsrAnswered(PartitionEpoch, IsrAnswer),
     /// The metadata lets this follower be in sync no more.
@@ -153,6 +156,8 @@ pub(crate) struct Driver {
     /// The last view's last stable offset.
     shown_stable: Offset,
     damage: repair::Damage,
+    /// Whether the state of the producers may have entries from a mirror's source.
+    may_have_foreign_producers: bool,
     entries: Entries,
     last_fetches: Arc<LastFetches>,
 }
@@ -224,6 +229,7 @@ impl Driver {
             shown_bounds: (Offset::ZERO, Offset::ZERO),
             shown_stable: Offset::ZERO,
             damage: repair::Damage::default(),
+            may_have_foreign_producers: true,
             entries,
             last_fetches,
         }
@@ -274,6 +280,7 @@ impl Driver {
                 self.decide(now, effect::Event::FollowerFetch(fetch));
             }
             Event::FromLeader(answer) => self.hear_leader(now, *answer),
+            Event::Mirror(asked) => self.mirror(now, *asked),
             Event::IsrAnswered(partition_epoch, answer) => self.decide(
                 now,
                 effect::Event::IsrAnswered {
@@ -326,6 +333,9 @@ impl Driver {
         if is_unavailable {
             let offline = Refusal::Offline;
             return request.into_asker().tell(Err(offline.into()));
+        }
+        if self.is_read_only_for(&request) && self.leads() {
+            return request.into_asker().tell(Err(Refusal::Mirrored.into()));
         }
         match request {
             Request::Produce(Produce {
@@ -441,6 +451,10 @@ impl Driver {
                 start,
             } => {
                 self.turn.is_changed = true;
+                self.may_have_foreign_producers = true;
+                let Some(leader_epoch) = self.epoch_in_log(leader_epoch) else {
+                    return;
+                };
                 self.with_log(|log| {
                     let is_new = log.assign_epoch(leader_epoch);
                     debug_assert!(

@@ -15,6 +15,7 @@ mod driver;
 pub mod following;
 pub mod isr_change;
 mod last_fetches;
+pub mod mirrored;
 pub mod news;
 pub mod placement;
 pub mod repair;

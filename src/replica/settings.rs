@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::{StorageConfig, TopicConfig, ValidateRecords};
+use ottla_config::{StorageConfig, TopicConfig, TopicOrigin, ValidateRecords};
 use ottla_storage::batch::{Compression, CompressionLevels, TimestampType};
 use ottla_storage::log::{
     CompactionConfig, FlushConfig, LogConfig, ProducerConfig, RetentionConfig, SegmentConfig,
@@ -28,6 +28,8 @@ pub(crate) struct PartitionConfig {
     pub(crate) log: Arc<LogConfig>,
     /// For the checks of clients' batches.
     pub(crate) policy: Policy,
+    /// Who may write.
+    pub(crate) origin: TopicOrigin,
 }
 
 impl PartitionConfig {
@@ -42,6 +44,7 @@ impl PartitionConfig {
             settings: settings(topic, lag_max),
             log: Arc::new(log_config(topic, storage, jitter)),
             policy: policy(topic),
+            origin: topic.origin,
         }
     }
 }
@@ -121,7 +124,8 @@ fn log_config(topic: &TopicConfig, storage: &StorageConfig, jitter: u64) -> LogC
             index_interval_bytes: topic.index_interval,
         },
         retention: RetentionConfig {
-            is_enabled: topic.cleanup.delete,
+            // A mirrored log follows the start of the source's log instead.
+            is_enabled: topic.cleanup.delete && topic.origin != TopicOrigin::Mirror,
             bytes: topic.retention_size,
             age: topic.retention,
             file_delete_delay: topic.file_delete_delay,

@@ -10,6 +10,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
+use ottla_storage::epoch_cache::EpochEnd;
 use ottla_storage::{LeaderEpoch, LogView, Offset};
 
 use super::core::effect::Refusal;
@@ -73,6 +74,20 @@ impl super::Replica {
 }
 
 impl Led {
+    /// Where an epoch ends in the log. A mirrored log does not list the leader's own epoch, which then counts as beginning at its end.
+    pub fn end_offset_for(&self, epoch: LeaderEpoch) -> Option<EpochEnd> {
+        self.log.end_offset_for(epoch).or_else(|| {
+            let before = self
+                .log
+                .last_epoch()
+                .filter(|_| epoch < self.state.leader_epoch);
+            (epoch <= self.state.leader_epoch).then(|| EpochEnd {
+                epoch: before.unwrap_or(epoch),
+                end: self.log.log_end(),
+            })
+        })
+    }
+
     /// R7: consumers see what is below.
     pub fn high_watermark(&self) -> Offset {
         self.state.high_watermark

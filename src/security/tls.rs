@@ -4,6 +4,7 @@
 //! - Files that don't work (a new certificate whose key is not there yet) leave the last good ones in use.
 //! - Sessions are not resumed: every connection shows a certificate that is valid and trusted now.
 
+mod inline;
 pub(crate) mod refused;
 pub(crate) mod replacement;
 
@@ -288,11 +289,7 @@ fn versions(config: &TlsConfig) -> Vec<&'static SupportedProtocolVersion> {
     enabled.map(|(_, version)| version).collect()
 }
 
-fn identity(
-    config: &TlsConfig,
-    stored: &Stored,
-    expired: Expired,
-) -> Result<CertifiedKey, SetupError> {
+fn identity_contents(config: &TlsConfig, stored: &Stored) -> Result<Contents, SetupError> {
     let purpose = Purpose::Identity {
         store_password: config.identity_password.as_ref(),
         key_password: config.key_password.as_ref(),
@@ -303,6 +300,15 @@ fn identity(
             .add(bytes, purpose)
             .map_err(|problem| SetupError::content(store, problem))?;
     }
+    Ok(contents)
+}
+
+fn identity(
+    config: &TlsConfig,
+    stored: &Stored,
+    expired: Expired,
+) -> Result<CertifiedKey, SetupError> {
+    let contents = identity_contents(config, stored)?;
     let stores: Vec<String> = config.identity.iter().map(ToString::to_string).collect();
     let problem = |problem: &str| SetupError::content(stores.join(" with "), problem);
     let key = contents.key.ok_or_else(|| {

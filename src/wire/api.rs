@@ -159,6 +159,9 @@ apis! {
         DeferTxnMarker 31007 0..=0 flexible 0,
         TransferQuorum 31010 0..=0 flexible 0,
         DescribeNodes 31011 0..=0 flexible 0,
+        ManageMirror 31012 0..=0 flexible 0,
+        DescribeMirrors 31013 0..=0 flexible 0,
+        UpdateMirror 31014 0..=0 flexible 0,
     }
 }
 

@@ -6,6 +6,7 @@ use ottla_config::{broker_keys, group_keys, subscription, topic_keys};
 use ottla_controller::command::LOGGERS;
 use ottla_metadata::TopicId;
 use ottla_metadata::credential::ScramHash;
+use ottla_metadata::mirror::MirrorChange;
 use ottla_security::shortened;
 use ottla_storage::DirectoryId;
 use ottla_wire::api::ApiKey;
@@ -400,6 +401,24 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
             |asked, told| {
                 let detail = format!("id {}", TopicId::new(asked.topic_id));
                 vec![target(topic(&asked.name), detail, told.error_code)]
+            }
+        ),
+        ApiKey::ManageMirror => read!(
+            manage_mirror::ManageMirrorRequest,
+            ManageMirrorResponse,
+            |asked, told| {
+                let name = format!("Mirror:{}", asked.name);
+                vec![target(name, asked.action.to_string(), told.error_code)]
+            }
+        ),
+        ApiKey::UpdateMirror => read!(
+            update_mirror::UpdateMirrorRequest,
+            UpdateMirrorResponse,
+            |asked, told| {
+                let name = format!("Mirror:{}", asked.name);
+                let is_check =
+                    MirrorChange::decode(&asked.change).is_some_and(|it| it.validate_only);
+                checked(is_check, vec![target(name, None, told.error_code)])
             }
         ),
         ApiKey::DeferTxnMarker => read!(

@@ -145,7 +145,7 @@ async fn find(
         && let Some(followed) = partitions::find_followed(cx, named, index, epoch).await?
     {
         let end = followed.log.log_end();
-        return look_up(cx, &followed.log, followed.leader_epoch, wanted, end).await;
+        return look_up(cx, &followed.log, Some(followed.leader_epoch), wanted, end).await;
     }
     let led = partitions::find_led(cx, named, index, epoch).await?;
     let end = match reach {
@@ -153,7 +153,8 @@ async fn find(
         Reach::HighWatermark => led.high_watermark(),
         Reach::LastStable => led.last_stable_offset(),
     };
-    let found = look_up(cx, &led.log, led.state.leader_epoch, wanted, end).await?;
+    // This is the leader's epoch unless the log is mirrored. Clients order positions by their epochs, so it must not be above the next batch's.
+    let found = look_up(cx, &led.log, led.log.last_epoch(), wanted, end).await?;
     // A consumer must not be told of an end that may yet lie before what it was told earlier.
     let is_vouched = matches!(reach, Reach::LocalLogEnd | Reach::LogEnd)
         || led.high_watermark() >= led.state.epoch_start;
@@ -174,7 +175,7 @@ async fn find(
 async fn look_up(
     cx: &Context,
     log: &Arc<LogView>,
-    leader_epoch: LeaderEpoch,
+    leader_epoch: Option<LeaderEpoch>,
     wanted: Wanted,
     end: Offset,
 ) -> Result<Option<TimestampHit>, ErrorCode> {
@@ -194,7 +195,7 @@ async fn look_up(
         (!matches!(found, Err(ReadError::Longer))).then_some(found)
     };
     let found = match wanted {
-        Wanted::Latest => return Ok(at(end, Some(leader_epoch))),
+        Wanted::Latest => return Ok(at(end, leader_epoch)),
         Wanted::Earliest => {
             let start = log.log_start();
             return Ok(at(start, log.epoch_at(start)));

@@ -55,7 +55,7 @@ async fn find(
     let led = partitions::find_led(cx, named, asked.partition, asked.current_leader_epoch).await?;
     // An epoch that this log can't tell of, or none at all, is answered as unknown, never as the end.
     let epoch = LeaderEpoch::from_wire(asked.leader_epoch);
-    let found = epoch.and_then(|epoch| led.log.end_offset_for(epoch));
+    let found = epoch.and_then(|epoch| led.end_offset_for(epoch));
     let mut answer = EpochEndOffset {
         partition: asked.partition,
         ..Default::default()

@@ -117,6 +117,7 @@ pub(crate) async fn write_deferred(broker: &Arc<Broker>) -> bool {
             let ended = &[
                 ErrorCode::InvalidProducerEpoch,
                 ErrorCode::TransactionCoordinatorFenced,
+                ErrorCode::PolicyViolation,
             ];
             let marker = append_of(producer_id, marker);
             let failures = send_all(broker, &image, marker, partitions.collect(), ended).await;

@@ -57,7 +57,8 @@ async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachine>) {
     let all = std::mem::take(&mut job.work.partitions);
     let (mut left, before) = (all.clone(), broker.metadata.image());
     // A later epoch in the partition means that a later coordinator has completed this transaction.
-    let ended = &[ErrorCode::InvalidProducerEpoch];
+    // A mirrored partition refuses the marker, as it has refused the records.
+    let ended = &[ErrorCode::InvalidProducerEpoch, ErrorCode::PolicyViolation];
     let (mut pause, mut warned) = (PAUSE_MIN, clock::mono());
     while job.is_wanted() {
         let mut failures = send_all(&broker, &broker.metadata.image(), marker, left, ended).await;

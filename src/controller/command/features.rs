@@ -132,6 +132,11 @@ pub enum FeatureErrorKind {
         /// How many brokers.
         count: usize,
     },
+    /// The lower level has no mirrors.
+    #[error(
+        "The cluster has a mirror or a mirrored topic: remove it with `ottla mirror delete` or `ottla topic delete` first."
+    )]
+    HasMirrors,
     /// At the lower level, the controller would place replicas on cordoned brokers.
     #[error("Broker {broker} has cordoned log directories: remove its cordoned.log.dirs first.")]
     Cordoned {

@@ -18,6 +18,7 @@ use ottla_config::{
 use ottla_metadata::image::{
     ASSIGNMENTS, Assignments, BrokerImage, CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS,
 };
+use ottla_metadata::mirror::follows_source;
 use ottla_metadata::node::Seat;
 use ottla_metadata::record::{
     CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE, Record,
@@ -25,8 +26,8 @@ use ottla_metadata::record::{
 use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, Overrides, PartitionImage};
 
 use crate::command::{
-    AlterConfigs, AlterConfigsError, AlterResource, ConfigChange, ConfigOp, LOGGERS, NamedResource,
-    OperationTooLarge, occurrences,
+    AlterConfigs, AlterConfigsError, AlterResource, ConfigChange, ConfigOp, LOGGERS, Mirrored,
+    NamedResource, OperationTooLarge, occurrences,
 };
 use crate::decide::brokers::update_partitions;
 use crate::decide::partitions::Candidates;
@@ -164,6 +165,14 @@ fn alter_one(
         });
     }
     let facts = difference(&resource, &old, &new);
+    if let ConfigResource::Topic(id) = resource
+        && let Some(mirror) = image.mirrors().writer_of(id)
+        && facts
+            .iter()
+            .any(|it| matches!(it, Record::Config { key, .. } if follows_source(key)))
+    {
+        return Err(Mirrored(mirror.to_owned()).into());
+    }
     let assignments = new.get(ASSIGNMENTS);
     let are_limited =
         assignments.is_some_and(|value| Assignments::parse(value) != Assignments::All);
@@ -434,7 +443,11 @@ fn check_together(
         .map_err(|error| AlterConfigsError::Conflict(error.to_string()))
 }
 
-fn difference(resource: &ConfigResource, old: &Overrides, new: &Overrides) -> Vec<Record> {
+pub(super) fn difference(
+    resource: &ConfigResource,
+    old: &Overrides,
+    new: &Overrides,
+) -> Vec<Record> {
     let record = |key: &String, value: Option<&String>| Record::Config {
         resource: resource.to_record(),
         key: key.clone(),

@@ -10,8 +10,8 @@ use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_metadata::image::{Assignments, FeatureRange};
 use ottla_metadata::record::{
     CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, FEATURE, FEATURE_MAX, FEATURE_MIN,
-    GROUP_CONFIGS_SINCE, KEPT_TOPICS_SINCE, NODES_SINCE, REASSIGNMENTS_SINCE, Record,
-    SECURITY_SINCE, TRANSACTIONS_SINCE,
+    GROUP_CONFIGS_SINCE, KEPT_TOPICS_SINCE, MIRRORS_SINCE, NODES_SINCE, REASSIGNMENTS_SINCE,
+    Record, SECURITY_SINCE, TRANSACTIONS_SINCE,
 };
 use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, TRANSACTION_TOPIC};
 
@@ -99,6 +99,9 @@ fn update_one(
         _ if wanted < NODES_SINCE && image.is_recovered() => {
             return Err(FeatureErrorKind::Recovered);
         }
+        _ if wanted < MIRRORS_SINCE && has_mirrors(image) => {
+            return Err(FeatureErrorKind::HasMirrors);
+        }
         change => {
             let has_transactions = image.topics().by_name(TRANSACTION_TOPIC).is_some();
             if has_transactions
@@ -156,6 +159,16 @@ fn update_one(
     }
     records.push(level_of(wanted));
     Ok(records)
+}
+
+/// A topic that was restored after its mirror's deletion counts too.
+fn has_mirrors(image: &MetadataImage) -> bool {
+    let mirrors = image.mirrors();
+    mirrors.iter().next().is_some()
+        || image
+            .topics()
+            .iter()
+            .any(|it| mirrors.writer_of(it.id()).is_some())
 }
 
 /// The levels that each node supports.

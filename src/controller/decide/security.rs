@@ -49,7 +49,7 @@ pub(super) fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decis
     Decision::last(records.collect(), matched)
 }
 
-fn acl_record(acl: &Acl, is_present: bool) -> Record {
+pub(super) fn acl_record(acl: &Acl, is_present: bool) -> Record {
     let acl = acl.clone();
     Record::Acl { acl, is_present }
 }

@@ -13,8 +13,8 @@ use ottla_storage::time::WallMillis;
 
 use crate::command::{
     Assignment, AssignmentError, CreatePartitions, CreatePartitionsError, CreateTopicError,
-    CreateTopics, CreatedTopic, DeleteTopicError, DeleteTopics, DeletedTopic, MorePartitions,
-    NameError, NewTopic, OperationTooLarge, PlacementError, TopicRef, occurrences,
+    CreateTopics, CreatedTopic, DeleteTopicError, DeleteTopics, DeletedTopic, Mirrored,
+    MorePartitions, NameError, NewTopic, OperationTooLarge, PlacementError, TopicRef, occurrences,
 };
 use crate::decide::placement::Placer;
 use crate::decide::{Decision, Draw, Settings, kept};
@@ -67,7 +67,7 @@ pub(super) fn create(
     Decision::last(records, outcome)
 }
 
-fn create_one(
+pub(super) fn create_one(
     settings: &Settings,
     image: &MetadataImage,
     topic: &NewTopic,
@@ -443,6 +443,10 @@ pub(super) fn add_partitions(
         let budget = settings.operation_records_max.saturating_sub(records.len());
         let result = if named.get(&more.topic).is_some_and(|count| *count > 1) {
             Err(CreatePartitionsError::Duplicate)
+        } else if let Some(topic) = image.topics().by_name(&more.topic)
+            && let Some(mirror) = image.mirrors().writer_of(topic.id())
+        {
+            Err(Mirrored(mirror.to_owned()).into())
         } else {
             add_to_one(image, more, budget, too_large, draw)
         };
@@ -461,7 +465,7 @@ pub(super) fn add_partitions(
     Decision::last(records, outcome)
 }
 
-fn add_to_one(
+pub(super) fn add_to_one(
     image: &MetadataImage,
     more: &MorePartitions,
     budget: usize,

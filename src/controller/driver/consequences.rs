@@ -365,6 +365,7 @@ impl<Q, P> Driver<Q, P> {
             | Command::AlterConfigs(_)
             | Command::UpdateFeatures(_)
             | Command::AlterNodes(_)
+            | Command::UpdateMirror(_)
             | Command::AllocateProducerIds { .. } => Why::Operator,
         }
     }

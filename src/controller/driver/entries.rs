@@ -3,6 +3,7 @@
 //! - What one user operation makes for many topics or brokers is no whole: Kafka's clients are told that it may succeed for
 //!   some of them only. So it is cut where each entry makes sense by itself.
 //! - A new topic is whole, with its configs and partitions, and so are the changed configs of one resource.
+//! - The new phase of a mirrored topic comes with its leader epochs, and a mirror with its ACLs and quotas.
 
 use ottla_metadata::BrokerId;
 use ottla_metadata::image::HAD_FIRST_ADMINISTRATOR;
@@ -49,7 +50,15 @@ fn close(parts: &mut Vec<Part>, open: &mut Part, whole: Part) {
 /// Whether a fact belongs to the whole that begins with `first`.
 fn is_part_of(first: &Record, record: &Record) -> bool {
     match (first, record) {
-        (Record::Topic { id, .. }, Record::Partition { topic, .. }) => id == topic,
+        (
+            Record::Topic { id, .. },
+            Record::Partition { topic, .. } | Record::MirroredTopic { topic, .. },
+        )
+        | (
+            Record::MirroredTopic { topic: id, .. },
+            Record::PartitionChange(PartitionChange { topic, .. })
+            | Record::UncleanElection { topic, .. },
+        ) => id == topic,
         (Record::Topic { id, .. }, Record::Config { resource, .. }) => {
             *resource == Resource::Topic(*id)
         }
@@ -67,6 +76,7 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
         }
         // A follower that saw the new leader without the record of its election would refuse to follow it.
         (Record::PartitionChange(_), Record::UncleanElection { .. })
+        | (Record::Mirror { .. }, Record::Acl { .. } | Record::Quota { .. })
         | (Record::Administrator { .. }, Record::Credential { .. }) => true,
         _ => false,
     }
@@ -96,6 +106,7 @@ pub(super) fn estimated_size(record: &Record) -> usize {
             .as_ref()
             .map_or(0, |dirs| dirs.len() * 16),
         Record::DirectoryStates { full, cordoned, .. } => (full.len() + cordoned.len()) * 16,
+        Record::Mirror { .. } | Record::MirroredTopic { .. } => record.archived().len(),
         Record::Partition { state, .. } => state_size(state),
         Record::PartitionChange(change) => change_size(change),
         Record::Config {

@@ -29,6 +29,14 @@ pub(super) fn is_large(settings: &Settings, image: &MetadataImage, command: &Com
             let kept = image.deletions().kept(*id);
             kept.map_or(0, |topic| topic.partition_count())
         }
+        Command::UpdateMirror(command) => {
+            let counts = command
+                .change
+                .topics
+                .iter()
+                .map(|topic| count(topic.partition_count));
+            counts.fold(image.topics().partition_count(), usize::saturating_add)
+        }
         Command::Heartbeat(heartbeat) => {
             let load = image.topics().load(heartbeat.broker);
             if heartbeat.wants_fence || heartbeat.wants_shut_down {

@@ -7,9 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_storage::time::WallMillis;
 
-use crate::image::{ConfigResource, Deletion, DirectoryStatesImage, MetadataImage, Stamp};
+use crate::image::{
+    ConfigResource, Deletion, DirectoryStatesImage, MetadataImage, MirrorsImage, Stamp,
+};
 use crate::record::{
-    DIRECTORY_STATES_SINCE, Entry, FEATURE, FEATURE_MAX, REPAIR_SINCE, Record, Resource,
+    DIRECTORY_STATES_SINCE, Entry, FEATURE, FEATURE_MAX, MIRRORS_SINCE, REPAIR_SINCE, Record,
+    Resource,
 };
 use crate::{ImageVersion, TopicId};
 
@@ -136,6 +139,16 @@ impl MetadataImage {
                 self.nodes.set(node, value.as_ref());
                 Ok(())
             }
+            Record::Mirror { name, value } => {
+                self.mirrors.set(name, value.as_deref());
+                Ok(())
+            }
+            Record::MirroredTopic { topic, value } => {
+                let id = topic_id(topic)?;
+                self.existing_or_kept(id).ok_or(RecordError::UnknownTopic)?;
+                self.mirrors.set_topic(id, Some(value));
+                Ok(())
+            }
             Record::Topic { id, name } => self.topics.create(topic_id(id)?, name),
             Record::Partition {
                 topic,
@@ -162,6 +175,7 @@ impl MetadataImage {
                 next_producer_id,
             } => {
                 let topic = self.topics.remove(topic_id(id)?)?;
+
                 self.deletions.insert(Deletion {
                     id: topic.id(),
                     name: name.as_str().into(),
@@ -225,6 +239,7 @@ impl MetadataImage {
 
     fn remove_topic(&mut self, id: TopicId) -> Result<(), RecordError> {
         self.topics.remove(id)?;
+        self.mirrors.set_topic(id, None);
         self.deletions.remove(id);
         self.configs.remove(&ConfigResource::Topic(id));
         Ok(())
@@ -242,6 +257,7 @@ impl MetadataImage {
             return purged_at.map_or(Ok(()), |_| Err(RecordError::UnknownTopic));
         }
         self.configs.remove(&ConfigResource::Topic(id));
+        self.mirrors.set_topic(id, None);
         if let Some(purged_at) = purged_at {
             self.deletions.insert(Deletion {
                 kept_until: WallMillis::from_millis(purged_at),
@@ -265,6 +281,9 @@ impl MetadataImage {
         }
         if name == FEATURE && level < DIRECTORY_STATES_SINCE {
             self.directory_states = DirectoryStatesImage::default();
+        }
+        if name == FEATURE && level < MIRRORS_SINCE {
+            self.mirrors = MirrorsImage::default();
         }
         self.features.insert(name.to_owned(), level);
         Ok(())

@@ -143,6 +143,7 @@ impl TryFrom<Newest> for Record {
             | Newest::Acl { .. }
             | Newest::Quota { .. } => return Err(super::NO_SECURITY),
             Newest::DirectoryStates { .. } => return Err(super::NO_DIRECTORY_STATES),
+            Newest::Mirror { .. } | Newest::MirroredTopic { .. } => return Err(super::NO_MIRRORS),
             Newest::UncleanElection { .. } => return Err(super::NO_UNCLEAN_ELECTIONS),
             Newest::TopicDeletion { .. }
             | Newest::TopicRestoration { .. }

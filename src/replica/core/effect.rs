@@ -149,7 +149,7 @@ pub(crate) enum Event {
         start: Offset,
         end: Offset,
     },
-    /// The whole log was thrown away as the core wished; it lies here now.
+    /// The whole log was thrown away as the core wished, or a mirror has cut the leader's log; it lies here now.
     Restarted(LogBounds),
     /// The topic's or the broker's settings changed.
     Configure(Settings),
@@ -213,6 +213,10 @@ pub enum Refusal {
     TimedOut,
     #[error("the offset is outside of the partition")]
     OffsetOutOfRange,
+    #[error(
+        "the topic is a read-only mirror: write to its source, or make it writable with `ottla mirror promote`"
+    )]
+    Mirrored,
 }
 
 /// One thing to do, in the order given.

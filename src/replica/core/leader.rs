@@ -411,6 +411,17 @@ impl Leader {
         self.advance(now, settings, effects);
     }
 
+    /// A mirror has cut the log, or begun it anew. What the followers have reported was about the old log.
+    pub(crate) fn restarted(&mut self, now: MonoMillis, bounds: LogBounds) {
+        self.high_watermark = HighWatermark::at_start_of_epoch(self.high_watermark(), &bounds);
+        self.epoch_start = bounds.end;
+        self.bounds = bounds;
+        self.flush_in_flight = false;
+        for (id, progress) in &mut self.followers {
+            **progress = Progress::at_start(now, self.isr.may_contain(*id));
+        }
+    }
+
     /// Advances the high watermark as far as it may go.
     pub(crate) fn advance(&mut self, now: MonoMillis, settings: Settings, effects: &mut Effects) {
         let own_end = if settings.flush_on_ack {

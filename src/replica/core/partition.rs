@@ -183,6 +183,7 @@ impl Partition {
             }),
             Event::Restarted(bounds) => {
                 self.with_follower(|follower| follower.restarted(bounds));
+                self.with_leader(|leader| leader.restarted(now, bounds));
             }
             Event::Configure(settings) => {
                 self.settings = settings;

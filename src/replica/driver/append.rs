@@ -32,6 +32,7 @@ impl Driver {
         let mut appends = std::mem::take(&mut self.turn.appends);
         let mut start = 0;
         while let Some(rest) = appends.get_mut(start..).filter(|rest| !rest.is_empty()) {
+            self.forget_foreign_producers();
             let Log::Open(log) = &mut self.log else { break };
             let count = append_one_group(
                 log,

@@ -145,9 +145,12 @@ impl Driver {
         // Until the broker has heard from the other replicas, any of them may still need a tombstone or a marker.
         log.hold_deletes();
         // A log that was made or scanned just now does not know an epoch in which nothing was written.
-        if let Standing::Leads(state) = self.core.standing() {
-            log.assign_epoch(state.leader_epoch);
+        if let Standing::Leads(state) = self.core.standing()
+            && let Some(epoch) = self.epoch_in_log(state.leader_epoch)
+        {
+            log.assign_epoch(epoch);
         }
+        self.may_have_foreign_producers = true;
         self.log = Log::Open(Box::new(log));
         self.damage.is_stale = true;
     }
@@ -268,6 +271,7 @@ impl Driver {
                 }
             }
             LogEvent::FilesReady => {
+                self.may_have_foreign_producers = true;
                 if let Log::Open(log) = &mut self.log {
                     log.is_ready();
                 }

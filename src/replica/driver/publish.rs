@@ -17,7 +17,9 @@ impl Driver {
         let view = match (standing, &mut self.log) {
             (Standing::Leads(state), Log::Unwritten(_) | Log::Making) => View::Led(Led {
                 state,
-                log: self.directories.unwritten(Some(state.leader_epoch)),
+                log: self
+                    .directories
+                    .unwritten(self.epoch_in_log(state.leader_epoch)),
             }),
             (
                 Standing::Follows {

@@ -82,6 +82,8 @@ pub mod describe_log_dirs;
 #[rustfmt::skip]
 pub mod describe_logs;
 #[rustfmt::skip]
+pub mod describe_mirrors;
+#[rustfmt::skip]
 pub mod describe_nodes;
 #[rustfmt::skip]
 pub mod describe_producers;
@@ -128,6 +130,8 @@ pub mod list_partition_reassignments;
 #[rustfmt::skip]
 pub mod list_transactions;
 #[rustfmt::skip]
+pub mod manage_mirror;
+#[rustfmt::skip]
 pub mod metadata;
 #[rustfmt::skip]
 pub mod offset_commit;
@@ -165,6 +169,8 @@ pub mod txn_offset_commit;
 pub mod unregister_broker;
 #[rustfmt::skip]
 pub mod update_features;
+#[rustfmt::skip]
+pub mod update_mirror;
 #[rustfmt::skip]
 pub mod write_txn_markers;
 

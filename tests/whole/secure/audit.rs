@@ -39,6 +39,8 @@ const fn is_administrative(api: ApiKey) -> bool {
         | A::RepairLogs
         | A::RestoreTopic
         | A::PurgeTopic
+        | A::ManageMirror
+        | A::UpdateMirror
         | A::DeferTxnMarker
         | A::WriteTxnMarkers => true,
         // These read, or change only a client's own records, offsets, memberships and transactions.
@@ -72,6 +74,7 @@ const fn is_administrative(api: ApiKey) -> bool {
         | A::DescribeUserScramCredentials
         | A::DescribeQuorum
         | A::DescribeNodes
+        | A::DescribeMirrors
         | A::DescribeCluster
         | A::DescribeProducers
         | A::DescribeTransactions

@@ -40,6 +40,7 @@ struct Moment<'v> {
     high_watermark: Offset,
     last_stable_offset: Offset,
     log: &'v LogView,
+    led: Option<&'v Led>,
 }
 
 impl<'v> From<&'v Led> for Moment<'v> {
@@ -49,6 +50,7 @@ impl<'v> From<&'v Led> for Moment<'v> {
             high_watermark: led.high_watermark(),
             last_stable_offset: led.last_stable_offset(),
             log: &led.log,
+            led: Some(led),
         }
     }
 }
@@ -60,6 +62,7 @@ impl<'v> From<&'v Followed> for Moment<'v> {
             high_watermark: followed.high_watermark,
             last_stable_offset: followed.log.last_stable_offset(followed.high_watermark),
             log: &followed.log,
+            led: None,
         }
     }
 }
@@ -279,7 +282,7 @@ fn read_moment(
     if offset < log.log_start() {
         return Err(ErrorCode::OffsetOutOfRange);
     }
-    if let Some(diverging_epoch) = divergence(log, offset, ask.last_fetched_epoch)? {
+    if let Some(diverging_epoch) = divergence(moment, offset, ask.last_fetched_epoch)? {
         return Ok(PartitionRead {
             diverging_epoch,
             ..read
@@ -360,7 +363,7 @@ pub fn progress_of(
     check_epoch(led.state.leader_epoch, ask.current_leader_epoch).ok()?;
     let offset = Offset::from_wire(ask.fetch_offset)?;
     let is_within = (led.log.log_start()..=led.log.log_end()).contains(&offset);
-    let is_same_log = divergence(&led.log, offset, ask.last_fetched_epoch)
+    let is_same_log = divergence(&led.into(), offset, ask.last_fetched_epoch)
         .ok()?
         .is_none();
     (is_within && is_same_log && !is_unverifiable(&led.into(), ask)).then(|| FollowerFetch {
@@ -385,16 +388,18 @@ fn is_unverifiable(moment: &Moment<'_>, ask: &PartitionAsk) -> bool {
 
 /// Where the reader's log parts from this one, if it does: it asks with the epoch of what it has.
 fn divergence(
-    log: &LogView,
+    moment: &Moment<'_>,
     offset: Offset,
     last_fetched_epoch: i32,
 ) -> Result<Option<EpochEndOffset>, ErrorCode> {
     let Some(last) = LeaderEpoch::from_wire(last_fetched_epoch) else {
         return Ok(None);
     };
-    let found = log
-        .end_offset_for(last)
-        .ok_or(ErrorCode::OffsetOutOfRange)?;
+    let found = match moment.led {
+        Some(led) => led.end_offset_for(last),
+        None => moment.log.end_offset_for(last),
+    };
+    let found = found.ok_or(ErrorCode::OffsetOutOfRange)?;
     let (epoch, end) = (found.epoch, found.end);
     let is_diverging = epoch < last || end < offset;
     Ok(is_diverging.then(|| EpochEndOffset {

@@ -184,6 +184,7 @@ dispatch! {
         Produce produce ProduceRequest ProduceResponse,
         Fetch fetch FetchRequest FetchResponse,
         ListOffsets list_offsets ListOffsetsRequest ListOffsetsResponse,
+        ManageMirror manage_mirror ManageMirrorRequest ManageMirrorResponse,
         Metadata metadata MetadataRequest MetadataResponse,
         ApiVersions api_versions ApiVersionsRequest ApiVersionsResponse,
         CreateTopics create_topics CreateTopicsRequest CreateTopicsResponse,
@@ -236,6 +237,7 @@ dispatch! {
         AddRaftVoter add_raft_voter AddRaftVoterRequest AddRaftVoterResponse,
         RemoveRaftVoter remove_raft_voter RemoveRaftVoterRequest RemoveRaftVoterResponse,
         TransferQuorum transfer_quorum TransferQuorumRequest TransferQuorumResponse,
+        DescribeMirrors describe_mirrors DescribeMirrorsRequest DescribeMirrorsResponse,
         DescribeNodes describe_nodes DescribeNodesRequest DescribeNodesResponse,
         UnregisterBroker unregister_broker UnregisterBrokerRequest UnregisterBrokerResponse,
         ConsumerGroupHeartbeat consumer_group_heartbeat
@@ -248,6 +250,7 @@ dispatch! {
             AddOffsetsToTxnRequest AddOffsetsToTxnResponse,
         EndTxn end_txn
             EndTxnRequest EndTxnResponse,
+        UpdateMirror update_mirror UpdateMirrorRequest UpdateMirrorResponse,
         WriteTxnMarkers write_txn_markers
             WriteTxnMarkersRequest WriteTxnMarkersResponse,
         TxnOffsetCommit txn_offset_commit

@@ -1,0 +1,26 @@
+//! `ManageMirror`: an operator creates, changes, promotes or deletes a mirror.
+
+use ottla_wire::messages::manage_mirror::{ManageMirrorRequest, ManageMirrorResponse};
+
+use crate::authorize::Operation;
+use crate::context::Context;
+use crate::mirrors::{Asked, ask};
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: ManageMirrorRequest<'r>,
+) -> ManageMirrorResponse<'r> {
+    let asked = Asked::Manage {
+        name: request.name.into_owned(),
+        action: request.action.into_owned(),
+        order: request.order.into_owned(),
+    };
+    // A mirror creates ACLs, so it needs the same permission as `CreateAcls`.
+    let (error_code, error_message, receipt) = ask(cx, Operation::Alter, asked).await;
+    ManageMirrorResponse {
+        throttle_time_ms: 0,
+        error_code,
+        error_message,
+        receipt: receipt.into(),
+    }
+}

@@ -1,0 +1,58 @@
+//! How the handlers reach the part of the node that runs mirrors. That part needs a Kafka client, so it lies above this crate.
+
+use std::borrow::Cow;
+
+use ottla_wire::error_code::ErrorCode;
+use tokio::sync::oneshot;
+
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
+
+/// The fields of a `ManageMirror` or a `DescribeMirrors` request.
+pub enum Asked {
+    Manage {
+        name: String,
+        action: String,
+        order: Vec<u8>,
+    },
+    Describe {
+        name: Option<String>,
+        scope: i8,
+    },
+}
+
+/// An authorized request, and where its JSON or the reason for its refusal goes.
+pub struct Call {
+    pub asked: Asked,
+    pub answer: oneshot::Sender<Result<Vec<u8>, String>>,
+}
+
+/// The code, the message and the JSON of the response to a request that needs `operation` on the cluster.
+pub(crate) async fn ask(
+    cx: &Context,
+    operation: Operation,
+    asked: Asked,
+) -> (ErrorCode, Option<Cow<'static, str>>, Vec<u8>) {
+    if !authorize(cx, operation, Resource::Cluster) {
+        return (ErrorCode::ClusterAuthorizationFailed, None, Vec::new());
+    }
+    let answered = async {
+        let (answer, answered) = oneshot::channel();
+        cx.broker
+            .mirrors
+            .get()?
+            .send(Call { asked, answer })
+            .await
+            .ok()?;
+        answered.await.ok()
+    };
+    match answered.await {
+        Some(Ok(json)) => (ErrorCode::None, None, json),
+        Some(Err(reason)) => (ErrorCode::InvalidRequest, Some(reason.into()), Vec::new()),
+        None => (
+            ErrorCode::BrokerNotAvailable,
+            Some("this broker is starting or stopping".into()),
+            Vec::new(),
+        ),
+    }
+}

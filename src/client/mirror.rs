@@ -1,0 +1,223 @@
+//! The orders and the status of mirrors, which `ManageMirror` and `DescribeMirrors` carry as JSON.
+
+pub mod login;
+
+use std::time::Duration;
+
+use ottla_metadata::mirror::{MirrorOptions, MirrorState, Promotion, SourceSecret};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_mirrors::DescribeMirrorsRequest;
+use ottla_wire::messages::manage_mirror::ManageMirrorRequest;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::{Client, ClientError, told};
+
+/// How long a broker may work on an order. It asks the source several times, and a promotion copies the offsets of all groups.
+const ORDER_WITHIN: Duration = Duration::from_mins(5);
+
+/// What an operator asks of one mirror.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Order {
+    Create {
+        options: MirrorOptions,
+        secret: SourceSecret,
+        paused: bool,
+        /// Takes over the local topics that the source has mirrored and promoted.
+        reverse: bool,
+        dry_run: bool,
+    },
+    /// Replaces the options. Other addresses need the secret again, so that a stored password cannot be sent elsewhere.
+    Alter {
+        options: MirrorOptions,
+        secret: Option<SourceSecret>,
+    },
+    Pause,
+    /// Ends a pause, undoes an interrupted promotion, and tries the stopped partitions again.
+    Resume,
+    /// Makes one attempt, which takes a few seconds. Without names, it is about the whole mirror.
+    Promote {
+        topics: Vec<String>,
+        force: bool,
+        dry_run: bool,
+    },
+    /// Is refused while the mirror has a topic that is neither promoted nor deleted.
+    Delete,
+}
+
+impl Order {
+    /// What the audit log says about the order.
+    pub const fn action(&self) -> &'static str {
+        match self {
+            Self::Create { dry_run: true, .. } | Self::Promote { dry_run: true, .. } => {
+                "validate only"
+            }
+            Self::Create { reverse: true, .. } => "create reversed",
+            Self::Create { .. } => "create",
+            Self::Alter { .. } => "alter",
+            Self::Pause => "pause",
+            Self::Resume => "resume",
+            Self::Promote { force: true, .. } => "promote by force",
+            Self::Promote { .. } => "promote",
+            Self::Delete => "delete",
+        }
+    }
+}
+
+/// What became of an order that was not refused.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Receipt {
+    /// Why a promotion cannot happen yet. Nothing was changed, and the order can be repeated.
+    pub waiting_for: Option<String>,
+    /// The topics that were created, taken over or promoted, or would be.
+    pub topics: Vec<TopicReceipt>,
+    /// The numbers of groups, ACLs and quotas that the mirror copies.
+    pub groups: usize,
+    pub acls: usize,
+    pub quotas: usize,
+    /// What the operator should know, such as a setting that is not copied.
+    pub notes: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct TopicReceipt {
+    pub name: String,
+    pub partitions: usize,
+    pub promotion: Option<Promotion>,
+    /// The offsets that a reversal sets aside.
+    pub set_aside: Vec<OffsetRange>,
+}
+
+/// Offsets of one partition, from `start` up to but not including `end`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OffsetRange {
+    pub partition: i32,
+    pub start: i64,
+    pub end: i64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct MirrorStatus {
+    pub name: String,
+    pub state: MirrorState,
+    pub source_cluster_id: String,
+    pub options: MirrorOptions,
+    #[serde(flatten)]
+    pub sync: SyncStatus,
+    /// The topics, by name.
+    pub topics: Vec<TopicStatus>,
+}
+
+/// The result of the last comparison of topics, settings, offsets, ACLs and quotas with the source.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct SyncStatus {
+    /// When the last comparison without a problem began, in milliseconds since 1970.
+    pub synced_at_ms: Option<i64>,
+    pub groups: usize,
+    pub acls: usize,
+    pub quotas: usize,
+    /// What the mirror cannot do, each with the reason and the way out. Stopped partitions are listed with their topics.
+    pub problems: Vec<String>,
+    /// What the mirror leaves out on purpose.
+    pub notes: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TopicStatus {
+    pub name: String,
+    /// The ids of the topic in this cluster and at the source.
+    pub id: String,
+    pub source_id: String,
+    pub promotion: Option<Promotion>,
+    /// The offsets that were written at the source after the promotion, or were never mirrored.
+    pub late_writes: Vec<OffsetRange>,
+    /// The offsets that a reversal sets aside.
+    pub set_aside: Vec<OffsetRange>,
+    pub partitions: Vec<PartitionStatus>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct PartitionStatus {
+    pub partition: i32,
+    pub state: PartitionState,
+    /// Why the partition waits or has stopped.
+    pub reason: Option<String>,
+    /// The local log start.
+    pub start_offset: Option<i64>,
+    /// The local high watermark, or the end of the mirrored records if the topic is promoted.
+    pub end_offset: Option<i64>,
+    /// The source's high watermark, as it was last seen.
+    pub source_end_offset: Option<i64>,
+    /// The difference between the two ends.
+    pub lag: Option<u64>,
+    /// How long ago the source had nothing that is missing here. It is 0 while the partition keeps up.
+    pub lag_ms: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PartitionState {
+    Mirroring,
+    /// Copying goes on by itself once the reason has passed.
+    #[default]
+    Waiting,
+    Paused,
+    /// Copying would make the data differ from the source's, so an operator has to act.
+    Stopped,
+    Promoting,
+    Promoted,
+}
+
+impl PartitionState {
+    /// The state's name in tables and metrics, which is the same as in JSON.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Mirroring => "mirroring",
+            Self::Waiting => "waiting",
+            Self::Paused => "paused",
+            Self::Stopped => "stopped",
+            Self::Promoting => "promoting",
+            Self::Promoted => "promoted",
+        }
+    }
+}
+
+impl Client {
+    /// Has a broker carry out an order.
+    pub async fn manage_mirror(
+        &mut self,
+        name: &str,
+        order: &Order,
+    ) -> Result<Receipt, ClientError> {
+        let request = ManageMirrorRequest {
+            name: name.into(),
+            action: order.action().into(),
+            order: serde_json::to_vec(order).unwrap_or_default().into(),
+        };
+        let answer = self.call_any_waiting(&request, ORDER_WITHIN).await?;
+        let response = answer.decode()?;
+        told(response.error_code, response.error_message.as_deref())?;
+        from_json(&response.receipt)
+    }
+
+    /// The status of one mirror, or of all.
+    pub async fn mirrors(&mut self, name: Option<&str>) -> Result<Vec<MirrorStatus>, ClientError> {
+        let request = DescribeMirrorsRequest {
+            name: name.map(Into::into),
+            ..DescribeMirrorsRequest::default()
+        };
+        let answer = self.call_any(&request).await?;
+        let response = answer.decode()?;
+        told(response.error_code, response.error_message.as_deref())?;
+        from_json(&response.mirrors)
+    }
+}
+
+/// Reads the JSON in a response.
+pub fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ClientError> {
+    serde_json::from_slice(bytes).map_err(|error| ClientError::Told {
+        code: ErrorCode::CorruptMessage,
+        message: format!("the broker's answer about mirrors cannot be read: {error}"),
+    })
+}

@@ -1,0 +1,32 @@
+//! The command with which brokers keep the records of mirrors.
+
+use ottla_metadata::mirror::MirrorChange;
+use ottla_metadata::record::MIRRORS_SINCE;
+
+/// A change of one mirror and its topics.
+#[derive(Clone, Debug)]
+pub struct UpdateMirror {
+    pub name: String,
+    pub change: Box<MirrorChange>,
+}
+
+/// Why nothing of a change was made.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MirrorError {
+    #[error(
+        "mirrors need feature level {MIRRORS_SINCE}: upgrade all nodes and run `ottla cluster upgrade`"
+    )]
+    Level,
+    /// The broker has decided on a state that is no longer current.
+    #[error("the mirror has changed in the meantime: try again")]
+    Outdated,
+    #[error("topic {topic}: {reason}")]
+    Topic { topic: String, reason: String },
+}
+
+/// A client wants to change what this mirror keeps equal to its source.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "The mirror {0} copies this topic's partitions and settings. Change them at the source, or run `ottla mirror promote` first."
+)]
+pub struct Mirrored(pub String);

@@ -1,0 +1,355 @@
+//! Turns a broker's decision about a mirror into facts (decision 0037).
+//!
+//! - A change applies only to the revision of the mirrors on which the broker has decided it.
+//! - X2: a mirrored partition's leader epoch is above every epoch of the source, and every change of a topic's phase raises it.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::mem::discriminant;
+
+use ottla_config::TopicConfig;
+use ottla_metadata::mirror::{EPOCH_MARGIN, Mirror, MirroredTopic, Phase, SourceTopic};
+use ottla_metadata::record::{MIRRORS_SINCE, PartitionChange, Record};
+use ottla_metadata::{ConfigResource, MetadataImage, TopicId, TopicImage, is_internal};
+
+use crate::command::{MirrorError, MorePartitions, NewTopic, OperationTooLarge, UpdateMirror};
+use crate::decide::security::acl_record;
+use crate::decide::{Decision, Draw, Settings, configs, topics};
+
+const NO_EPOCH_LEFT: &str = "its leader epochs have no room above the source's";
+
+pub(super) fn update(
+    settings: &Settings,
+    image: &MetadataImage,
+    command: &UpdateMirror,
+    draw: &mut Draw,
+) -> Decision<Result<(), MirrorError>> {
+    let mut plan = Plan {
+        settings,
+        name: &command.name,
+        image: image.clone(),
+        records: Vec::new(),
+    };
+    let outcome = plan.update(command, draw);
+    if outcome.is_err() || command.change.validate_only {
+        plan.records.clear();
+    }
+    Decision::last(plan.records, outcome)
+}
+
+/// The facts so far, and the image after them.
+struct Plan<'a> {
+    settings: &'a Settings,
+    name: &'a str,
+    image: MetadataImage,
+    records: Vec<Record>,
+}
+
+impl Plan<'_> {
+    fn update(
+        &mut self,
+        UpdateMirror { change, .. }: &UpdateMirror,
+        draw: &mut Draw,
+    ) -> Result<(), MirrorError> {
+        if self.image.feature_level() < MIRRORS_SINCE {
+            return Err(MirrorError::Level);
+        }
+        if change.revision != self.image.mirrors().revision() {
+            return Err(MirrorError::Outdated);
+        }
+        // A large change takes several entries, and a mirror must not count as promoted before its topics are.
+        for (id, state) in &change.states {
+            self.set_state(*id, state)?;
+        }
+        if let Some(mirror) = &change.mirror {
+            self.store(mirror);
+        }
+        let mirror = self
+            .image
+            .mirrors()
+            .find(self.name)
+            .ok_or(MirrorError::Outdated)?;
+        let replication_factor = mirror.options.replication_factor;
+        for topic in &change.topics {
+            match &topic.first_state {
+                Some(state) if state.reversal.is_none() => {
+                    self.create(topic, state, replication_factor, draw)?;
+                }
+                _ => self.align(topic, draw)?,
+            }
+        }
+
+        if change.is_removal {
+            self.remove()?;
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, records: Vec<Record>) {
+        // Facts that do not apply would be a bug here, and the driver checks the whole once more.
+        let _ = self.image.apply_records(&records);
+        self.records.extend(records);
+    }
+
+    fn budget(&self) -> usize {
+        self.settings
+            .operation_records_max
+            .saturating_sub(self.records.len())
+    }
+
+    /// Stores the mirror, and makes the ACLs and quotas that it owns what it says.
+    fn store(&mut self, new: &Mirror) {
+        let image = &self.image;
+        let old = image.mirrors().find(self.name);
+        let mut records = vec![Record::of_mirror(self.name, new)];
+        if new.options.copy_acls {
+            let gone = old
+                .iter()
+                .flat_map(|old| &old.acls)
+                .filter(|acl| new.acls.binary_search(acl).is_err() && !new.has_released(acl));
+            records.extend(gone.map(|acl| acl_record(acl, false)));
+            let missing = new
+                .acls
+                .iter()
+                .filter(|acl| !image.acls().contains(acl) && !new.has_released(acl));
+            records.extend(missing.map(|acl| acl_record(acl, true)));
+        }
+        if new.options.copy_quotas {
+            let kept: BTreeSet<_> = new
+                .quotas
+                .iter()
+                .map(|(entity, key, _)| (entity, key))
+                .collect();
+            for (entity, key, value) in old.iter().flat_map(|old| &old.quotas) {
+                // An operator who has changed a copied quota has taken it over.
+                if !kept.contains(&(entity, key))
+                    && image.quotas().find(entity.clone(), *key) == Some(*value)
+                {
+                    records.push(Record::Quota {
+                        entity: entity.clone(),
+                        key: *key,
+                        value: None,
+                    });
+                }
+            }
+            let known: BTreeSet<_> = old
+                .iter()
+                .flat_map(|old| &old.quotas)
+                .map(|(entity, key, value)| (entity, key, value.get().to_bits()))
+                .collect();
+            for (entity, key, value) in &new.quotas {
+                if !known.contains(&(entity, key, value.get().to_bits()))
+                    || image.quotas().find(entity.clone(), *key).is_none()
+                {
+                    records.push(Record::Quota {
+                        entity: entity.clone(),
+                        key: *key,
+                        value: Some(*value),
+                    });
+                }
+            }
+        }
+        self.add(records);
+    }
+
+    fn create(
+        &mut self,
+        source: &SourceTopic,
+        state: &MirroredTopic,
+        replication_factor: Option<i16>,
+        draw: &mut Draw,
+    ) -> Result<(), MirrorError> {
+        let epoch = epoch_above(source)?;
+        let configs = source.settings.iter().cloned();
+        let new = NewTopic {
+            name: source.name.clone(),
+            partitions: source.partition_count,
+            replication_factor: replication_factor.unwrap_or(-1),
+            assignments: Vec::new(),
+            configs: configs.map(|(key, value)| (key, Some(value))).collect(),
+        };
+        let created = topics::create_one(self.settings, &self.image, &new, self.budget(), draw);
+        let (created, mut records) = created.map_err(|error| refused(&source.name, error))?;
+        records.push(Record::of_mirrored_topic(created.id, state));
+        self.add(beginning_in(epoch, records));
+        Ok(())
+    }
+
+    /// Gives an existing topic the source's partitions and settings, and keeps its leader epochs ahead.
+    fn align(&mut self, source: &SourceTopic, draw: &mut Draw) -> Result<(), MirrorError> {
+        let topic = self
+            .image
+            .topics()
+            .by_name(&source.name)
+            .ok_or(MirrorError::Outdated)?
+            .clone();
+        let (id, epoch) = (topic.id(), epoch_above(source)?);
+        match (&source.first_state, self.image.mirrors().writer_of(id)) {
+            (Some(state), None) => {
+                self.add(vec![Record::of_mirrored_topic(id, state)]);
+                let leader_epoch = self.begin_epoch(&topic, epoch)?;
+                // R9: this lets the followers set the committed records aside that the source never got.
+                let elections = topic
+                    .partitions()
+                    .map(|(index, _)| Record::UncleanElection {
+                        topic: id.to_bytes(),
+                        partition: index.get(),
+                        leader_epoch,
+                    });
+                self.add(elections.collect());
+            }
+            (None, Some(writer)) if writer == self.name => {
+                if source.is_near_epochs_of(&topic) {
+                    self.begin_epoch(&topic, epoch)?;
+                }
+            }
+            _ => return Err(MirrorError::Outdated),
+        }
+        if usize::try_from(source.partition_count) != Ok(topic.partition_count()) {
+            let more = MorePartitions {
+                topic: source.name.clone(),
+                total: source.partition_count,
+                assignments: None,
+            };
+            let too_large = OperationTooLarge {
+                max: self.settings.operation_records_max,
+            };
+            let added = topics::add_to_one(&self.image, &more, self.budget(), too_large, draw);
+            self.add(beginning_in(
+                epoch,
+                added.map_err(|error| refused(&source.name, error))?,
+            ));
+        }
+        let old = self.image.topic_overrides(id).cloned().unwrap_or_default();
+        let new = TopicConfig::check(&source.settings_over(&old))
+            .map_err(|error| refused(&source.name, error))?;
+        self.add(configs::difference(&ConfigResource::Topic(id), &old, &new));
+        Ok(())
+    }
+
+    fn set_state(&mut self, id: [u8; 16], new: &MirroredTopic) -> Result<(), MirrorError> {
+        let id = TopicId::from_wire(id).ok_or(MirrorError::Outdated)?;
+        let old = self
+            .image
+            .mirrors()
+            .topic(id)
+            .filter(|old| old.mirror == self.name);
+        let found = old.cloned().zip(self.image.topics().by_id(id).cloned());
+        let (old, topic) = found.ok_or(MirrorError::Outdated)?;
+        let is_same_phase = discriminant(&old.phase) == discriminant(&new.phase);
+        let is_next_phase = matches!(
+            (&old.phase, &new.phase),
+            (Phase::Following, Phase::Frozen(_))
+                | (Phase::Frozen(_), _)
+                | (Phase::Aborting(_), Phase::Promoted(_))
+        );
+        if !is_same_phase && !is_next_phase {
+            return Err(MirrorError::Outdated);
+        }
+        let next = new.promotion().map_or(0, |it| it.first_producer_id);
+        if next > self.image.next_producer_id() {
+            self.add(vec![Record::ProducerIds {
+                broker: -1,
+                broker_epoch: -1,
+                next,
+            }]);
+        }
+        self.add(vec![Record::of_mirrored_topic(id, new)]);
+        if !is_same_phase {
+            self.begin_epoch(&topic, 0)?;
+        }
+        Ok(())
+    }
+
+    /// Begins one new leader epoch, of at least `least`, in all partitions of a topic.
+    fn begin_epoch(&mut self, topic: &TopicImage, least: i32) -> Result<i32, MirrorError> {
+        if topic.partitions().any(|(_, it)| it.awaits_survivors()) {
+            // Another epoch would hide that no replica of the partition is known to be complete.
+            return Err(refused(
+                topic.name(),
+                "a partition has had no leader since the recovery of the quorum: see `ottla partition elect`",
+            ));
+        }
+        let exhausted = || refused(topic.name(), NO_EPOCH_LEFT);
+        let highest = topic
+            .partitions()
+            .map(|(_, it)| it.leader_epoch.get())
+            .max();
+        let leader_epoch = highest
+            .and_then(|it| it.checked_add(1))
+            .ok_or_else(exhausted)?
+            .max(least);
+        let changes = topic.partitions().map(|(index, partition)| {
+            Some(Record::PartitionChange(PartitionChange {
+                topic: topic.id().to_bytes(),
+                partition: index.get(),
+                replicas: None,
+                directories: None,
+                isr: None,
+                elr: None,
+                last_known_elr: None,
+                adding: None,
+                removing: None,
+                leader: None,
+                leader_epoch,
+                partition_epoch: partition.partition_epoch.next()?.get(),
+                recovering: None,
+            }))
+        });
+        self.add(changes.collect::<Option<_>>().ok_or_else(exhausted)?);
+        Ok(leader_epoch)
+    }
+
+    /// Promoted topics keep their records, because those say where the source's producers end.
+    fn remove(&mut self) -> Result<(), MirrorError> {
+        let mut records = Vec::new();
+        for (id, state) in self.image.mirrors().topics_of(self.name) {
+            if !state.is_read_only() {
+                let released = MirroredTopic {
+                    mirror: String::new(),
+                    ..MirroredTopic::clone(state)
+                };
+                records.push(Record::of_mirrored_topic(id, &released));
+            } else if let Some(topic) = self.image.topics().by_id(id) {
+                let reason = "it is still mirrored: promote it first, or delete the mirror with --delete-topics";
+                return Err(refused(topic.name(), reason));
+            }
+        }
+        records.push(Record::Mirror {
+            name: self.name.to_owned(),
+            value: None,
+        });
+        self.add(records);
+        Ok(())
+    }
+}
+
+/// The leader epoch in which a copy of the topic begins, if the topic can be mirrored at all.
+fn epoch_above(source: &SourceTopic) -> Result<i32, MirrorError> {
+    if is_internal(&source.name) {
+        return Err(refused(
+            &source.name,
+            "only this cluster's coordinators write it",
+        ));
+    }
+    let has_room = source.leader_epoch < i32::MAX - 2 * EPOCH_MARGIN;
+    has_room
+        .then(|| source.leader_epoch.max(0) + EPOCH_MARGIN)
+        .ok_or_else(|| refused(&source.name, NO_EPOCH_LEFT))
+}
+
+fn beginning_in(leader_epoch: i32, mut records: Vec<Record>) -> Vec<Record> {
+    for record in &mut records {
+        if let Record::Partition { state, .. } = record {
+            state.leader_epoch = leader_epoch;
+        }
+    }
+    records
+}
+
+fn refused(topic: &str, reason: impl Display) -> MirrorError {
+    MirrorError::Topic {
+        topic: topic.to_owned(),
+        reason: reason.to_string(),
+    }
+}

@@ -1,0 +1,116 @@
+//! The mirrors, and the topics that they have created.
+
+use std::sync::Arc;
+
+use crate::TopicId;
+use crate::image::cow_map::CowMap;
+use crate::image::digest::Digest;
+use crate::mirror::{Mirror, MirroredTopic};
+use crate::record::Record;
+
+/// All mirrors and their topics.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct MirrorsImage {
+    by_name: CowMap<Arc<str>, Arc<Mirror>>,
+    pub(crate) topics: CowMap<TopicId, Arc<MirroredTopic>>,
+    digest: u64,
+}
+
+impl MirrorsImage {
+    pub fn find(&self, name: &str) -> Option<&Arc<Mirror>> {
+        self.by_name.find(name)
+    }
+
+    /// Every mirror, by name.
+    pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<Mirror>)> {
+        self.by_name.iter()
+    }
+
+    /// The state of a topic that is mirrored or was promoted.
+    pub fn topic(&self, id: TopicId) -> Option<&Arc<MirroredTopic>> {
+        self.topics.find(&id)
+    }
+
+    /// The name of the mirror that keeps clients from changing a topic.
+    pub fn writer_of(&self, id: TopicId) -> Option<&str> {
+        Some(&self.topic(id).filter(|it| it.is_read_only())?.mirror)
+    }
+
+    /// The topics of one mirror, by id.
+    pub fn topics_of<'a>(
+        &'a self,
+        mirror: &'a str,
+    ) -> impl Iterator<Item = (TopicId, &'a Arc<MirroredTopic>)> {
+        let own = self
+            .topics
+            .iter()
+            .filter(move |(_, it)| it.mirror == mirror);
+        own.map(|(id, it)| (*id, it))
+    }
+
+    /// A digest of all mirrors and their topics. It is 0 if there are none.
+    pub const fn revision(&self) -> u64 {
+        self.digest
+    }
+
+    pub(super) fn set(&mut self, name: &str, value: Option<&Mirror>) {
+        let old = match value {
+            Some(value) => self.by_name.insert(name.into(), Arc::new(value.clone())),
+            None => self.by_name.remove(name),
+        };
+        self.replace([old.as_deref(), value].map(|it| Some(Record::of_mirror(name, it?))));
+    }
+
+    pub(super) fn set_topic(&mut self, id: TopicId, value: Option<&MirroredTopic>) {
+        let old = match value {
+            Some(value) => self.topics.insert(id, Arc::new(value.clone())),
+            None => self.topics.remove(&id),
+        };
+        self.replace([old.as_deref(), value].map(|it| Some(Record::of_mirrored_topic(id, it?))));
+    }
+
+    fn replace(&mut self, old_and_new: [Option<Record>; 2]) {
+        let [old, new] = old_and_new.map(|record| {
+            record.map_or(0, |record| {
+                let mut digest = Digest::new(30);
+                digest.bytes(&record.archived());
+                digest.finish()
+            })
+        });
+        self.digest = self.digest.wrapping_sub(old).wrapping_add(new);
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = Record> {
+        let mirrors = self.iter().map(|(name, it)| Record::of_mirror(name, it));
+        mirrors.chain(
+            self.topics
+                .iter()
+                .map(|(id, it)| Record::of_mirrored_topic(*id, it)),
+        )
+    }
+}
+
+impl Record {
+    /// The record that stores a mirror.
+    pub fn of_mirror(name: &str, value: &Mirror) -> Self {
+        Self::Mirror {
+            name: name.to_owned(),
+            value: Some(Box::new(value.clone())),
+        }
+    }
+
+    /// The record that stores the state of a mirror's topic.
+    pub fn of_mirrored_topic(id: TopicId, value: &MirroredTopic) -> Self {
+        Self::MirroredTopic {
+            topic: id.to_bytes(),
+            value: Box::new(value.clone()),
+        }
+    }
+
+    /// The record's bytes, as the format version fixes them.
+    pub fn archived(&self) -> Vec<u8> {
+        rkyv::to_bytes::<rkyv::rancor::Error>(self)
+            .unwrap_or_default()
+            .into_vec()
+    }
+}
