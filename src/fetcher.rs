@@ -14,6 +14,7 @@ mod session;
 
 pub use answer::said;
 pub use partitions::{Limit, Partitions};
+pub(crate) use session::Session;
 pub use session::{Ask, Position, Purpose};
 
 use std::collections::HashMap;

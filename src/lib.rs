@@ -7,6 +7,7 @@ pub mod cli;
 pub mod console;
 pub mod fetcher;
 pub mod http;
+mod mirror;
 pub mod monitor;
 pub mod node;
 pub mod quorum;

@@ -17,6 +17,7 @@ mod health;
 mod history;
 mod lag;
 mod logs;
+mod mirrors;
 mod page;
 mod process;
 mod rates;
@@ -32,6 +33,7 @@ use ottla_storage::time::WallMillis;
 use crate::broker::Broker;
 use crate::clock;
 use crate::config::NodeConfig;
+use crate::mirror::Reports;
 use crate::net::ConnectionCounts;
 use crate::quorum::{Carriers, Roster};
 use crate::security::ClientSecurity;
@@ -68,6 +70,7 @@ pub struct Monitor {
     window: Mutex<requests::Window>,
     closed_sizes: ArcSwap<logs::ClosedSizes>,
     samples: activity::Samples,
+    mirror_reports: Arc<Reports>,
 }
 
 impl Monitor {
@@ -87,11 +90,17 @@ impl Monitor {
             window: Mutex::default(),
             closed_sizes: ArcSwap::default(),
             samples: activity::Samples::default(),
+            mirror_reports: Arc::default(),
         }
     }
 
     pub(crate) fn roster(&self) -> Roster {
         self.carriers.roster()
+    }
+
+    /// Where this broker's mirrors publish their state.
+    pub(crate) fn mirror_reports(&self) -> Arc<Reports> {
+        Arc::clone(&self.mirror_reports)
     }
 
     /// The data directories are open; so many logs were not closed in order.
@@ -159,6 +168,7 @@ impl Monitor {
         groups::of_node(page, groups);
         logs::of_directories(page, broker);
         damage::of_node(page, broker, self.started);
+        mirrors::of_node(page, &self.mirror_reports.load());
         clients::write(page, broker);
     }
 
@@ -170,6 +180,7 @@ impl Monitor {
         replication::of_partitions(page, broker);
         cluster::of_topics(page, broker);
         groups::of_partitions(page, groups);
+        mirrors::of_partitions(page, &self.mirror_reports.load());
         let sizes = logs::of_partitions(page, broker, &self.closed_sizes.load_full());
         self.closed_sizes.store(Arc::new(sizes));
     }

@@ -382,7 +382,8 @@ impl Node {
             )
             .map_err(StartError::Thread)?
         };
-        let data_plane = DataPlane::start(&broker, &counters.cleaner, &disks.storage)?;
+        let mirrors = crate::mirror::Mirrors::new(&broker, &monitor);
+        let data_plane = DataPlane::start(&broker, &counters.cleaner, &disks.storage, mirrors)?;
         let live = lifecycle.as_ref().map(|lifecycle| {
             lifecycle.ready();
             live(broker.clone(), lifecycle.state())

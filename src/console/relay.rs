@@ -31,7 +31,7 @@ impl std::fmt::Debug for Relay {
 }
 
 impl Relay {
-    pub(super) fn new(broker: Arc<Broker>, carriers: Carriers, user: User) -> Self {
+    pub(crate) fn new(broker: Arc<Broker>, carriers: Carriers, user: User) -> Self {
         let image = broker.metadata.image();
         let names = broker
             .config

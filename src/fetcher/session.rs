@@ -59,7 +59,7 @@ impl Ask {
 
 /// The state of a session.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Session {
+pub(crate) struct Session {
     /// 0 is none.
     id: i32,
     /// Of the next fetch; 0 asks for a new session.
@@ -76,13 +76,13 @@ pub(super) struct Session {
 
 impl Session {
     /// The next fetch is a full one. It names the old session, which the leader then closes.
-    pub(super) fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.epoch = 0;
     }
 
     /// Says from where the next fetch asks for a partition, or that it does not. A partition that was left out in between is named
     /// even at its old position, because it may have missed an answer.
-    pub(super) fn want(&mut self, key: ReplicaKey, position: Option<Position>) {
+    pub(crate) fn want(&mut self, key: ReplicaKey, position: Option<Position>) {
         let asked = self.asked(key);
         let has_changed = self.named.remove(&key).is_some() || self.forgotten.remove(&key);
         match position {
@@ -96,7 +96,7 @@ impl Session {
         }
     }
 
-    pub(super) fn asked(&self, key: ReplicaKey) -> Option<Position> {
+    pub(crate) fn asked(&self, key: ReplicaKey) -> Option<Position> {
         self.asked.get(&key).copied()
     }
 
@@ -105,12 +105,12 @@ impl Session {
     }
 
     /// Whether the next fetch would ask for nothing.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.forgotten.len() == self.asked.len() && !self.has_new_position()
     }
 
     /// The fetch that asks for what is wanted.
-    pub(super) fn ask(&mut self) -> Ask {
+    pub(crate) fn ask(&mut self) -> Ask {
         let mut named = Vec::from_iter(std::mem::take(&mut self.named));
         let mut forgotten = Vec::from_iter(std::mem::take(&mut self.forgotten));
         self.asked.extend(named.iter().copied());
@@ -147,7 +147,7 @@ impl Session {
     }
 
     /// The leader has answered `ask` with this session; 0 means that it keeps none.
-    pub(super) fn answered(&mut self, ask: &Ask, id: i32) {
+    pub(crate) fn answered(&mut self, ask: &Ask, id: i32) {
         self.is_declined = id == 0;
         (self.id, self.epoch) = match id {
             0 => (0, 0),

@@ -291,6 +291,22 @@ metrics! {
         GroupUnknown: gauge [group] ottla_group_lag_unknown_partitions
             = "Partitions omitted from the group's lag because their leader did not respond or could not determine the record's age.";
     }
+    "Mirrors" {
+        MirrorBytes: counter [mirror] ottla_mirror_fetched_bytes_total
+            = "Bytes that this node has fetched from the mirror's source.";
+        MirrorPartitions: gauge [mirror state] ottla_mirror_partitions
+            = "Mirrored partitions that this node leads, by state: mirroring, waiting, paused, stopped, promoting.";
+        MirrorLag: gauge [mirror] ottla_mirror_lag_records
+            = "The lag behind the source in records, summed over the partitions that this node leads and whose lag is known.";
+        MirrorLagTime: gauge [mirror] ottla_mirror_lag_seconds
+            = "The highest lag in seconds among the mirrored partitions that this node leads.";
+        MirrorProblems: gauge [mirror] ottla_mirror_problems
+            = "Problems in the last sync of topics, settings, offsets, ACLs and quotas. Only the broker that runs the sync reports this.";
+        MirrorSynced: gauge [mirror] ottla_mirror_last_sync_timestamp_seconds
+            = "When the last sync without a problem began (Unix time). Only the broker that runs the sync reports this.";
+        MirrorLateRecords: gauge [mirror] ottla_mirror_late_records
+            = "Records that the source has beyond the offsets at which its topics were promoted. Only the broker that runs the sync reports this.";
+    }
     "Metrics that clients push" {
         PushingClients: gauge [] ottla_telemetry_clients
             = "Client instances whose pushed metrics this node exports. The names of those metrics begin with ottla_pushed_.";
@@ -342,6 +358,14 @@ metrics! {
             = "1 if the partition has fewer than min.insync.replicas in-sync replicas.";
         ReplicaLag: gauge [topic partition follower] ottla_partition_follower_lag_records
             = "A follower's lag in records. Only the leader reports this.";
+    }
+    "Mirrors, on /metrics/partitions" {
+        MirrorPartitionLag: gauge [mirror topic partition] ottla_mirror_partition_lag_records
+            = "The source's high watermark, as last seen, minus the local one. Only the leader reports this.";
+        MirrorPartitionLagTime: gauge [mirror topic partition] ottla_mirror_partition_lag_seconds
+            = "Time since the source last had no record that is missing here, or 0 while the partition keeps up. Only the leader reports this.";
+        MirrorPartitionStopped: gauge [mirror topic partition] ottla_mirror_partition_stopped
+            = "1 if the mirror has stopped copying the partition and needs an operator. Only the leader reports this.";
     }
     "Groups, on /metrics/partitions" {
         Committed: gauge [group topic partition] ottla_group_partition_offset kafka_consumergroup_current_offset

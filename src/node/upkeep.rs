@@ -1,15 +1,18 @@
 //! The threads that keep this node's logs intact: `repair` fills holes, sets the compaction floors, compares logs for
-//! unclean recoveries and looks after kept topics, and `scrubber` looks for damage.
+//! unclean recoveries and looks after kept topics, and `scrubber` looks for damage. `repair` also starts the thread `mirror`, once
+//! that is needed.
 
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use ottla_storage::fs::Fs;
+use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 
 use crate::broker::{Broker, compaction_floor, kept_topics, repair, scrub, unclean_recovery};
+use crate::mirror::Mirrors;
 
 /// The lowest CPU priority. Linux derives the thread's I/O priority from it too.
 const SCRUBBER_NICENESS: i32 = 19;
@@ -29,18 +32,23 @@ struct Thread {
 }
 
 impl Upkeep {
-    pub(super) fn start(broker: &Arc<Broker>, fs: &Arc<dyn Fs>) -> io::Result<Self> {
+    pub(super) fn start(
+        broker: &Arc<Broker>,
+        fs: &Arc<dyn Fs>,
+        mirrors: Mirrors,
+    ) -> io::Result<Self> {
         let repaired = broker.clone();
-        let repair = Thread::start("repair", async move || {
+        let repair = Thread::start("repair", Builder::enable_time, async move || {
             tokio::join!(
                 repair::run(repaired.clone()),
                 unclean_recovery::run(repaired.clone()),
                 kept_topics::run(repaired.clone()),
-                compaction_floor::run(repaired)
+                compaction_floor::run(repaired),
+                run_mirrors(mirrors)
             );
         })?;
         let (scrubbed, fs) = (broker.clone(), fs.clone());
-        let scrubber = Thread::start("scrubber", async move || {
+        let scrubber = Thread::start("scrubber", Builder::enable_time, async move || {
             if let Err(error) = rustix::process::nice(SCRUBBER_NICENESS) {
                 tracing::debug!(%error, "could not lower the scrubber's priority");
             }
@@ -58,11 +66,26 @@ impl Upkeep {
     }
 }
 
+/// Starts the thread of the mirrors when it is first needed. Dropping the future stops it.
+async fn run_mirrors(mut mirrors: Mirrors) {
+    mirrors.needed().await;
+    match Thread::start("mirror", Builder::enable_all, async move || {
+        Box::pin(mirrors.run()).await;
+    }) {
+        Ok(_running) => std::future::pending().await,
+        Err(error) => {
+            tracing::error!(%error, "could not start the thread for mirrors, so this node copies nothing until it is restarted");
+        }
+    }
+}
+
 impl Thread {
-    fn start(name: &str, task: impl AsyncFnOnce() + Send + 'static) -> io::Result<Self> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .build()?;
+    fn start(
+        name: &str,
+        enable: fn(&mut Builder) -> &mut Builder,
+        task: impl AsyncFnOnce() + Send + 'static,
+    ) -> io::Result<Self> {
+        let runtime = enable(&mut Builder::new_current_thread()).build()?;
         let (stop, stopped) = oneshot::channel();
         let run = move || {
             LocalSet::new().block_on(&runtime, async {

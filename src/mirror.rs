@@ -1,0 +1,278 @@
+//! Mirrors: copies of another cluster's topics that keep every offset (decision 0037).
+//!
+//! - The state of a mirror is in the metadata. This module keeps only what it can learn again.
+//! - The local leader of each partition copies its records (`copier`). One broker copies everything else (`sync`), and the broker
+//!   that receives an operator's order carries it out (`orders`).
+//! - All of it runs on one thread, which starts with the first mirror or request.
+
+mod aborts;
+mod access;
+mod copier;
+mod create;
+mod feed;
+mod freeze;
+mod groups;
+mod lane;
+mod local;
+mod orders;
+mod progress;
+mod promote;
+mod selection;
+mod source;
+mod status;
+mod sync;
+mod topics;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use arc_swap::ArcSwap;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::broker::Broker;
+use crate::broker::mirrors::{Asked, Call};
+use crate::metadata::ImageVersion;
+use crate::metadata::mirror::{Mirror, MirrorState};
+use crate::monitor::Monitor;
+use crate::quorum::Carriers;
+use copier::Copier;
+use local::Local;
+use status::Scope;
+use sync::Findings;
+
+pub(crate) use status::BrokerReport;
+
+/// This broker's latest reports, from which the monitor takes its metrics.
+pub(crate) type Reports = ArcSwap<Vec<BrokerReport>>;
+
+const REPORT_EVERY: Duration = Duration::from_secs(2);
+/// Changes of the metadata that come within this time are taken in together.
+const CHANGES_WITHIN: Duration = Duration::from_millis(50);
+/// Requests that wait for the thread. Each connection has one request under way at most.
+const CALLS_MAX: usize = 64;
+/// The most characters of a reason, so that it fits a string of the protocol.
+const REASON_LENGTH_MAX: usize = 8000;
+
+/// The mirrors of one node, before their thread has started.
+pub(crate) struct Mirrors {
+    local: Local,
+    reports: Arc<Reports>,
+    calls: mpsc::Receiver<Call>,
+    first_call: Option<Call>,
+}
+
+impl Mirrors {
+    pub(crate) fn new(broker: &Arc<Broker>, monitor: &Monitor) -> Self {
+        let (sender, calls) = mpsc::channel(CALLS_MAX);
+        broker.mirrors.get_or_init(|| sender);
+        let carriers = || Carriers::of_node(monitor.roster(), &broker.security.to_quorum);
+        let local = Local::new(broker.clone(), carriers);
+        Self {
+            local,
+            reports: monitor.mirror_reports(),
+            calls,
+            first_call: None,
+        }
+    }
+
+    /// Returns once there is a mirror or a request.
+    pub(crate) async fn needed(&mut self) {
+        let mut applied = self.local.broker.applied.subscribe();
+        while self.first_call.is_none() && self.local.image().mirrors().iter().next().is_none() {
+            tokio::select! {
+                call = self.calls.recv() => self.first_call = call,
+                _ = applied.changed() => {}
+            }
+        }
+    }
+
+    /// Runs until it is dropped; inside a `LocalSet`.
+    pub(crate) async fn run(mut self) {
+        let mut applied = self.local.broker.applied.subscribe();
+        let agent = Rc::new(Agent {
+            local: self.local,
+            running: RefCell::default(),
+            followed: Cell::default(),
+        });
+        let serve = async {
+            let mut next = self.first_call;
+            loop {
+                if let Some(call) = next {
+                    tokio::task::spawn_local(agent.clone().answer(call));
+                }
+                next = self.calls.recv().await;
+            }
+        };
+        let follow = async {
+            loop {
+                let reports = agent.reports(None, Scope::Broker).await;
+                let pause = if reports.is_empty() {
+                    Duration::MAX
+                } else {
+                    REPORT_EVERY
+                };
+                self.reports.store(Arc::new(reports));
+                let _ = timeout(pause, applied.changed()).await;
+                sleep(CHANGES_WITHIN).await;
+            }
+        };
+        tokio::join!(serve, follow);
+    }
+}
+
+/// The state of the thread.
+struct Agent {
+    local: Local,
+    running: RefCell<BTreeMap<Arc<str>, Running>>,
+    /// The version of the metadata that the replicas had when `running` last followed it.
+    followed: Cell<ImageVersion>,
+}
+
+/// This broker's work for one mirror.
+struct Running {
+    /// The mirror as it was when the tasks were started.
+    mirror: Arc<Mirror>,
+    copier: Rc<Copier>,
+    copying: JoinSet<()>,
+    /// Only one broker has this.
+    syncing: Option<(Rc<RefCell<Findings>>, JoinSet<()>)>,
+}
+
+impl Agent {
+    /// Starts and stops tasks as the metadata say.
+    fn follow(&self) {
+        let applied = *self.local.broker.applied.borrow();
+        if self.followed.replace(applied) == applied {
+            return;
+        }
+        let (image, mut all) = (self.local.image(), self.running.borrow_mut());
+        let is_syncing = sync::broker_in_charge(&image) == Some(self.local.broker.id);
+        all.retain(|name, _| image.mirrors().find(name).is_some());
+        for (name, mirror) in image.mirrors().iter() {
+            let running = all.entry(name.clone()).or_insert_with(|| Running {
+                mirror: mirror.clone(),
+                copier: Rc::default(),
+                copying: JoinSet::new(),
+                syncing: None,
+            });
+            let mut findings = Findings::default();
+            if running.copying.is_empty() || !runs_alike(&running.mirror, mirror) {
+                running.mirror = mirror.clone();
+                running.copying = task(running.copier.clone().run(mirror.clone()));
+                // After any other change, `status --wait` has to wait for a sync with the new options.
+                let before = running
+                    .syncing
+                    .take()
+                    .filter(|_| mirror.state == MirrorState::Paused);
+                findings.status.synced_at_ms =
+                    before.and_then(|(it, _)| it.borrow().status.synced_at_ms);
+            }
+            running
+                .copier
+                .follow(&self.local.broker, &image, name, mirror);
+            if running.syncing.is_some() != is_syncing {
+                running.syncing = is_syncing.then(|| {
+                    let findings = Rc::new(RefCell::new(findings));
+                    let work = sync::run(
+                        self.local.clone(),
+                        name.clone(),
+                        mirror.clone(),
+                        findings.clone(),
+                    );
+                    (findings, task(work))
+                });
+            }
+        }
+    }
+
+    async fn reports(&self, only: Option<&str>, scope: Scope) -> Vec<BrokerReport> {
+        self.follow();
+        let mut wanted = Vec::new();
+        for (name, running) in &*self.running.borrow() {
+            if only.is_none_or(|only| *only == **name) {
+                let findings = running.syncing.as_ref().map(|(it, _)| it.borrow().clone());
+                wanted.push((name.to_string(), running.copier.clone(), findings));
+            }
+        }
+        let mut reports = Vec::new();
+        for (mirror, copier, findings) in wanted {
+            let (sync, late_writes) = findings.map(|it| (it.status, it.late_writes)).unzip();
+            let mut partitions = Vec::new();
+            for lane in copier.lanes() {
+                partitions.push(lane.report(scope).await);
+            }
+            let (bytes, late_writes) = (copier.bytes.get(), late_writes.unwrap_or_default());
+            reports.push(BrokerReport {
+                mirror,
+                bytes,
+                partitions,
+                sync,
+                late_writes,
+            });
+        }
+        reports
+    }
+
+    /// An order is carried out to its end even if its client has gone.
+    async fn answer(self: Rc<Self>, call: Call) {
+        let answer = self.json_for(call.asked).await;
+        let reason = |error| {
+            format!("{error:#}")
+                .chars()
+                .take(REASON_LENGTH_MAX)
+                .collect()
+        };
+        let _ = call.answer.send(answer.map_err(reason));
+    }
+
+    async fn json_for(&self, asked: Asked) -> Result<Vec<u8>> {
+        Ok(match asked {
+            Asked::Manage {
+                name,
+                action,
+                order,
+            } => {
+                let receipt = Box::pin(orders::carry_out(&self.local, &name, &action, &order));
+                serde_json::to_vec(&receipt.await?)?
+            }
+            Asked::Describe { name, scope } => {
+                match Scope::from_code(scope).context("the scope is unknown")? {
+                    Scope::Cluster => serde_json::to_vec(
+                        &status::of_cluster(&self.local, name.as_deref()).await?,
+                    )?,
+                    scope => serde_json::to_vec(&self.reports(name.as_deref(), scope).await)?,
+                }
+            }
+        })
+    }
+}
+
+fn runs_alike(old: &Mirror, new: &Mirror) -> bool {
+    old.options == new.options
+        && old.secret == new.secret
+        && old.source_cluster == new.source_cluster
+        && old.state == new.state
+}
+
+/// Runs `work` until the result is dropped.
+fn task(work: impl Future<Output = ()> + 'static) -> JoinSet<()> {
+    let mut task = JoinSet::new();
+    task.spawn_local(work);
+    task
+}
+
+/// Lists the first few names for a message, and counts the rest.
+fn listed<T: ToString>(names: impl IntoIterator<Item = T>) -> String {
+    let mut names = names.into_iter();
+    let first: Vec<_> = names.by_ref().take(5).map(|it| it.to_string()).collect();
+    match names.count() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}

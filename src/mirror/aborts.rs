@@ -1,0 +1,114 @@
+//! The last step of a forced promotion: it aborts the transactions whose markers will never arrive from the source.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use ottla_client::{Client, ClientError, Topics};
+
+use super::local::{Local, topics_of};
+use crate::clock;
+use crate::metadata::mirror::{OpenTransaction, Phase};
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
+};
+
+/// Aborts the transactions of the promotions that are at least `age` old, and then makes their topics writable.
+pub(super) async fn finish(local: &Local, mirror: &str, age: Duration) -> Result<()> {
+    let (image, mut client) = (local.image(), local.client());
+    let mut result = Ok(());
+    'topics: for (name, (topic, state)) in topics_of(&image, mirror) {
+        let Phase::Aborting(promotion) = &state.phase else {
+            continue;
+        };
+        if !age.is_zero() && promotion.at_ms > clock::wall().saturating_sub(age).as_millis() {
+            continue;
+        }
+        for transaction in &promotion.aborted {
+            let aborted = abort(&mut client, name, transaction).await;
+            if aborted.is_err() {
+                result = aborted.with_context(|| format!("the topic {name} becomes writable once its open transactions are aborted, which the mirror keeps trying"));
+                continue 'topics;
+            }
+        }
+        local
+            .edit_topics(mirror, &|other, state| {
+                if other.id() == topic.id() && matches!(state.phase, Phase::Aborting(_)) {
+                    state.phase = Phase::Promoted(promotion.clone());
+                }
+            })
+            .await?;
+    }
+    result
+}
+
+async fn abort(
+    client: &mut Client,
+    topic: &str,
+    transaction: &OpenTransaction,
+) -> Result<(), ClientError> {
+    let OpenTransaction {
+        partition,
+        producer_id,
+        producer_epoch,
+        coordinator_epoch,
+        ..
+    } = *transaction;
+    let topics = vec![WritableTxnMarkerTopic {
+        name: topic.into(),
+        partition_indexes: vec![partition],
+    }];
+    let marker = WritableTxnMarker {
+        producer_id,
+        producer_epoch,
+        transaction_result: false,
+        topics,
+        coordinator_epoch,
+        transaction_version: 0,
+    };
+    let request = WriteTxnMarkersRequest {
+        markers: vec![marker],
+    };
+    let names = [topic.to_owned()];
+    let refused = |code| ClientError::Partition {
+        topic: topic.to_owned(),
+        partition,
+        code,
+    };
+    client
+        .ask_brokers(
+            Topics::Named {
+                names: &names,
+                may_create: false,
+            },
+            async |client, metadata| {
+                let leader = metadata
+                    .existing(topic)?
+                    .partitions
+                    .get(&partition)
+                    .and_then(|it| it.leader);
+                let answer = client
+                    .broker(leader.ok_or_else(|| refused(ErrorCode::LeaderNotAvailable))?)?
+                    .call(&request)
+                    .await?;
+                let topics = answer
+                    .decode()?
+                    .markers
+                    .into_iter()
+                    .flat_map(|it| it.topics);
+                match topics
+                    .flat_map(|it| it.partitions)
+                    .next()
+                    .map(|it| it.error_code)
+                {
+                    Some(ErrorCode::None) => Ok(()),
+                    // The leader has not heard of the promotion yet.
+                    Some(ErrorCode::PolicyViolation) | None => {
+                        Err(refused(ErrorCode::NotLeaderOrFollower))
+                    }
+                    Some(code) => Err(refused(code)),
+                }
+            },
+        )
+        .await
+}

@@ -1,0 +1,257 @@
+//! The partitions of one mirror that this broker leads, and the task that finds their leaders at the source.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use ottla_client::{At, HostPort, Metadata, Said};
+use ottla_storage::{LeaderEpoch, Offset};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::feed::{self, Feed};
+use super::lane::{Lane, Route};
+use super::local::topics_of;
+use super::progress::WAYS_OUT;
+use super::source::Source;
+use super::task;
+use super::topics::{is_same_topic, tombstones_last};
+use crate::broker::{Broker, apply};
+use crate::clock;
+use crate::metadata::MetadataImage;
+use crate::metadata::mirror::Mirror;
+use crate::replica::ReplicaKey;
+use crate::throttle::Throttle;
+use crate::wire::error_code::ErrorCode;
+
+/// The shortest and the longest time between two looks at the source's metadata while a partition is not being fetched.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// How often the routes are checked otherwise. A leader that is cut off from its controller reports no error.
+const CHECK_EVERY: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(super) struct Copier {
+    lanes: RefCell<BTreeMap<ReplicaKey, Rc<Lane>>>,
+    /// Notified when a lane needs a route.
+    pub(super) unrouted: Notify,
+    pub(super) throttle: Throttle,
+    /// The bytes of records that the source has sent.
+    pub(super) bytes: Cell<u64>,
+}
+
+impl Copier {
+    pub(super) fn lane(&self, key: ReplicaKey) -> Option<Rc<Lane>> {
+        self.lanes.borrow().get(&key).cloned()
+    }
+
+    pub(super) fn lanes(&self) -> Vec<Rc<Lane>> {
+        self.lanes.borrow().values().cloned().collect()
+    }
+
+    /// Keeps one lane for each unpromoted partition that this broker leads.
+    pub(super) fn follow(
+        &self,
+        broker: &Broker,
+        image: &MetadataImage,
+        name: &str,
+        mirror: &Mirror,
+    ) {
+        let (mut old, mut new) = (self.lanes.take(), BTreeMap::new());
+        for (topic, _) in topics_of(image, name).into_values() {
+            let Some(state) = image
+                .mirrors()
+                .topic(topic.id())
+                .filter(|it| it.is_read_only())
+            else {
+                continue;
+            };
+            let mut config = None;
+            for (index, partition) in topic
+                .partitions()
+                .filter(|(_, it)| it.leader == Some(broker.id))
+            {
+                let Some(replica) = broker.replicas.find(topic.id(), index) else {
+                    continue;
+                };
+                let known = old
+                    .get(&replica.key())
+                    .filter(|lane| Arc::ptr_eq(&lane.replica, &replica));
+                let known = known
+                    .is_some()
+                    .then(|| old.remove(&replica.key()))
+                    .flatten();
+                let lane = known.unwrap_or_else(|| Rc::new(Lane::new(replica, state.clone())));
+                let config = config
+                    .get_or_insert_with(|| apply::topic_config(broker.here(), image, topic.id()));
+                lane.follow(mirror, state, config, partition.leader_epoch);
+                if lane.route().is_none() {
+                    self.unrouted.notify_one();
+                }
+                new.insert(lane.replica.key(), lane);
+            }
+        }
+        self.lanes.replace(new);
+        for lane in old.values() {
+            lane.set_route(None);
+        }
+    }
+
+    /// Runs until it is dropped.
+    pub(super) async fn run(self: Rc<Self>, mirror: Arc<Mirror>) {
+        self.throttle.set(mirror.options.throttle);
+        for lane in self.lanes() {
+            lane.set_route(None);
+        }
+        let mut router = Router {
+            copier: self.clone(),
+            mirror,
+            source: None,
+            feeds: BTreeMap::new(),
+        };
+        let mut pause = PAUSE_MIN;
+        loop {
+            if let Err(error) = router.route_all().await {
+                for lane in self.lanes().iter().filter(|it| it.route().is_none()) {
+                    lane.wait(error.to_string());
+                }
+            }
+            sleep(pause).await;
+            if self.lanes().iter().any(|it| it.route().is_none()) {
+                pause = (pause * 2).min(PAUSE_MAX);
+            } else {
+                pause = PAUSE_MIN;
+                let _ = timeout(CHECK_EVERY, self.unrouted.notified()).await;
+            }
+        }
+    }
+}
+
+struct Router {
+    copier: Rc<Copier>,
+    mirror: Arc<Mirror>,
+    source: Option<Source>,
+    feeds: BTreeMap<HostPort, (Rc<Feed>, JoinSet<()>)>,
+}
+
+impl Router {
+    async fn route_all(&mut self) -> Result<()> {
+        let names: BTreeSet<_> = self.copier.lanes().iter().map(|it| it.name().0).collect();
+        if names.is_empty() {
+            self.feeds.clear();
+            return Ok(());
+        }
+        let source = match &mut self.source {
+            Some(source) => source,
+            none => none.insert(Source::of(&self.mirror)?),
+        };
+        let metadata = source.metadata(Some(&Vec::from_iter(names))).await?;
+        let lanes = self.copier.lanes().into_iter();
+        let starting: BTreeSet<_> = lanes
+            .filter(|it| it.is_active() && it.route().is_none())
+            .map(|it| it.name().0)
+            .collect();
+        let described = source.settings(&Vec::from_iter(starting)).await?;
+        let mut source = source.clone();
+        let (mut used, mut resting) = (BTreeSet::new(), Vec::new());
+        for lane in self.copier.lanes() {
+            let Some(topic) = metadata.topics.get(&**lane.replica.topic()) else {
+                continue;
+            };
+            match described.get(&**lane.replica.topic()) {
+                Some(Ok(settings)) => {
+                    lane.progress.borrow_mut().source_tombstones_last = tombstones_last(settings)
+                }
+                None if lane.is_active() && lane.route().is_none() => continue,
+                _ => {}
+            }
+            let is_other = !topic.error.is_error() && !is_same_topic(&lane.state.borrow(), topic);
+            match (lane.is_active(), is_other) {
+                (true, true) => lane.stop(format!("the source has deleted the topic and created a new one of the same name: {WAYS_OUT}")),
+                (true, false) => match self.route(&source, &metadata, &lane) {
+                    Ok(address) => used.extend([address]),
+                    Err(reason) => lane.wait(reason),
+                },
+                (false, false) => resting.push(lane),
+                (false, true) => {}
+            }
+        }
+        self.feeds.retain(|address, _| used.contains(address));
+        // No fetch tells the lag of a paused partition.
+        let (at, names): (_, Vec<_>) =
+            (clock::wall(), resting.iter().map(|it| it.name()).collect());
+        let (ends, _) = source.offsets(&names, At::Latest).await;
+        for lane in resting {
+            if let Some(end) = ends
+                .get(&lane.name())
+                .and_then(|end| Offset::from_wire(*end))
+            {
+                lane.saw(at, end);
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a lane to the feed of its leader, and returns that leader's address.
+    fn route<'m>(
+        &mut self,
+        source: &Source,
+        metadata: &'m Metadata,
+        lane: &Lane,
+    ) -> Result<&'m HostPort, String> {
+        let topic = metadata.topics.get(&**lane.replica.topic());
+        let topic = topic.ok_or_else(|| refusal(ErrorCode::UnknownTopicOrPartition))?;
+        if topic.error.is_error() {
+            return Err(refusal(topic.error));
+        }
+        let leader = topic.partitions.get(&lane.index()).and_then(|it| {
+            Some((
+                &metadata.brokers.get(&it.leader?)?.address,
+                LeaderEpoch::from_wire(it.leader_epoch)?,
+            ))
+        });
+        let (address, leader_epoch) = leader.ok_or("the partition has no leader at the source")?;
+        if leader_epoch >= lane.leader_epoch.get() {
+            return Err("the source's leader epoch has jumped, and the next sync raises the local one above it".to_owned());
+        }
+        let (feed, _) = self.feeds.entry(address.clone()).or_insert_with(|| {
+            let feed = Rc::new(Feed::new());
+            // A fetch that waits would hold up the other requests on a shared connection.
+            let link = source.client.own_link(address.clone());
+            let work = feed::run(
+                self.copier.clone(),
+                feed.clone(),
+                source.clone(),
+                link,
+                self.mirror.options.throttle,
+            );
+            (feed, task(work))
+        });
+        if lane
+            .route()
+            .is_none_or(|old| !Rc::ptr_eq(&old.feed, feed) || old.leader_epoch != leader_epoch)
+        {
+            lane.set_route(Some(Route {
+                feed: feed.clone(),
+                topic_id: topic.id,
+                leader_epoch,
+            }));
+        }
+        Ok(address)
+    }
+}
+
+/// Why a partition waits after the source has answered with this error.
+pub(super) fn refusal(code: ErrorCode) -> String {
+    match code {
+        ErrorCode::TopicAuthorizationFailed => "the source does not allow the mirror's user to read the topic: grant it Read".to_owned(),
+        ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => {
+            "the source does not know the topic: if it was deleted there, delete it here too, or keep this copy with `ottla mirror promote --force --topic`".to_owned()
+        }
+        code => format!("the source answered: {}", Said(code)),
+    }
+}

@@ -1,0 +1,407 @@
+//! Fetches the records of one mirror from one broker of the source, as a consumer with a fetch session.
+//!
+//! - A round costs what has changed: an idle partition stays in the session, and is not looked at.
+//! - Every fetch names the source's leader epoch and the last epoch of the local log. So only the leader answers, and it tells if
+//!   the two logs have diverged.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use bytes::Bytes;
+use ottla_client::{At, Link, Said};
+use ottla_storage::time::WallMillis;
+use ottla_storage::{LeaderEpoch, Offset};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+use super::copier::{Copier, refusal};
+use super::lane::{Lane, Route};
+use super::progress::WAYS_OUT;
+use super::source::{Source, explained};
+use crate::clock;
+use crate::fetcher::{Ask, Position, Session, said};
+use crate::metadata::{PartitionIndex, TopicId};
+use crate::replica::ReplicaKey;
+use crate::replica::following::Answer;
+use crate::wire::Uuid;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::fetch::{
+    FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, PartitionData,
+};
+
+const PARTITION_BYTES_MAX: i32 = 4 << 20;
+const RESPONSE_BYTES_MAX: i32 = 8 << 20;
+/// How long the source may hold a fetch. While a partition is about to be ready, the wait starts at the minimum and doubles.
+const WAIT_MIN: Duration = Duration::from_millis(1);
+const WAIT_MAX: Duration = Duration::from_millis(500);
+const NOT_READY_PAUSE: Duration = Duration::from_millis(10);
+/// The time that a full response gets on a slow link, besides the usual timeout.
+const TRANSFER_WITHIN: Duration = Duration::from_secs(20);
+
+/// What a feed's task shares with its lanes.
+pub(super) struct Feed {
+    /// The partitions whose place in the session may have to change.
+    changed: RefCell<BTreeSet<ReplicaKey>>,
+    wake: Notify,
+    /// When the last fetch was sent whose whole answer has been taken in.
+    pub(super) answered_at: Cell<WallMillis>,
+}
+
+impl Feed {
+    pub(super) fn new() -> Self {
+        Self {
+            changed: RefCell::default(),
+            wake: Notify::new(),
+            answered_at: Cell::new(WallMillis::NONE),
+        }
+    }
+
+    pub(super) fn look_at(&self, key: ReplicaKey) {
+        self.look_again(key);
+        self.wake.notify_one();
+    }
+
+    fn look_again(&self, key: ReplicaKey) {
+        self.changed.borrow_mut().insert(key);
+    }
+}
+
+/// Runs until it is dropped.
+pub(super) async fn run(
+    copier: Rc<Copier>,
+    feed: Rc<Feed>,
+    source: Source,
+    link: Link,
+    rate: Option<u64>,
+) {
+    // Under a throttle, small responses keep the flow even.
+    let share = rate.and_then(|rate| i32::try_from(rate / 4 + 1).ok());
+    let bytes_max = share.map_or(RESPONSE_BYTES_MAX, |share| share.min(RESPONSE_BYTES_MAX));
+    let mut task = Task {
+        copier,
+        feed,
+        source,
+        link,
+        bytes_max,
+        session: Session::default(),
+        names: Names::default(),
+        wait: WAIT_MIN,
+    };
+    loop {
+        if let Err(error) = task.round().await {
+            task.session.reset();
+            for lane in task.copier.lanes() {
+                if task.own(lane.replica.key()).is_some() {
+                    lane.wait(error.to_string());
+                }
+            }
+        }
+    }
+}
+
+/// What the source calls the local topics. Up to version 12, fetches name topics, and later ones use their ids.
+#[derive(Default)]
+struct Names {
+    of_local: BTreeMap<TopicId, (Arc<str>, Uuid)>,
+    by_name: BTreeMap<Arc<str>, TopicId>,
+    by_id: BTreeMap<Uuid, TopicId>,
+}
+
+struct Task {
+    copier: Rc<Copier>,
+    feed: Rc<Feed>,
+    source: Source,
+    link: Link,
+    bytes_max: i32,
+    session: Session,
+    names: Names,
+    wait: Duration,
+}
+
+impl Task {
+    /// The lane of a partition that this feed is to fetch.
+    fn own(&self, key: ReplicaKey) -> Option<(Rc<Lane>, Route)> {
+        let lane = self.copier.lane(key)?;
+        let route = lane.route().filter(|it| Rc::ptr_eq(&it.feed, &self.feed))?;
+        Some((lane, route))
+    }
+
+    async fn round(&mut self) -> Result<()> {
+        for key in self.feed.changed.take() {
+            let position = self.prepare(key).await;
+            self.session.want(key, position);
+        }
+        let is_settled = self.feed.changed.borrow().is_empty();
+        let wait = if is_settled { WAIT_MAX } else { self.wait };
+        self.wait = if is_settled {
+            WAIT_MIN
+        } else {
+            (self.wait * 2).min(WAIT_MAX)
+        };
+        if self.session.is_empty() {
+            let _ = timeout(wait, self.feed.wake.notified()).await;
+        } else if let Some(pause) = self.copier.throttle.closed_for(clock::mono()) {
+            sleep(pause).await;
+        } else {
+            self.fetch(wait).await?;
+        }
+        Ok(())
+    }
+
+    /// Does what a partition needs before its next fetch, and returns from where to fetch it.
+    async fn prepare(&mut self, key: ReplicaKey) -> Option<Position> {
+        let Some((lane, route)) = self.own(key) else {
+            self.copier.unrouted.notify_one();
+            return None;
+        };
+        let led = lane.led().filter(|(_, log)| !lane.awaits_followers(log));
+        let verdict = led
+            .as_ref()
+            .map(|(_, log)| lane.progress.borrow().before_fetch(log));
+        let log = match led.zip(verdict) {
+            Some(((_, log), Ok(None))) if log.last_epoch > Some(route.leader_epoch) => {
+                lane.wait(format!("the source's leader epoch is older than the records here; if that lasts, only this copy has them: {WAYS_OUT}"));
+                return None;
+            }
+            Some(((_, log), Ok(None))) => log,
+            unready => {
+                lane.set_watched(false);
+                self.feed.look_again(key);
+                let ((_, log), verdict) = unready?;
+                lane.obey(&log, verdict).await;
+                return None;
+            }
+        };
+        if lane.progress.borrow().source_start > log.start {
+            // The log start follows once the high watermark has passed it.
+            self.feed.look_again(key);
+        }
+        let name = lane.replica.topic();
+        self.names
+            .of_local
+            .insert(key.topic, (name.clone(), route.topic_id));
+        self.names.by_id.insert(route.topic_id, key.topic);
+        if self
+            .names
+            .by_name
+            .insert(name.clone(), key.topic)
+            .is_some_and(|before| before != key.topic)
+        {
+            // The local topic was deleted and is copied again. The source would forget the new partition together with the old one.
+            self.session.reset();
+        }
+        if !lane.is_watched() {
+            // This makes the next fetch name the partition even at its old position.
+            self.session.want(key, None);
+        }
+        Some(Position {
+            leader_epoch: route.leader_epoch,
+            offset: log.end,
+            last_epoch: log.last_epoch,
+            log_start: Offset::ZERO,
+        })
+    }
+
+    async fn fetch(&mut self, wait: Duration) -> Result<()> {
+        let (ask, sent_at) = (self.session.ask(), clock::wall());
+        let request = self.request(&ask, wait);
+        let answer = self
+            .link
+            .call_waiting(&request, wait + TRANSFER_WITHIN)
+            .await
+            .map_err(explained)?;
+        let response = answer.decode()?;
+        match response.error_code {
+            ErrorCode::None => self.session.answered(&ask, response.session_id),
+            ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch
+                if ask.session_epoch != 0 =>
+            {
+                self.session.reset();
+                return Ok(());
+            }
+            code => bail!("the source refused to fetch: {}", Said(code)),
+        }
+        let mut silent: BTreeSet<_> = ask.named.iter().map(|(key, _)| *key).collect();
+        let (mut out_of_range, mut pause) = (Vec::new(), Duration::ZERO);
+        for topic in &response.responses {
+            let known = self
+                .names
+                .by_name
+                .get(&*topic.topic)
+                .or_else(|| self.names.by_id.get(&topic.topic_id))
+                .copied();
+            for data in &topic.partitions {
+                let Some((topic, partition)) =
+                    known.zip(PartitionIndex::from_wire(data.partition_index))
+                else {
+                    continue;
+                };
+                let key = ReplicaKey { topic, partition };
+                silent.remove(&key);
+                self.feed.look_again(key);
+                match (self.own(key), data.error_code) {
+                    (None, _) => {}
+                    (Some(_), ErrorCode::None) => {
+                        pause = pause.max(
+                            self.hear(key, sent_at, answer.frame(), data)
+                                .await
+                                .unwrap_or_default(),
+                        );
+                    }
+                    (Some((lane, _)), ErrorCode::OffsetOutOfRange) => {
+                        lane.set_watched(false);
+                        out_of_range.push(lane);
+                    }
+                    (Some((lane, _)), code) => lane.wait(refusal(code)),
+                }
+            }
+        }
+        // A source that enforces a quota answers with nothing, whatever it has.
+        let throttle = Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0));
+        for key in silent {
+            let Some((lane, _)) = self.own(key) else {
+                continue;
+            };
+            if !throttle.is_zero() {
+                self.feed.look_again(key);
+            } else if lane.progress.borrow().source_end().is_some() {
+                lane.set_watched(true);
+            } else {
+                // The session has told the offsets in an answer that was of no use, and only a new one repeats them.
+                self.session.reset();
+                pause = pause.max(NOT_READY_PAUSE);
+            }
+        }
+        if throttle.is_zero() {
+            self.feed.answered_at.set(sent_at);
+        }
+        self.find_starts(&out_of_range).await?;
+        pause = pause.max(throttle.min(TRANSFER_WITHIN));
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
+        Ok(())
+    }
+
+    /// Takes in the answer for one partition. Returns how long the disk asks the next write to wait.
+    async fn hear(
+        &mut self,
+        key: ReplicaKey,
+        sent_at: WallMillis,
+        frame: &Bytes,
+        data: &PartitionData<'_>,
+    ) -> Option<Duration> {
+        let ((lane, _), asked) = self.own(key).zip(self.session.asked(key))?;
+        let Some((led, log)) = lane.led().filter(|(_, log)| log.end == asked.offset) else {
+            // The session would not repeat the offsets that this answer tells.
+            lane.set_watched(false);
+            self.session.reset();
+            return None;
+        };
+        let mut size = 0;
+        let verdict = match said(frame, data) {
+            Answer::Records { records, state } => {
+                size = records.len();
+                self.copier.bytes.update(|bytes| bytes + size as u64);
+                self.copier.throttle.passed(clock::mono(), size as u64);
+                lane.set_watched(true);
+                let mut progress = lane.progress.borrow_mut();
+                progress.source_start = state.log_start;
+                progress.saw(sent_at, state.high_watermark, &log);
+                progress.on_records(clock::wall(), &log, records, asked.leader_epoch)
+            }
+            Answer::Diverged { epoch, end } => {
+                lane.set_watched(false);
+                let own_end = led.log.end_offset_for(epoch).map_or(log.end, |own| own.end);
+                lane.progress.borrow().on_divergence(&log, own_end.min(end))
+            }
+            Answer::OutOfRange { .. } => Ok(None),
+        };
+        let has_step = matches!(verdict, Ok(Some(_)));
+        if lane.obey(&log, verdict).await {
+            self.wait = WAIT_MIN;
+        } else if has_step {
+            // The log's files are not ready, and the source would send the same again at once.
+            return Some(NOT_READY_PAUSE);
+        }
+        Some(led.log.write_pause(size))
+    }
+
+    /// Asks where the source's logs begin, because they do not contain the ends of these lanes.
+    async fn find_starts(&mut self, lanes: &[Rc<Lane>]) -> Result<()> {
+        let names: Vec<_> = lanes.iter().map(|it| it.name()).collect();
+        let (starts, asked) = self.source.offsets(&names, At::Earliest).await;
+        for (lane, name) in lanes.iter().zip(&names) {
+            let key = lane.replica.key();
+            let asked = self.own(key).and_then(|_| self.session.asked(key));
+            let led = lane
+                .led()
+                .filter(|(_, log)| asked.is_some_and(|it| it.offset == log.end));
+            match (
+                led,
+                starts.get(name).and_then(|start| Offset::from_wire(*start)),
+            ) {
+                (Some((_, log)), Some(start)) => {
+                    let verdict = lane.progress.borrow_mut().on_out_of_range(&log, start);
+                    lane.obey(&log, verdict).await;
+                }
+                _ => lane.wait(refusal(ErrorCode::OffsetOutOfRange)),
+            }
+        }
+        asked
+    }
+
+    fn request(&self, ask: &Ask, wait: Duration) -> FetchRequest<'static> {
+        let named = |key: &ReplicaKey| {
+            self.names
+                .of_local
+                .get(&key.topic)
+                .map(|(name, id)| (name.to_string().into(), *id))
+        };
+        let topics = ask
+            .named
+            .chunk_by(|one, next| one.0.topic == next.0.topic)
+            .filter_map(|positions| {
+                let (topic, topic_id) = named(&positions.first()?.0)?;
+                let partitions = positions.iter().map(|(key, position)| FetchPartition {
+                    partition: key.partition.get(),
+                    current_leader_epoch: position.leader_epoch.get(),
+                    fetch_offset: position.offset.get(),
+                    last_fetched_epoch: LeaderEpoch::to_wire(position.last_epoch),
+                    partition_max_bytes: PARTITION_BYTES_MAX,
+                    ..FetchPartition::default()
+                });
+                Some(FetchTopic {
+                    topic,
+                    topic_id,
+                    partitions: partitions.collect(),
+                })
+            });
+        let forgotten = ask.forgotten.iter().filter_map(|key| {
+            let (topic, topic_id) = named(key)?;
+            Some(ForgottenTopic {
+                topic,
+                topic_id,
+                partitions: vec![key.partition.get()],
+            })
+        });
+        FetchRequest {
+            max_wait_ms: if ask.may_wait() {
+                i32::try_from(wait.as_millis()).unwrap_or(i32::MAX)
+            } else {
+                0
+            },
+            min_bytes: 1,
+            max_bytes: self.bytes_max,
+            session_id: ask.session_id,
+            session_epoch: ask.session_epoch,
+            topics: topics.collect(),
+            forgotten_topics_data: forgotten.collect(),
+            ..FetchRequest::default()
+        }
+    }
+}

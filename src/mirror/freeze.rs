@@ -1,0 +1,98 @@
+//! Learns where the logs of frozen topics end, for a promotion or a reversal.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Result;
+use ottla_client::RETRY_BACKOFF;
+use tokio::time::{Instant, sleep};
+
+use super::groups::Bounds;
+use super::local::{Local, topics_of};
+use super::status::{Gathered, Scope};
+use crate::clock;
+use crate::metadata::mirror::{PRODUCER_ID_MARGIN, Phase, Promotion};
+use crate::metadata::{MetadataImage, TopicImage};
+
+pub(super) const SETTLE_WITHIN: Duration = Duration::from_secs(30);
+
+/// The promotions that the topics would get, by name.
+pub(super) type Endings = BTreeMap<String, Promotion>;
+
+/// Why an attempt should be repeated.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct NotYet(pub(super) String);
+
+/// What a promotion at the reported ends would store.
+pub(super) fn ending(
+    image: &MetadataImage,
+    gathered: &Gathered,
+    topic: &TopicImage,
+    must_be_settled: bool,
+) -> Result<Promotion, NotYet> {
+    let (mut end_offsets, mut aborted, mut highest_id, mut first_epoch) =
+        (Vec::new(), Vec::new(), image.next_producer_id(), i32::MAX);
+    for (index, report) in gathered.about(topic) {
+        let report = report.filter(|it| it.is_settled || !must_be_settled);
+        let known = report.and_then(|it| {
+            Some((
+                it.leader_epoch,
+                it.status.end_offset?,
+                it.producers.as_ref()?,
+            ))
+        });
+        let (epoch, end, producers) = known.ok_or_else(|| NotYet(format!("{}-{index} lacks a leader or in-sync replicas in this cluster: run `ottla cluster health`", topic.name())))?;
+        end_offsets.push(end);
+        aborted.extend(&producers.open);
+        highest_id = highest_id.max(producers.highest_id);
+        first_epoch = first_epoch.min(epoch);
+    }
+    let first_producer_id = highest_id.saturating_add(PRODUCER_ID_MARGIN);
+    Ok(Promotion {
+        at_ms: clock::wall().as_millis(),
+        forced: false,
+        end_offsets,
+        first_epoch,
+        first_producer_id,
+        aborted,
+    })
+}
+
+/// Waits until the in-sync replicas agree on the logs of the topics in the phase `frozen`.
+pub(super) async fn settle(
+    local: &Local,
+    mirror: &str,
+    frozen: &Phase,
+) -> Result<(Bounds, Endings)> {
+    let deadline = Instant::now() + SETTLE_WITHIN;
+    loop {
+        let image = local.image();
+        let topics = topics_of(&image, mirror)
+            .into_values()
+            .filter(|(_, state)| state.phase == *frozen);
+        let topics: Vec<_> = topics.map(|(topic, _)| topic).collect();
+        if topics.is_empty() {
+            return Ok(Default::default());
+        }
+        let gathered = local.gather(Some(mirror), Scope::Producers).await?;
+        let endings = topics
+            .iter()
+            .map(|it| Ok((it.name().to_string(), ending(&image, &gathered, it, true)?)));
+        match endings.collect::<Result<_>>() {
+            Err(_) if Instant::now() < deadline => sleep(RETRY_BACKOFF).await,
+            endings => return Ok((gathered.bounds(topics.into_iter()), endings?)),
+        }
+    }
+}
+
+/// Lets the mirror write again to the topics in the phase `frozen`.
+pub(super) async fn thaw(local: &Local, mirror: &str, frozen: &Phase) -> Result<()> {
+    local
+        .edit_topics(mirror, &|_, state| {
+            if state.phase == *frozen {
+                state.phase = Phase::Following;
+            }
+        })
+        .await
+}

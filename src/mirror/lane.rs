@@ -1,0 +1,337 @@
+//! One mirrored partition that this broker leads: it carries out the verdicts of [`Progress`], and reports its state.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use ottla_client::mirror::{PartitionState, PartitionStatus};
+use ottla_storage::time::WallMillis;
+use ottla_storage::{LeaderEpoch, Offset};
+
+use super::feed::Feed;
+use super::progress::{Fork, Log, Progress, Rules, Verdict, unusable};
+use super::status::{PartitionReport, Producers, Scope};
+use crate::clock;
+use crate::config::TopicConfig;
+use crate::metadata::mirror::{Mirror, MirrorState, MirroredTopic, OpenTransaction, Phase};
+use crate::replica::Replica;
+use crate::replica::mirrored::{NotTaken, Step};
+use crate::replica::view::{Led, View};
+use crate::wire::Uuid;
+
+/// With this many bytes above the high watermark, the next fetch waits. Otherwise the followers would fall out of the ISR.
+const UNREPLICATED_BYTES_MAX: usize = 1 << 20;
+/// After this long, the status names the wait for the followers.
+const REPLICATION_MS_MAX: i64 = 10_000;
+
+/// Where the partition is fetched.
+#[derive(Clone)]
+pub(super) struct Route {
+    pub(super) feed: Rc<Feed>,
+    pub(super) topic_id: Uuid,
+    pub(super) leader_epoch: LeaderEpoch,
+}
+
+pub(super) struct Lane {
+    pub(super) replica: Arc<Replica>,
+    pub(super) progress: RefCell<Progress>,
+    pub(super) state: RefCell<Arc<MirroredTopic>>,
+    /// The local leader epoch that belongs to `state`.
+    pub(super) leader_epoch: Cell<LeaderEpoch>,
+    is_paused: Cell<bool>,
+    route: RefCell<Option<Route>>,
+    /// Whether the source would have told the feed of a new high watermark.
+    is_watched: Cell<bool>,
+    wait: RefCell<Option<String>>,
+    /// The reason to stop, until the metadata have it.
+    stop: RefCell<Option<String>>,
+    unreplicated_bytes: Cell<usize>,
+    appended_at: Cell<WallMillis>,
+    began_at: WallMillis,
+}
+
+impl Lane {
+    pub(super) fn new(replica: Arc<Replica>, state: Arc<MirroredTopic>) -> Self {
+        let now = clock::wall();
+        Self {
+            replica,
+            progress: RefCell::default(),
+            state: RefCell::new(state),
+            leader_epoch: Cell::new(LeaderEpoch::ZERO),
+            is_paused: Cell::new(false),
+            route: RefCell::default(),
+            is_watched: Cell::new(false),
+            wait: RefCell::default(),
+            stop: RefCell::default(),
+            unreplicated_bytes: Cell::new(0),
+            appended_at: Cell::new(now),
+            began_at: now,
+        }
+    }
+
+    pub(super) fn index(&self) -> i32 {
+        self.replica.key().partition.get()
+    }
+
+    pub(super) fn name(&self) -> (String, i32) {
+        (self.replica.topic().to_string(), self.index())
+    }
+
+    /// Takes over what the metadata say.
+    pub(super) fn follow(
+        &self,
+        mirror: &Mirror,
+        state: &Arc<MirroredTopic>,
+        config: &TopicConfig,
+        leader_epoch: LeaderEpoch,
+    ) {
+        let own =
+            |ends: &[i64]| Offset::from_wire(*ends.get(self.replica.key().partition.position())?);
+        let rules = Rules {
+            tombstones_last: config.cleanup.compact.then_some(config.delete_retention),
+            allows_missed_deletes: mirror.options.allow_missed_deletes,
+            fork: state.reversal.as_ref().map(|it| Fork {
+                shared_end: own(&it.shared_ends).unwrap_or_default(),
+                own_end: own(&it.own_ends),
+                first_epoch: it.first_epoch,
+            }),
+        };
+        {
+            let mut progress = self.progress.borrow_mut();
+            if state.stop_of(self.index()).is_some()
+                || rules.allows_missed_deletes != progress.rules.allows_missed_deletes
+            {
+                self.stop.take();
+            }
+            if rules.tombstones_last != progress.rules.tombstones_last {
+                progress.source_tombstones_last = None;
+            }
+            progress.rules = rules;
+            progress.safe_since = progress
+                .safe_since
+                .max(Some(WallMillis::from_millis(state.complete_at)));
+        }
+        self.state.replace(state.clone());
+        self.is_paused.set(mirror.state == MirrorState::Paused);
+        if self.leader_epoch.replace(leader_epoch) != leader_epoch || !self.is_active() {
+            self.set_route(None);
+        }
+    }
+
+    /// Why the partition is not copied at all, if it is not.
+    fn rest(&self) -> Option<(PartitionState, Option<String>)> {
+        let state = self.state.borrow();
+        let stop = state
+            .stop_of(self.index())
+            .map(str::to_owned)
+            .or_else(|| self.stop.borrow().clone());
+        if state.phase != Phase::Following {
+            let way_out = "if no `ottla mirror promote` is running, it was interrupted: run it again, or run `ottla mirror resume`";
+            Some((PartitionState::Promoting, Some(way_out.to_owned())))
+        } else if stop.is_some() {
+            Some((PartitionState::Stopped, stop))
+        } else {
+            self.is_paused
+                .get()
+                .then_some((PartitionState::Paused, None))
+        }
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        self.rest().is_none()
+    }
+
+    /// Only an active lane has a route.
+    pub(super) fn route(&self) -> Option<Route> {
+        self.route.borrow().clone()
+    }
+
+    pub(super) fn set_route(&self, route: Option<Route>) {
+        self.set_watched(false);
+        if route.is_none() {
+            self.wait
+                .borrow_mut()
+                .get_or_insert_with(|| "the mirror is connecting to the source".to_owned());
+        }
+        for route in self.route.replace(route.clone()).into_iter().chain(route) {
+            route.feed.look_at(self.replica.key());
+        }
+    }
+
+    /// Leaves the feed until the source's metadata have been read again.
+    pub(super) fn wait(&self, reason: String) {
+        self.wait.replace(Some(reason));
+        self.set_route(None);
+    }
+
+    pub(super) fn stop(&self, reason: String) {
+        tracing::error!(topic = %self.replica.topic(), partition = self.index(), "the mirror has stopped: {reason}");
+        self.stop.replace(Some(reason));
+        self.set_route(None);
+    }
+
+    pub(super) fn is_watched(&self) -> bool {
+        self.is_watched.get()
+    }
+
+    pub(super) fn set_watched(&self, is_watched: bool) {
+        self.note_silence();
+        self.is_watched.set(is_watched);
+        if is_watched {
+            self.wait.take();
+        }
+    }
+
+    /// A fetch session says nothing about an idle partition, and that silence confirms its end.
+    fn note_silence(&self) {
+        let end = self.progress.borrow().source_end();
+        if let Some((route, end)) = self.route().zip(end).filter(|_| self.is_watched.get()) {
+            self.saw(route.feed.answered_at.get(), end);
+        }
+    }
+
+    pub(super) fn saw(&self, at: WallMillis, source_end: Offset) {
+        if let Some((_, log)) = self.led() {
+            self.progress.borrow_mut().saw(at, source_end, &log);
+        }
+    }
+
+    /// The partition, once its log is open and it leads in the lane's epoch.
+    pub(super) fn led(&self) -> Option<(Led, Log)> {
+        self.replica.ask_open();
+        let View::Led(led) = &**self.replica.view() else {
+            return None;
+        };
+        let log = Log {
+            start: led.log.log_start(),
+            high_watermark: led.high_watermark(),
+            end: led.log.log_end(),
+            has_open_transaction: led.log.last_stable_offset(led.log.log_end()) < led.log.log_end(),
+            last_epoch: led.log.last_epoch(),
+        };
+        (led.state.leader_epoch == self.leader_epoch.get()).then(|| (led.clone(), log))
+    }
+
+    pub(super) fn awaits_followers(&self, log: &Log) -> bool {
+        log.high_watermark < log.end && self.unreplicated_bytes.get() >= UNREPLICATED_BYTES_MAX
+    }
+
+    /// Carries out a verdict about `log`. Returns whether the log has changed.
+    pub(super) async fn obey(&self, log: &Log, verdict: Verdict) -> bool {
+        let Some(step) = verdict.map_err(|reason| self.stop(reason)).ok().flatten() else {
+            return false;
+        };
+        let taken = self
+            .replica
+            .mirror(self.leader_epoch.get(), log.end, step.clone())
+            .await;
+        let (topic, partition) = (self.replica.topic(), self.index());
+        match (&taken, step) {
+            (Ok(()), Step::Append(records)) => {
+                let before = if log.high_watermark < log.end {
+                    self.unreplicated_bytes.get()
+                } else {
+                    0
+                };
+                self.unreplicated_bytes.set(before + records.len());
+                self.appended_at.set(clock::wall());
+            }
+            (Ok(()), Step::StartAt(start)) if start > log.end && log.end > Offset::ZERO => {
+                tracing::warn!(%topic, partition, from = %log.end, before = %start, "the source has deleted records before the mirror could copy them");
+            }
+            (Ok(()), Step::SetAside(from)) if from < log.end => {
+                tracing::warn!(%topic, partition, %from, before = %log.end, "the reversal has set records aside that the new source does not have");
+            }
+            (Err(NotTaken::Disk(cause)), _) => {
+                self.wait(format!("the local leader cannot write: {cause}"));
+            }
+            (Err(NotTaken::Invalid(cause)), _) => self.stop(unusable(log.end, cause)),
+            (Ok(()) | Err(NotTaken::Outdated), _) => {}
+        }
+        taken.is_ok()
+    }
+
+    pub(super) async fn report(&self, scope: Scope) -> PartitionReport {
+        self.note_silence();
+        let (led, log) = self.led().unzip();
+        let mut report = PartitionReport {
+            topic: self.replica.topic().to_string(),
+            status: self.status(log.as_ref()),
+            topic_id: self.replica.key().topic.to_bytes(),
+            leader_epoch: self.leader_epoch.get().get(),
+            // The common start is known once every in-sync follower has compared its log with the leader's.
+            is_settled: led.is_some_and(|it| {
+                it.high_watermark() == it.log.log_end() && it.state.common_start < Offset::MAX
+            }),
+            new_stop: self.stop.borrow().clone(),
+            safe_since: self.progress.borrow().safe_since.map(WallMillis::as_millis),
+            producers: None,
+        };
+        if scope == Scope::Producers {
+            report.producers = self.producers().await;
+        }
+        report
+    }
+
+    fn status(&self, log: Option<&Log>) -> PartitionStatus {
+        let (now, progress) = (clock::wall(), self.progress.borrow());
+        let wait = match log {
+            None => Some("the local log is not open yet".to_owned()),
+            Some(log) if log.high_watermark < log.end && now.millis_since(self.appended_at.get()) > REPLICATION_MS_MAX => {
+                Some("the local replicas have not confirmed the last records: run `ottla cluster health`".to_owned())
+            }
+            Some(_) => self.wait.borrow().clone(),
+        };
+        let active = if wait.is_some() {
+            PartitionState::Waiting
+        } else {
+            PartitionState::Mirroring
+        };
+        let (state, reason) = self.rest().unwrap_or((active, wait));
+        let lag = progress
+            .source_end()
+            .zip(log)
+            .map(|(end, log)| end.since(log.high_watermark).unwrap_or(0));
+        let age = now
+            .millis_since(progress.complete_at.unwrap_or(self.began_at))
+            .max(0)
+            .unsigned_abs();
+        PartitionStatus {
+            partition: self.index(),
+            state,
+            reason,
+            start_offset: log.map(|it| it.start.get()),
+            end_offset: log.map(|it| it.high_watermark.get()),
+            source_end_offset: progress.source_end().map(Offset::get),
+            lag,
+            lag_ms: Some(if lag == Some(0) && state == PartitionState::Mirroring {
+                0
+            } else {
+                age
+            }),
+        }
+    }
+
+    async fn producers(&self) -> Option<Producers> {
+        let all = self.replica.producers().await?;
+        let open = all.iter().filter_map(|(id, entry)| {
+            Some(OpenTransaction {
+                partition: self.index(),
+                producer_id: id.get(),
+                producer_epoch: entry.epoch()?.get(),
+                coordinator_epoch: entry.coordinator_epoch(),
+                first_offset: entry.txn_first_offset()?.get(),
+            })
+        });
+        // No cluster counts that far, but a client can put any id into its batches.
+        let highest_id = all
+            .iter()
+            .map(|(id, _)| id.get())
+            .filter(|id| *id < i64::MAX / 2)
+            .max();
+        Some(Producers {
+            open: open.collect(),
+            highest_id: highest_id.unwrap_or(0),
+        })
+    }
+}

@@ -1,0 +1,176 @@
+//! What a mirror asks of its own cluster. The requests take the way of the console's, in the name of a node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use ottla_client::mirror::from_json;
+use ottla_client::{Client, RETRY_BACKOFF, Topics};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::status::{BrokerReport, Gathered, Scope};
+use crate::broker::Broker;
+use crate::console::{Relay, User};
+use crate::metadata::mirror::{Mirror, MirrorChange, MirroredTopic};
+use crate::metadata::{MetadataImage, TopicImage};
+use crate::quorum::Carriers;
+use crate::security::principal;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
+use crate::wire::messages::update_mirror::UpdateMirrorRequest;
+
+const REQUEST_WITHIN: Duration = Duration::from_secs(30);
+/// A broker that hangs delays a status by this much.
+const REPORT_WITHIN: Duration = Duration::from_secs(5);
+
+/// The controller has found a change impossible, and has made nothing of it.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Refused(String);
+
+#[derive(Clone)]
+pub(super) struct Local {
+    pub(super) broker: Arc<Broker>,
+    carriers: Carriers,
+    /// Answers come in order, so reports have connections on which no slow write is ahead of them.
+    report_carriers: Carriers,
+}
+
+impl Local {
+    pub(super) fn new(broker: Arc<Broker>, carriers: impl Fn() -> Carriers) -> Self {
+        Self {
+            broker,
+            carriers: carriers(),
+            report_carriers: carriers(),
+        }
+    }
+
+    pub(super) fn image(&self) -> Arc<MetadataImage> {
+        self.broker.metadata.image()
+    }
+
+    pub(super) fn client(&self) -> Client {
+        self.client_over(&self.carriers, REQUEST_WITHIN)
+    }
+
+    fn client_over(&self, carriers: &Carriers, timeout: Duration) -> Client {
+        let user = User {
+            principal: principal::NODE.into(),
+            address: ([0, 0, 0, 0], 0).into(),
+        };
+        Client::relayed(
+            Arc::new(Relay::new(self.broker.clone(), carriers.clone(), user)),
+            timeout,
+        )
+    }
+
+    /// Makes the change that `decide` derives from the metadata. If they change in the meantime, `decide` is asked again.
+    pub(super) async fn update(
+        &self,
+        name: &str,
+        decide: &mut dyn FnMut(&MetadataImage) -> Result<MirrorChange>,
+    ) -> Result<()> {
+        let deadline = Instant::now() + REQUEST_WITHIN;
+        loop {
+            let image = self.image();
+            let mut change = decide(&image)?;
+            if change == MirrorChange::default() {
+                return Ok(());
+            }
+            change.revision = image.mirrors().revision();
+            let request = UpdateMirrorRequest {
+                name: name.into(),
+                change: change.encode().into(),
+            };
+            let unknown = "the controller has not confirmed the change, so check `ottla mirror status` before you try again";
+            let answer = self.client().call_any(&request).await.context(unknown)?;
+            let response = answer.decode()?;
+            let reason = response
+                .error_message
+                .as_deref()
+                .unwrap_or_else(|| response.error_code.message());
+            match response.error_code {
+                ErrorCode::None => return Ok(()),
+                ErrorCode::InvalidUpdateVersion | ErrorCode::NotController
+                    if Instant::now() < deadline =>
+                {
+                    sleep(RETRY_BACKOFF).await;
+                }
+                ErrorCode::InvalidRequest | ErrorCode::PolicyViolation => {
+                    bail!(Refused(reason.to_owned()))
+                }
+                _ => bail!("{unknown}: {reason}"),
+            }
+        }
+    }
+
+    /// Lets `edit` change the states of the mirror's topics.
+    pub(super) async fn edit_topics(
+        &self,
+        name: &str,
+        edit: &dyn Fn(&TopicImage, &mut MirroredTopic),
+    ) -> Result<()> {
+        self.update(name, &mut |image| Ok(edited(image, name, edit)))
+            .await
+    }
+
+    /// Asks every live broker about the partitions that it leads. Those of a broker that does not answer are missing.
+    pub(super) async fn gather(&self, name: Option<&str>, scope: Scope) -> Result<Gathered> {
+        let mut client = self.client_over(&self.report_carriers, REPORT_WITHIN);
+        let mut asking = JoinSet::new();
+        for id in client.metadata(Topics::NONE).await?.brokers.into_keys() {
+            let link = client.broker(id)?;
+            let request = DescribeMirrorsRequest {
+                name: name.map(|it| it.to_owned().into()),
+                scope: scope as i8,
+            };
+            asking.spawn_local(async move {
+                let answer = link.call(&request).await.ok()?;
+                from_json::<Vec<BrokerReport>>(&answer.decode().ok()?.mirrors).ok()
+            });
+        }
+        Ok(Gathered::of(
+            asking.join_all().await.into_iter().flatten().flatten(),
+        ))
+    }
+}
+
+pub(super) fn find<'i>(image: &'i MetadataImage, name: &str) -> Result<&'i Mirror> {
+    let found = image.mirrors().find(name).map(AsRef::as_ref);
+    found.with_context(|| {
+        format!("there is no mirror named {name}: `ottla mirror list` shows the mirrors")
+    })
+}
+
+/// The topics of a mirror, by name.
+pub(super) fn topics_of<'i>(
+    image: &'i MetadataImage,
+    name: &'i str,
+) -> BTreeMap<&'i str, (&'i TopicImage, &'i MirroredTopic)> {
+    let topics = image.mirrors().topics_of(name).filter_map(|(id, state)| {
+        let topic = image.topics().by_id(id)?;
+        Some((&**topic.name(), (&**topic, &**state)))
+    });
+    topics.collect()
+}
+
+/// The change that stores the states which `edit` has changed.
+pub(super) fn edited(
+    image: &MetadataImage,
+    name: &str,
+    edit: &dyn Fn(&TopicImage, &mut MirroredTopic),
+) -> MirrorChange {
+    let states = topics_of(image, name)
+        .into_values()
+        .filter_map(|(topic, old)| {
+            let mut new = old.clone();
+            edit(topic, &mut new);
+            (new != *old).then(|| (topic.id().to_bytes(), new))
+        });
+    MirrorChange {
+        states: states.collect(),
+        ..MirrorChange::default()
+    }
+}

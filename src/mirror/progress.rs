@@ -1,0 +1,210 @@
+//! How far one partition has been copied, and what may be done to its log next. Pure.
+//!
+//! X4: a step never makes the log differ from the source's. Where it might, the partition stops and keeps its records.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_storage::batch::Batches;
+use ottla_storage::time::WallMillis;
+use ottla_storage::{LeaderEpoch, Offset};
+
+use crate::replica::mirrored::Step;
+
+/// What an operator can do about a partition whose history differs from the source's.
+pub(super) const WAYS_OUT: &str = "delete the local topic to copy it again, or keep this copy with `ottla mirror promote --force --topic`";
+
+/// A step, nothing, or the reason to stop.
+pub(super) type Verdict = Result<Option<Step>, String>;
+
+/// The local log at one moment.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Log {
+    pub(super) start: Offset,
+    pub(super) high_watermark: Offset,
+    pub(super) end: Offset,
+    pub(super) has_open_transaction: bool,
+    pub(super) last_epoch: Option<LeaderEpoch>,
+}
+
+/// One partition's part of a reversal.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Fork {
+    pub(super) shared_end: Offset,
+    pub(super) own_end: Option<Offset>,
+    pub(super) first_epoch: i32,
+}
+
+/// What the metadata say about the partition.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Rules {
+    /// `delete.retention.ms`, if the topic is compacted.
+    pub(super) tombstones_last: Option<Duration>,
+    pub(super) allows_missed_deletes: bool,
+    pub(super) fork: Option<Fork>,
+}
+
+/// The source's high watermark, and a time before it was read.
+#[derive(Clone, Copy, Debug)]
+struct Sighting {
+    at: WallMillis,
+    end: Offset,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    pub(super) rules: Rules,
+    pub(super) source_start: Offset,
+    /// The source's own `delete.retention.ms` when fetching last began. The local setting may be from before a pause.
+    pub(super) source_tombstones_last: Option<Duration>,
+    latest: Option<Sighting>,
+    /// The oldest sighting that the local log has not reached.
+    goal: Option<Sighting>,
+    /// Everything that the source had at this time is here.
+    pub(super) complete_at: Option<WallMillis>,
+    /// The source has removed no tombstone that this log needs unless `delete.retention.ms` has passed since this time.
+    pub(super) safe_since: Option<WallMillis>,
+}
+
+impl Progress {
+    pub(super) fn source_end(&self) -> Option<Offset> {
+        self.latest.map(|it| it.end)
+    }
+
+    /// Notes that the source ended at `end` at the time `at` or later.
+    pub(super) fn saw(&mut self, at: WallMillis, end: Offset, log: &Log) {
+        let sighting = Sighting { at, end };
+        self.reached(log);
+        self.latest = Some(sighting);
+        self.goal.get_or_insert(sighting);
+        self.reached(log);
+        if log.start == log.end {
+            // An empty log has no value that a tombstone would have to delete.
+            self.safe_since = self.safe_since.max(Some(at));
+        }
+    }
+
+    fn reached(&mut self, log: &Log) {
+        let is_reached = |it: &Sighting| it.end <= log.high_watermark;
+        let reached = [
+            self.goal.take_if(|it| is_reached(it)),
+            self.latest.filter(is_reached),
+        ];
+        self.complete_at = self
+            .complete_at
+            .max(reached.iter().flatten().map(|it| it.at).max());
+        self.safe_since = self.safe_since.max(self.complete_at);
+    }
+
+    /// What has to happen before the next fetch.
+    pub(super) fn before_fetch(&self, log: &Log) -> Verdict {
+        match self.fork_ahead(log) {
+            Some(fork) if log.end > fork.shared_end => self.set_aside(fork.shared_end, log),
+            _ => {
+                let can_follow = self.source_start.min(log.high_watermark) > log.start;
+                Ok(can_follow.then(|| Step::StartAt(self.source_start.min(log.end))))
+            }
+        }
+    }
+
+    /// The source has sent records, as the leader in `source_epoch`.
+    pub(super) fn on_records(
+        &self,
+        now: WallMillis,
+        log: &Log,
+        records: Bytes,
+        source_epoch: LeaderEpoch,
+    ) -> Verdict {
+        let (mut next, mut has_gap) = (log.end, false);
+        for batch in Batches::new(&records) {
+            let header = match batch {
+                Ok(batch) => *batch.header(),
+                Err(error) if error.is_truncation() => break,
+                Err(error) => return Err(unusable(next, &error.to_string())),
+            };
+            if header.leader_epoch() > Some(source_epoch) {
+                return Err(unusable(next, "its leader epoch is above the leader's"));
+            }
+            has_gap |=
+                header.base_offset() > next || header.record_count() <= header.last_offset_delta();
+            next = header.next_offset();
+        }
+        let rules = &self.rules;
+        let is_late = |lasting| {
+            self.safe_since
+                .is_none_or(|since| since.saturating_add(lasting) < now)
+        };
+        let mut lasting = rules
+            .tombstones_last
+            .into_iter()
+            .chain(self.source_tombstones_last);
+        let may_have_missed = has_gap && log.start < log.end && lasting.any(is_late);
+        if may_have_missed && log.has_open_transaction {
+            return Err(format!(
+                "the source has compacted records after offset {} while the mirror was more than delete.retention.ms behind, and the end of an open transaction may be among them: delete the local topic to copy it again",
+                log.end
+            ));
+        }
+        if may_have_missed && !rules.allows_missed_deletes {
+            return Err(format!(
+                "the source has compacted records after offset {} while the mirror was more than delete.retention.ms behind, so deleted keys \
+                 could stay here: delete the local topic to copy it again, or accept that with `ottla mirror alter --allow-missed-deletes`",
+                log.end
+            ));
+        }
+        Ok((next != log.end).then_some(Step::Append(records)))
+    }
+
+    /// The source says that the two logs agree at most up to `shared_end`.
+    pub(super) fn on_divergence(&self, log: &Log, shared_end: Offset) -> Verdict {
+        if shared_end >= log.end && self.fork_ahead(log).is_some() {
+            // This only drops the epochs in which this cluster led without writing.
+            return Ok(Some(Step::SetAside(log.end)));
+        }
+        Err(format!(
+            "the source has truncated its log at offset {shared_end}, and this copy has records up to offset {} that it lost: {WAYS_OUT}",
+            log.end
+        ))
+    }
+
+    /// The source's log, which begins at `start`, does not contain the end of this one.
+    pub(super) fn on_out_of_range(&mut self, log: &Log, start: Offset) -> Verdict {
+        if start <= log.end {
+            return Err(format!(
+                "the source has truncated its log, and no longer has the records before offset {}: {WAYS_OUT}",
+                log.end
+            ));
+        }
+        self.source_start = start;
+        Ok(Some(Step::StartAt(start)))
+    }
+
+    /// The reversal, as long as the log ends with what this cluster wrote before it.
+    fn fork_ahead(&self, log: &Log) -> Option<Fork> {
+        self.rules.fork.filter(|fork| match log.last_epoch {
+            Some(epoch) => epoch.get() < fork.first_epoch,
+            None => fork.own_end == Some(log.end) && self.source_start < log.end,
+        })
+    }
+
+    fn set_aside(&self, from: Offset, log: &Log) -> Verdict {
+        // Each replica compacts by itself, so the leader's log says nothing about what the others have removed.
+        if self.rules.tombstones_last.is_some() && from > log.start {
+            return Err(format!(
+                "the records from offset {from} on never reached the source, and compaction may have removed older values in their favour: \
+                 delete the local topic to copy it again"
+            ));
+        }
+        Ok(Some(Step::SetAside(from)))
+    }
+}
+
+/// The reason to stop at a batch that the log cannot take.
+pub(super) fn unusable(offset: Offset, cause: &str) -> String {
+    format!(
+        "the source's batch at or after offset {offset} cannot be copied ({cause}): repair or delete it at the source, and run `ottla mirror resume`"
+    )
+}
+
+#[cfg(test)]
+mod tests;

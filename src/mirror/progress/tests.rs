@@ -1,0 +1,112 @@
+//! X4 at the edges that whole nodes reach only by chance.
+
+use ottla_storage::batch::{BatchBuilder, NewRecord};
+
+use super::*;
+
+fn offset(raw: i64) -> Offset {
+    Offset::from_wire(raw).unwrap()
+}
+
+fn at(seconds: i64) -> WallMillis {
+    WallMillis::from_millis(seconds * 1000)
+}
+
+fn log(end: i64) -> Log {
+    Log {
+        high_watermark: offset(end),
+        end: offset(end),
+        last_epoch: Some(LeaderEpoch::ZERO),
+        ..Log::default()
+    }
+}
+
+fn batch(base: i64) -> Vec<u8> {
+    let mut builder = BatchBuilder::new()
+        .base_offset(offset(base))
+        .leader_epoch(LeaderEpoch::ZERO);
+    builder.append(&NewRecord::default()).unwrap();
+    builder.build().unwrap()
+}
+
+fn compacted() -> Progress {
+    let rules = Rules {
+        tombstones_last: Some(Duration::from_secs(10)),
+        ..Rules::default()
+    };
+    Progress {
+        rules,
+        ..Progress::default()
+    }
+}
+
+#[test]
+fn a_gap_is_safe_for_as_long_as_tombstones_last_after_the_last_end_that_was_reached() {
+    let mut progress = compacted();
+    let takes = |progress: &Progress, now, base| {
+        progress
+            .on_records(at(now), &log(50), batch(base).into(), LeaderEpoch::ZERO)
+            .is_ok()
+    };
+    progress.saw(at(100), offset(20), &log(0));
+    assert!(takes(&progress, 110, 60) && !takes(&progress, 111, 60));
+    // The mirror is always behind, but it passes the ends that it has seen.
+    progress.saw(at(105), offset(40), &log(20));
+    progress.saw(at(109), offset(90), &log(50));
+    assert_eq!(progress.complete_at, Some(at(105)));
+    assert!(takes(&progress, 115, 60) && !takes(&progress, 116, 60));
+    assert!(takes(&progress, 999, 50), "nothing was compacted there");
+    progress.source_tombstones_last = Some(Duration::from_secs(1));
+    assert!(!takes(&progress, 107, 60));
+    progress.rules.allows_missed_deletes = true;
+    assert!(takes(&progress, 999, 60));
+    let open = Log {
+        has_open_transaction: true,
+        ..log(50)
+    };
+    assert!(
+        progress
+            .on_records(at(999), &open, batch(60).into(), LeaderEpoch::ZERO)
+            .is_err()
+    );
+}
+
+#[test]
+fn a_cut_off_batch_is_fetched_again_and_an_old_format_stops() {
+    let verdict = |bytes: &[u8]| {
+        Progress::default().on_records(
+            at(0),
+            &log(5),
+            Bytes::copy_from_slice(bytes),
+            LeaderEpoch::ZERO,
+        )
+    };
+    let mut bytes = batch(5);
+    assert_eq!(verdict(&bytes[..bytes.len() - 1]), Ok(None));
+    bytes[16] = 1;
+    assert!(verdict(&bytes).unwrap_err().contains("message format 1"));
+}
+
+#[test]
+fn a_reversal_cuts_only_the_reported_records_and_none_of_a_compacted_log() {
+    let mut progress = Progress::default();
+    progress.rules.fork = Some(Fork {
+        shared_end: offset(10),
+        own_end: Some(offset(15)),
+        first_epoch: 100,
+    });
+    assert_eq!(
+        progress.before_fetch(&log(15)),
+        Ok(Some(Step::SetAside(offset(10))))
+    );
+    assert!(progress.on_divergence(&log(10), offset(10)).is_ok());
+    assert!(progress.on_divergence(&log(10), offset(9)).is_err());
+    let copied = Log {
+        last_epoch: LeaderEpoch::from_wire(100),
+        ..log(15)
+    };
+    assert_eq!(progress.before_fetch(&copied), Ok(None));
+    assert!(progress.on_divergence(&copied, offset(12)).is_err());
+    progress.rules.tombstones_last = Some(Duration::MAX);
+    assert!(progress.before_fetch(&log(15)).is_err());
+}

@@ -1,0 +1,409 @@
+//! Makes mirrored topics writable.
+//!
+//! 1. A planned promotion checks that the source stands still, that nothing is missing and that no transaction is open.
+//! 2. The topics are frozen in a new leader epoch. Once the replicas have settled, no later leader can have a longer log.
+//! 3. A planned promotion copies the offsets, and checks the source's ends again. After any failure up to here, the topics thaw.
+//! 4. The promotion is stored. A topic with open transactions stays read-only until their abort markers are committed.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use ottla_client::mirror::{PartitionState, Receipt, SyncStatus, TopicReceipt};
+use ottla_client::{At, RETRY_BACKOFF};
+use tokio::time::{Instant, sleep};
+
+use super::create::{REVERSING, receipt};
+use super::freeze::{Endings, NotYet, SETTLE_WITHIN, ending, settle, thaw};
+use super::groups::Bounds;
+use super::local::{Local, edited, find, topics_of};
+use super::selection::is_chosen;
+use super::source::{Offsets, partitions_of};
+use super::status::Scope;
+use super::sync::Syncer;
+use super::{aborts, listed};
+use crate::metadata::mirror::{MirrorChange, MirrorState, Phase, Promotion};
+use crate::metadata::{MetadataImage, TopicImage};
+
+/// The source's ends must stand still for this many looks, a second apart.
+const LOOKS: u32 = 3;
+
+struct Attempt<'a> {
+    local: &'a Local,
+    mirror: &'a str,
+    is_whole: bool,
+    /// The topics that are not promoted yet, sorted.
+    names: Vec<String>,
+    frozen: Phase,
+}
+
+/// Makes one attempt.
+pub(super) async fn promote(
+    local: &Local,
+    name: &str,
+    topics: &[String],
+    force: bool,
+    dry_run: bool,
+) -> Result<Receipt> {
+    let result = if force {
+        by_force(local, name, topics, dry_run).await
+    } else {
+        planned(local, name, topics, dry_run).await
+    };
+    result.or_else(|error| {
+        error.downcast().map(|NotYet(reason)| Receipt {
+            waiting_for: Some(reason),
+            ..Receipt::default()
+        })
+    })
+}
+
+async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) -> Result<Receipt> {
+    let image = local.image();
+    let mirror = find(&image, name)?;
+    let attempt = Attempt::new(local, name, topics)?;
+    if attempt.is_repeat()? {
+        return attempt.finish(topics, SyncStatus::default()).await;
+    }
+    ensure!(
+        mirror.state != MirrorState::Paused,
+        "the mirror is paused: run `ottla mirror resume`, so that it can catch up"
+    );
+    let mut sync = Syncer::new(local, name, mirror)?;
+    sync.is_dry_run = dry_run;
+    let metadata = sync
+        .source
+        .metadata(None)
+        .await
+        .context("only --force can promote without the source")?;
+    if !dry_run {
+        // An earlier attempt may have been interrupted.
+        attempt.set_phase(&Phase::Following).await?;
+    }
+    sync.topics(&metadata, topics).await?;
+    sync.check()?;
+    let attempt = Attempt::new(local, name, topics)?;
+    let ends = attempt.steady_ends(&mut sync).await?;
+    let endings = attempt.preview(true).await?;
+    check_complete(&endings, &ends)?;
+    if dry_run {
+        sync.access().await?;
+        copy_offsets(
+            &mut sync,
+            &ends.into_iter().map(|(key, end)| (key, 0..=end)).collect(),
+        )
+        .await?;
+        return Ok(receipt(receipts(endings), sync.status));
+    }
+    let promoted = async {
+        let (bounds, endings) = attempt.freeze().await?;
+        sync.access().await?;
+        copy_offsets(&mut sync, &bounds)
+            .await
+            .map_err(|error| NotYet(format!("{error:#}")))?;
+        check_complete(&endings, &attempt.source_ends(&mut sync).await?)?;
+        attempt.store(&endings).await
+    };
+    attempt.or_thaw(promoted.await).await?;
+    attempt.finish(topics, sync.status).await
+}
+
+async fn by_force(local: &Local, name: &str, topics: &[String], dry_run: bool) -> Result<Receipt> {
+    let attempt = Attempt::new(local, name, topics)?;
+    let status = attempt.last_known_lag().await?;
+    let forced = |endings: Endings| {
+        endings
+            .into_iter()
+            .map(|(name, it)| (name, Promotion { forced: true, ..it }))
+            .collect()
+    };
+    if !attempt.is_repeat()? {
+        if dry_run {
+            return Ok(receipt(
+                receipts(forced(attempt.preview(false).await?)),
+                status,
+            ));
+        }
+        let promoted = async { attempt.store(&forced(attempt.freeze().await?.1)).await };
+        attempt.or_thaw(promoted.await).await?;
+    }
+    attempt.finish(topics, status).await
+}
+
+impl<'a> Attempt<'a> {
+    fn new(local: &'a Local, mirror: &'a str, chosen: &[String]) -> Result<Self> {
+        let image = local.image();
+        find(&image, mirror)?;
+        let mut topics = topics_of(&image, mirror);
+        for name in chosen {
+            ensure!(
+                topics.contains_key(name.as_str()),
+                "the mirror {mirror} has no topic {name}: `ottla mirror status` lists its topics"
+            );
+        }
+        topics.retain(|name, (_, state)| state.promotion().is_none() && is_chosen(chosen, name));
+        ensure!(
+            topics.values().all(|(_, it)| it.phase != REVERSING),
+            "the reversal is not finished: run `ottla mirror resume`"
+        );
+        let frozen = Phase::Frozen(uuid::Uuid::new_v4().as_u64_pair().0);
+        Ok(Self {
+            local,
+            mirror,
+            is_whole: chosen.is_empty(),
+            names: topics.into_keys().map(str::to_owned).collect(),
+            frozen,
+        })
+    }
+
+    /// Whether an earlier attempt has stored all that this one would.
+    fn is_repeat(&self) -> Result<bool> {
+        Ok(self.names.is_empty()
+            && (!self.is_whole
+                || find(&self.local.image(), self.mirror)?.state == MirrorState::Promoted))
+    }
+
+    fn has(&self, topic: &TopicImage) -> bool {
+        self.names
+            .binary_search_by(|name| name.as_str().cmp(topic.name()))
+            .is_ok()
+    }
+
+    async fn source_ends(&self, sync: &mut Syncer<'_>) -> Result<Offsets> {
+        let partitions =
+            partitions_of(&sync.source.metadata(Some(&self.names)).await?, &self.names);
+        let (ends, _) = sync.source.offsets(&partitions, At::Latest).await;
+        let silent = named(partitions.iter().filter(|it| !ends.contains_key(*it)));
+        ensure!(
+            silent.is_empty(),
+            NotYet(format!("no leader at the source answers for {silent}"))
+        );
+        Ok(ends)
+    }
+
+    async fn steady_ends(&self, sync: &mut Syncer<'_>) -> Result<Offsets> {
+        let (mut ends, mut moves) = (self.source_ends(sync).await?, Vec::new());
+        for _ in 0..LOOKS {
+            sleep(Duration::from_secs(1)).await;
+            let before = std::mem::replace(&mut ends, self.source_ends(sync).await?);
+            let moved = named(ends.keys().filter(|it| ends.get(*it) != before.get(*it)));
+            moves.extend(Some(moved).filter(|it| !it.is_empty()));
+        }
+        match &moves[..] {
+            [] => Ok(ends),
+            // That may have been the last write, or the marker of a transaction that has timed out.
+            [moved] => bail!(NotYet(format!(
+                "the source's end has just moved in {moved}"
+            ))),
+            [.., moved] => bail!(
+                "the source's end still moves in {moved}: stop the producers that write there, or deny them Write with an ACL"
+            ),
+        }
+    }
+
+    /// A note about the records that a forced promotion is known to leave behind.
+    async fn last_known_lag(&self) -> Result<SyncStatus> {
+        let (gathered, image) = (
+            self.local.gather(Some(self.mirror), Scope::Broker).await?,
+            self.local.image(),
+        );
+        let topics = topics_of(&image, self.mirror)
+            .into_values()
+            .filter(|(topic, _)| self.has(topic));
+        let lags = topics
+            .flat_map(|(topic, _)| gathered.about(topic))
+            .filter_map(|(_, report)| report?.status.lag);
+        let lag = lags.fold(0, u64::saturating_add);
+        let note = (lag > 0).then(|| format!("the mirror had a lag of {lag} when it last heard from the source, and those records stay behind"));
+        Ok(SyncStatus {
+            notes: note.into_iter().collect(),
+            ..SyncStatus::default()
+        })
+    }
+
+    /// Where the logs end at this moment.
+    async fn preview(&self, must_follow: bool) -> Result<Endings> {
+        let gathered = self
+            .local
+            .gather(Some(self.mirror), Scope::Producers)
+            .await?;
+        let (image, mut endings) = (self.local.image(), Endings::new());
+        for (name, (topic, state)) in topics_of(&image, self.mirror)
+            .into_iter()
+            .filter(|(_, (it, _))| self.has(it))
+        {
+            for status in gathered
+                .partitions(topic, state)
+                .into_iter()
+                .filter(|_| must_follow)
+            {
+                let reason = format!(
+                    "{name}-{}: {}",
+                    status.partition,
+                    status.reason.unwrap_or_default()
+                );
+                ensure!(status.state != PartitionState::Stopped, reason);
+                ensure!(status.state == PartitionState::Mirroring, NotYet(reason));
+            }
+            endings.insert(name.to_owned(), ending(&image, &gathered, topic, false)?);
+        }
+        Ok(endings)
+    }
+
+    async fn set_phase(&self, phase: &Phase) -> Result<()> {
+        self.local
+            .edit_topics(self.mirror, &|topic, state| {
+                if self.has(topic) && state.promotion().is_none() {
+                    state.phase = phase.clone();
+                }
+            })
+            .await
+    }
+
+    async fn freeze(&self) -> Result<(Bounds, Endings)> {
+        self.set_phase(&self.frozen).await?;
+        settle(self.local, self.mirror, &self.frozen).await
+    }
+
+    async fn or_thaw(&self, result: Result<()>) -> Result<()> {
+        if result.is_err() {
+            let thawed = thaw(self.local, self.mirror, &self.frozen).await;
+            thawed.context("the promotion has failed, and the topics stay frozen until you run it again or run `ottla mirror resume`")?;
+        }
+        result
+    }
+
+    async fn store(&self, endings: &Endings) -> Result<()> {
+        let mut decide = |image: &MetadataImage| {
+            for (name, (topic, state)) in topics_of(image, self.mirror) {
+                let is_due = self.has(topic) || (self.is_whole && state.promotion().is_none());
+                let is_ready = state.phase == self.frozen && endings.contains_key(name);
+                ensure!(
+                    !is_due || is_ready,
+                    NotYet(format!("the topic {name} has changed during the promotion"))
+                );
+            }
+            let change = edited(image, self.mirror, &|topic, state| {
+                if let Some(promotion) = endings.get(&**topic.name()).cloned() {
+                    state.stops.clear();
+                    state.phase = if promotion.aborted.is_empty() {
+                        Phase::Promoted(promotion)
+                    } else {
+                        Phase::Aborting(promotion)
+                    };
+                }
+            });
+            let mut mirror = find(image, self.mirror)?.clone();
+            mirror.promoted.extend(endings.keys().cloned());
+            mirror.promoted.sort_unstable();
+            mirror.promoted.dedup();
+            if self.is_whole {
+                mirror.state = MirrorState::Promoted;
+            }
+            Ok(MirrorChange {
+                mirror: Some(mirror),
+                ..change
+            })
+        };
+        self.local.update(self.mirror, &mut decide).await
+    }
+
+    /// Returns once the chosen topics accept writes.
+    async fn finish(&self, chosen: &[String], status: SyncStatus) -> Result<Receipt> {
+        aborts::finish(self.local, self.mirror, Duration::ZERO).await?;
+        let deadline = Instant::now() + SETTLE_WITHIN;
+        // A leader that has not heard of the promotion would refuse a producer for good.
+        while self
+            .local
+            .gather(Some(self.mirror), Scope::Broker)
+            .await?
+            .has_any_of(&self.names)
+        {
+            ensure!(
+                Instant::now() < deadline,
+                "the promotion is stored, but a broker has not applied it yet: run `ottla cluster health`"
+            );
+            sleep(RETRY_BACKOFF).await;
+        }
+        let image = self.local.image();
+        let topics = topics_of(&image, self.mirror)
+            .into_iter()
+            .filter(|(name, _)| is_chosen(chosen, name));
+        let endings = topics
+            .filter_map(|(name, (_, state))| Some((name.to_owned(), state.promotion()?.clone())));
+        Ok(receipt(receipts(endings.collect()), status))
+    }
+}
+
+fn named<'a>(partitions: impl Iterator<Item = &'a (String, i32)>) -> String {
+    listed(partitions.map(|(topic, index)| format!("{topic}-{index}")))
+}
+
+fn receipts(endings: Endings) -> Vec<TopicReceipt> {
+    let receipts = endings.into_iter().map(|(name, it)| TopicReceipt {
+        name,
+        partitions: it.end_offsets.len(),
+        promotion: Some(it),
+        set_aside: Vec::new(),
+    });
+    receipts.collect()
+}
+
+fn check_complete(endings: &Endings, source: &Offsets) -> Result<(), NotYet> {
+    let own = endings.iter().flat_map(|(name, it)| {
+        (0..)
+            .zip(&it.end_offsets)
+            .map(|(index, end)| ((name.clone(), index), *end))
+    });
+    let own: Offsets = own.collect();
+    if own != *source {
+        let lag: i64 = source
+            .iter()
+            .map(|(key, end)| (end - own.get(key).unwrap_or(&0)).max(0))
+            .fold(0, i64::saturating_add);
+        let behind = own
+            .keys()
+            .filter(|it| !source.contains_key(*it))
+            .chain(source.keys().filter(|it| source.get(*it) != own.get(*it)));
+        return Err(NotYet(format!(
+            "the mirror has a lag of {lag} in {}",
+            named(behind)
+        )));
+    }
+    let open = endings.iter().flat_map(|(name, it)| {
+        it.aborted
+            .iter()
+            .map(move |it| format!("{name}-{} (producer {})", it.partition, it.producer_id))
+    });
+    match listed(open) {
+        open if open.is_empty() => Ok(()),
+        open => Err(NotYet(format!(
+            "a transaction is open in {open}, which the source aborts after its timeout"
+        ))),
+    }
+}
+
+async fn copy_offsets(sync: &mut Syncer<'_>, bounds: &Bounds) -> Result<()> {
+    let Some(mut groups) = sync.groups(true).await? else {
+        return Ok(());
+    };
+    groups
+        .complete(
+            sync.local,
+            &mut sync.source.client,
+            &|name| sync.selection.has_group(name),
+            bounds,
+        )
+        .await?;
+    if sync.is_dry_run {
+        groups.check(bounds, &mut sync.status);
+    } else {
+        groups
+            .copy(sync.local, bounds, true, &mut sync.status)
+            .await?;
+    }
+    let reading = groups.reading(bounds);
+    if !reading.is_empty() {
+        sync.status.notes.push(format!("these groups still have members at the source, and will read again here what they commit there from now on: {}", listed(reading)));
+    }
+    sync.check()
+}

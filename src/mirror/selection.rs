@@ -1,0 +1,93 @@
+//! Which topics and groups a mirror copies, and whether its options are valid. Pure.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, anyhow, ensure};
+
+use crate::config::pattern::Pattern;
+use crate::metadata::is_internal;
+use crate::metadata::mirror::MirrorOptions;
+
+const PATTERNS_MAX: usize = 100;
+
+pub(super) struct Selection {
+    names: BTreeSet<String>,
+    patterns: Vec<Pattern>,
+    excluded: Vec<Pattern>,
+    groups: Vec<Pattern>,
+}
+
+impl Selection {
+    pub(super) fn of(options: &MirrorOptions) -> Result<Self> {
+        ensure!(
+            !options.source.is_empty(),
+            "a mirror needs the address of its source"
+        );
+        ensure!(
+            (1000..=3_600_000).contains(&options.sync_interval_ms),
+            "the sync interval must be between 1 second and 1 hour"
+        );
+        ensure!(
+            options.throttle != Some(0),
+            "a throttle of 0 would copy nothing: use `ottla mirror pause` for that"
+        );
+        ensure!(
+            options.replication_factor.is_none_or(|it| it > 0),
+            "the replication factor must be at least 1"
+        );
+        let selection = Self {
+            names: options.topics.iter().cloned().collect(),
+            patterns: compiled(&options.patterns)?,
+            excluded: compiled(&options.exclude)?,
+            groups: compiled(&options.groups)?,
+        };
+        for name in &options.topics {
+            ensure!(
+                !is_internal(name),
+                "{name} belongs to the coordinators and cannot be mirrored; a mirror copies the offsets of groups by itself"
+            );
+            ensure!(
+                selection.has_topic(name),
+                "the topic {name} is both named and excluded"
+            );
+        }
+        Ok(selection)
+    }
+
+    /// Whether the mirror is about the whole cluster, apart from the excluded topics.
+    pub(super) fn is_everything(&self) -> bool {
+        self.names.is_empty() && self.patterns.is_empty()
+    }
+
+    pub(super) fn has_topic(&self, name: &str) -> bool {
+        let is_chosen = (self.is_everything() && !name.starts_with("__"))
+            || self.names.contains(name)
+            || matches(&self.patterns, name);
+        is_chosen && !is_internal(name) && !matches(&self.excluded, name)
+    }
+
+    pub(super) fn has_group(&self, name: &str) -> bool {
+        self.groups.is_empty() || matches(&self.groups, name)
+    }
+}
+
+fn matches(patterns: &[Pattern], name: &str) -> bool {
+    patterns.iter().any(|pattern| pattern.matches(name))
+}
+
+fn compiled(texts: &[String]) -> Result<Vec<Pattern>> {
+    ensure!(
+        texts.len() <= PATTERNS_MAX,
+        "an option takes at most {PATTERNS_MAX} patterns: join some of them with `|`"
+    );
+    let compile = |text: &String| {
+        Pattern::new(text)
+            .map_err(|error| anyhow!("`{text}` is not a regular expression: {}", error.0))
+    };
+    texts.iter().map(compile).collect()
+}
+
+/// Whether an order that names these topics is about this one. An order without names is about all.
+pub(super) fn is_chosen(chosen: &[String], name: &str) -> bool {
+    chosen.is_empty() || chosen.iter().any(|it| it == name)
+}

@@ -1,0 +1,307 @@
+//! What a mirror asks of its source, apart from records and groups. No request here changes anything there.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use ottla_client::mirror::login;
+use ottla_client::{At, Client, ClientError, Isolation, Metadata, Said, Topics};
+
+use super::access::{Access, Quota};
+use super::listed;
+use super::topics::{Described, Setting};
+use crate::config::ConfigSource;
+use crate::metadata::acl::{ANY, Acl, Operation, PatternType, Permission, ResourceType};
+use crate::metadata::mirror::{Mirror, MirrorOptions};
+use crate::metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::describe_acls::DescribeAclsRequest;
+use crate::wire::messages::describe_client_quotas::DescribeClientQuotasRequest;
+use crate::wire::messages::describe_cluster::DescribeClusterRequest;
+use crate::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use crate::wire::messages::metadata::MetadataRequest;
+
+const REQUEST_WITHIN: Duration = Duration::from_secs(10);
+/// The resource type of topics in `DescribeConfigs`, and how many of them one request names.
+const TOPIC: i8 = 2;
+const TOPICS_IN_REQUEST: usize = 200;
+
+/// An offset for each partition, by topic name and index.
+pub(super) type Offsets = BTreeMap<(String, i32), i64>;
+
+#[derive(Clone)]
+pub(super) struct Source {
+    pub(super) client: Client,
+    cluster_id: String,
+}
+
+impl Source {
+    /// The first request opens the first connection.
+    pub(super) fn of(mirror: &Mirror) -> Result<Self> {
+        let addresses = mirror.options.source.iter().map(|it| {
+            it.parse()
+                .map_err(|expected| anyhow!("the source {it}: {expected}"))
+        });
+        let security = login::security(&mirror.secret).map_err(anyhow::Error::msg)?;
+        let client = Client::new(
+            addresses.collect::<Result<_>>()?,
+            REQUEST_WITHIN,
+            Arc::new(security),
+        );
+        Ok(Self {
+            client,
+            cluster_id: mirror.source_cluster.clone(),
+        })
+    }
+
+    /// The named topics, or all that the mirror may see.
+    pub(super) async fn metadata(&mut self, names: Option<&[String]>) -> Result<Metadata> {
+        let topics = names.map_or(Topics::All, |names| Topics::Named {
+            names,
+            may_create: false,
+        });
+        let (id, metadata) = self
+            .client
+            .identified_metadata(topics)
+            .await
+            .map_err(explained)?;
+        ensure!(
+            id == self.cluster_id,
+            "the source's address leads to the cluster {id}, but the mirror copies the cluster {}: correct the address with `ottla mirror alter --source`",
+            self.cluster_id
+        );
+        Ok(metadata)
+    }
+
+    /// The offsets that the leaders name at the first try, and why a leader could not be asked.
+    pub(super) async fn offsets(
+        &mut self,
+        partitions: &[(String, i32)],
+        at: At,
+    ) -> (Offsets, Result<()>) {
+        if partitions.is_empty() {
+            return (Offsets::new(), Ok(()));
+        }
+        let asked = self
+            .client
+            .offsets_now(partitions, at, Isolation::ReadUncommitted)
+            .await;
+        let offsets = asked
+            .answers
+            .into_iter()
+            .filter_map(|(key, found)| Some((key, found.ok()?.offset?)));
+        (
+            offsets.collect(),
+            asked.failure.map_or(Ok(()), |error| Err(explained(error))),
+        )
+    }
+
+    /// Fails unless the mirror may read all of these topics, which are sorted.
+    pub(super) async fn check_readable(&mut self, names: &[String]) -> Result<()> {
+        let request = MetadataRequest {
+            topics: None,
+            allow_auto_topic_creation: false,
+            include_topic_authorized_operations: true,
+            ..MetadataRequest::default()
+        };
+        let answer = self.client.call_known(&request).await.map_err(explained)?;
+        let topics = answer.decode()?.topics.into_iter();
+        let denied = topics.filter(|it| !allows(it.topic_authorized_operations, Operation::Read));
+        let denied: Vec<_> = denied
+            .filter_map(|it| it.name)
+            .filter(|name| names.binary_search(&name.to_string()).is_ok())
+            .collect();
+        ensure!(
+            denied.is_empty(),
+            "the source does not allow the mirror's user to read {}: grant it Read on the topics",
+            listed(denied)
+        );
+        Ok(())
+    }
+
+    /// Without Describe on the cluster, `ListGroups` silently leaves out the groups that the user may not describe.
+    pub(super) async fn lists_all_groups(&mut self) -> Result<bool> {
+        let request = DescribeClusterRequest {
+            include_cluster_authorized_operations: true,
+            ..DescribeClusterRequest::default()
+        };
+        let answer = self.client.call_known(&request).await.map_err(explained)?;
+        Ok(allows(
+            answer.decode()?.cluster_authorized_operations,
+            Operation::Describe,
+        ))
+    }
+
+    pub(super) async fn settings(&mut self, names: &[String]) -> Result<Described> {
+        let mut described = Described::new();
+        for names in names.chunks(TOPICS_IN_REQUEST) {
+            let resources = names.iter().map(|name| DescribeConfigsResource {
+                resource_type: TOPIC,
+                resource_name: name.into(),
+                configuration_keys: None,
+            });
+            let request = DescribeConfigsRequest {
+                resources: resources.collect(),
+                ..DescribeConfigsRequest::default()
+            };
+            let answer = self.client.call_known(&request).await.map_err(explained)?;
+            for result in answer.decode()?.results {
+                let settings = result.configs.into_iter().filter_map(|it| {
+                    let is_override = it.config_source == ConfigSource::Topic.wire_code();
+                    Some(Setting {
+                        key: it.name.into_owned(),
+                        value: it.value?.into_owned(),
+                        is_override,
+                    })
+                });
+                let settings = match result.error_code {
+                    ErrorCode::None => Ok(settings.collect()),
+                    ErrorCode::TopicAuthorizationFailed => Err("the source does not allow the mirror's user to see the settings: grant it DescribeConfigs on the topic".to_owned()),
+                    code => Err(format!("the source does not describe the settings: {}", Said(code))),
+                };
+                described.insert(result.resource_name.into_owned(), settings);
+            }
+        }
+        Ok(described)
+    }
+
+    /// The ACLs and quotas, as far as the mirror copies them.
+    pub(super) async fn access(&mut self, options: &MirrorOptions) -> Result<Access> {
+        let mut access = Access::default();
+        if options.copy_acls {
+            access.acls = self.acls().await?;
+        }
+        if options.copy_quotas {
+            access.quotas = Some(self.quotas(&mut access.unknown_quotas).await?);
+        }
+        Ok(access)
+    }
+
+    /// `None` if the source has no authorizer.
+    async fn acls(&mut self) -> Result<Option<Vec<Acl>>> {
+        let request = DescribeAclsRequest {
+            resource_type_filter: ANY,
+            resource_name_filter: None,
+            pattern_type_filter: ANY,
+            principal_filter: None,
+            host_filter: None,
+            operation: ANY,
+            permission_type: ANY,
+        };
+        let answer = self.client.call_known(&request).await.map_err(explained)?;
+        let response = answer.decode()?;
+        match response.error_code {
+            ErrorCode::SecurityDisabled => return Ok(None),
+            ErrorCode::ClusterAuthorizationFailed => bail!(
+                "the source does not allow the mirror's user to list ACLs: grant it Describe on the cluster, or use --no-acls"
+            ),
+            code => answer.check(code)?,
+        }
+        let acls = response.resources.iter().flat_map(|resource| {
+            resource.acls.iter().map(|acl| {
+                Some(Acl {
+                    resource_type: ResourceType::from_code(resource.resource_type)?,
+                    pattern_type: PatternType::from_code(resource.pattern_type)?,
+                    name: resource.resource_name.to_string(),
+                    principal: acl.principal.to_string(),
+                    host: acl.host.to_string(),
+                    operation: Operation::from_code(acl.operation)?,
+                    permission: Permission::from_code(acl.permission_type)?,
+                })
+            })
+        });
+        let acls: Option<_> = acls.collect();
+        acls.map(Some).context("the source has a kind of ACL that ottla does not know: use --no-acls, and add the ACLs with `ottla acl add`")
+    }
+
+    async fn quotas(&mut self, unknown: &mut Vec<String>) -> Result<Vec<Quota>> {
+        let request = DescribeClientQuotasRequest::default();
+        let answer = self.client.call_known(&request).await.map_err(explained)?;
+        let response = answer.decode()?;
+        ensure!(
+            response.error_code != ErrorCode::ClusterAuthorizationFailed,
+            "the source does not allow the mirror's user to list quotas: grant it DescribeConfigs on the cluster, or use --no-quotas"
+        );
+        answer.check(response.error_code)?;
+        let mut quotas = Vec::new();
+        for entry in response.entries.iter().flatten() {
+            let entity =
+                entry
+                    .entity
+                    .iter()
+                    .try_fold(QuotaEntity::default(), |mut entity, part| {
+                        *entity.part_mut(&part.entity_type)? =
+                            Some(EntityName::from_wire(part.entity_name.as_deref()));
+                        Some(entity)
+                    });
+            for it in &entry.values {
+                match (
+                    &entity,
+                    QuotaKey::from_name(&it.key),
+                    QuotaValue::new(it.value),
+                ) {
+                    (Some(entity), Some(key), Some(value)) => {
+                        quotas.push((entity.clone(), key, value));
+                    }
+                    _ => unknown.push(format!("{}={}", it.key, it.value)),
+                }
+            }
+        }
+        Ok(quotas)
+    }
+}
+
+/// Whether a field of authorized operations has this one. A negative field says nothing.
+const fn allows(operations: i32, operation: Operation) -> bool {
+    operations < 0 || operations & (1 << operation.code()) != 0
+}
+
+/// The partitions that the named topics have in `metadata`.
+pub(super) fn partitions_of(metadata: &Metadata, names: &[String]) -> Vec<(String, i32)> {
+    let topics = names
+        .iter()
+        .filter_map(|name| metadata.topics.get_key_value(name));
+    topics
+        .flat_map(|(name, topic)| topic.partitions.keys().map(|index| (name.clone(), *index)))
+        .collect()
+}
+
+/// The client's own messages name the flags of the connection to this cluster, which would be the wrong way out here.
+pub(super) fn explained(error: ClientError) -> anyhow::Error {
+    const FILE: &str = "in the file that you give to --source-config";
+    match error {
+        ClientError::Connect { address, cause } => anyhow!(
+            "cannot connect to the source at {address} ({cause}): every broker of this cluster must reach the addresses that the source advertises"
+        ),
+        ClientError::Timeout {
+            address,
+            api,
+            after,
+        } => anyhow!(
+            "the source at {address} did not answer {api} within {} s",
+            after.as_secs()
+        ),
+        ClientError::NeedsTls { address } => {
+            anyhow!("the source at {address} speaks TLS: set security.protocol {FILE}")
+        }
+        ClientError::Tls { address, reason } => anyhow!(
+            "no TLS connection to the source at {address}: {reason}; check security.protocol and ssl.* {FILE}"
+        ),
+        ClientError::Handshake { address, cause } => anyhow!(
+            "the source at {address} closed the connection during the TLS handshake ({cause}): check security.protocol {FILE}"
+        ),
+        ClientError::NeedsLogin {
+            address,
+            mechanisms,
+        } => anyhow!(
+            "the source at {address} asks for a login ({mechanisms}): set security.protocol and sasl.* {FILE}"
+        ),
+        ClientError::Login {
+            address, reason, ..
+        } => anyhow!(
+            "the source at {address} refused the login: {reason}; check sasl.mechanism and sasl.jaas.config {FILE}"
+        ),
+        error => anyhow!("the source: {error}"),
+    }
+}

@@ -1,0 +1,247 @@
+//! What brokers tell each other about their partitions, and the status that is put together from it.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use ottla_client::mirror::{
+    MirrorStatus, OffsetRange, PartitionState, PartitionStatus, SyncStatus, TopicStatus,
+};
+use serde::{Deserialize, Serialize};
+
+use super::groups::Bounds;
+use super::local::{Local, find, topics_of};
+use super::sync::Findings;
+use crate::metadata::mirror::{MirroredTopic, OpenTransaction, Phase};
+use crate::metadata::{TopicId, TopicImage};
+use crate::wire::Uuid;
+
+/// The field `scope` of `DescribeMirrors`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    Cluster = 0,
+    /// The [`BrokerReport`]s of the broker that is asked.
+    Broker = 1,
+    /// The same with the partitions' producers.
+    Producers = 2,
+}
+
+impl Scope {
+    pub(super) fn from_code(code: i8) -> Option<Self> {
+        [Self::Cluster, Self::Broker, Self::Producers]
+            .into_iter()
+            .find(|it| *it as i8 == code)
+    }
+}
+
+/// What one broker knows about one mirror.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct BrokerReport {
+    pub(crate) mirror: String,
+    /// The bytes of records that it has fetched.
+    pub(crate) bytes: u64,
+    /// The partitions that it leads.
+    pub(crate) partitions: Vec<PartitionReport>,
+    /// Only the broker that syncs the mirror has this, and the late writes.
+    pub(crate) sync: Option<SyncStatus>,
+    pub(crate) late_writes: BTreeMap<String, Vec<OffsetRange>>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PartitionReport {
+    pub(crate) topic: String,
+    pub(crate) status: PartitionStatus,
+    pub(super) topic_id: [u8; 16],
+    pub(super) leader_epoch: i32,
+    /// Whether every in-sync replica has exactly the leader's log.
+    pub(super) is_settled: bool,
+    /// A reason to stop that the metadata do not have yet.
+    pub(super) new_stop: Option<String>,
+    pub(super) safe_since: Option<i64>,
+    pub(super) producers: Option<Producers>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Producers {
+    pub(super) open: Vec<OpenTransaction>,
+    pub(super) highest_id: i64,
+}
+
+/// The reports of all brokers.
+#[derive(Default)]
+pub(super) struct Gathered {
+    /// By topic id, partition and leader epoch.
+    partitions: BTreeMap<([u8; 16], i32, i32), PartitionReport>,
+    findings: BTreeMap<String, Findings>,
+}
+
+impl Gathered {
+    pub(super) fn of(reports: impl Iterator<Item = BrokerReport>) -> Self {
+        let mut all = Self::default();
+        for BrokerReport {
+            mirror,
+            partitions,
+            sync,
+            late_writes,
+            ..
+        } in reports
+        {
+            all.partitions.extend(
+                partitions
+                    .into_iter()
+                    .map(|it| ((it.topic_id, it.status.partition, it.leader_epoch), it)),
+            );
+            all.findings.extend(sync.map(|status| {
+                (
+                    mirror,
+                    Findings {
+                        status,
+                        late_writes,
+                    },
+                )
+            }));
+        }
+        all
+    }
+
+    /// Each partition of a topic with the report of its current leader, if that has answered.
+    pub(super) fn about<'a>(
+        &'a self,
+        topic: &'a TopicImage,
+    ) -> impl Iterator<Item = (i32, Option<&'a PartitionReport>)> {
+        topic.partitions().map(|(index, partition)| {
+            let key = (
+                topic.id().to_bytes(),
+                index.get(),
+                partition.leader_epoch.get(),
+            );
+            (index.get(), self.partitions.get(&key))
+        })
+    }
+
+    /// Whether a broker still treats one of these sorted topics as mirrored.
+    pub(super) fn has_any_of(&self, names: &[String]) -> bool {
+        self.partitions
+            .values()
+            .any(|it| names.binary_search(&it.topic).is_ok())
+    }
+
+    pub(super) fn bounds<'a>(&'a self, topics: impl Iterator<Item = &'a TopicImage>) -> Bounds {
+        let reports = topics.flat_map(|topic| self.about(topic));
+        let bounds = reports.filter_map(|(index, report)| {
+            // The source's offsets may mean other records than a stopped partition has.
+            let PartitionReport { topic, status, .. } =
+                report.filter(|it| it.status.state != PartitionState::Stopped)?;
+            Some((
+                (topic.clone(), index),
+                status.start_offset?..=status.end_offset?,
+            ))
+        });
+        bounds.collect()
+    }
+
+    pub(super) fn partitions(
+        &self,
+        topic: &TopicImage,
+        state: &MirroredTopic,
+    ) -> Vec<PartitionStatus> {
+        let statuses = self
+            .about(topic)
+            .enumerate()
+            .map(|(position, (partition, report))| {
+                let unknown = PartitionStatus {
+                    partition,
+                    ..PartitionStatus::default()
+                };
+                match (&state.phase, report, state.stop_of(partition)) {
+                    (Phase::Promoted(promotion), ..) => {
+                        let end_offset = promotion.end_offsets.get(position).copied();
+                        PartitionStatus {
+                            state: PartitionState::Promoted,
+                            end_offset,
+                            ..unknown
+                        }
+                    }
+                    (_, Some(report), _) => report.status.clone(),
+                    (_, None, Some(reason)) => PartitionStatus {
+                        state: PartitionState::Stopped,
+                        reason: Some(reason.to_owned()),
+                        ..unknown
+                    },
+                    (_, None, None) => {
+                        let reason = "no local leader has answered: run `ottla cluster health`";
+                        PartitionStatus {
+                            reason: Some(reason.to_owned()),
+                            ..unknown
+                        }
+                    }
+                }
+            });
+        statuses.collect()
+    }
+}
+
+/// The status of one mirror, or of all.
+pub(super) async fn of_cluster(local: &Local, only: Option<&str>) -> Result<Vec<MirrorStatus>> {
+    if let Some(name) = only {
+        find(&local.image(), name)?;
+    } else if local.image().mirrors().iter().next().is_none() {
+        // The other brokers may run a release that does not know the request.
+        return Ok(Vec::new());
+    }
+    let mut gathered = local.gather(only, Scope::Broker).await?;
+    let image = local.image();
+    let mirrors = image
+        .mirrors()
+        .iter()
+        .filter(|(name, _)| only.is_none_or(|only| *only == ***name));
+    let statuses = mirrors.map(|(name, mirror)| {
+        let mut findings = gathered.findings.remove(&**name).unwrap_or_default();
+        let topics = topics_of(&image, name)
+            .into_iter()
+            .map(|(name, (topic, state))| TopicStatus {
+                name: name.to_owned(),
+                id: topic.id().to_string(),
+                source_id: TopicId::new(Uuid::from_bytes(state.source_id)).to_string(),
+                promotion: state.promotion().cloned(),
+                late_writes: findings.late_writes.remove(name).unwrap_or_default(),
+                set_aside: set_aside(state),
+                partitions: gathered.partitions(topic, state),
+            });
+        MirrorStatus {
+            name: name.to_string(),
+            state: mirror.state,
+            source_cluster_id: mirror.source_cluster.clone(),
+            options: mirror.options.clone(),
+            topics: topics.collect(),
+            sync: findings.status,
+        }
+    });
+    Ok(statuses.collect())
+}
+
+/// The offsets that a reversal cuts off.
+pub(super) fn set_aside(state: &MirroredTopic) -> Vec<OffsetRange> {
+    let ranges = state
+        .reversal
+        .iter()
+        .flat_map(|it| beyond(&it.shared_ends, (0..).zip(it.own_ends.iter().copied())));
+    ranges.collect()
+}
+
+/// What partitions with these `ends` have after the ends of a promotion.
+pub(super) fn beyond(
+    shared_ends: &[i64],
+    ends: impl Iterator<Item = (i32, i64)>,
+) -> Vec<OffsetRange> {
+    let ranges = ends.map(|(partition, end)| {
+        let start = usize::try_from(partition)
+            .ok()
+            .and_then(|at| shared_ends.get(at));
+        OffsetRange {
+            partition,
+            start: start.copied().unwrap_or(0),
+            end,
+        }
+    });
+    ranges.filter(|it| it.start < it.end).collect()
+}

@@ -1,0 +1,197 @@
+//! Decides which local topics have to be created or changed so that they match the source's.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_client::mirror::SyncStatus;
+use ottla_client::{Metadata, Topic};
+use ottla_storage::time::WallMillis;
+
+use super::listed;
+use super::selection::Selection;
+use crate::config::{Layers, topic_keys};
+use crate::metadata::MetadataImage;
+use crate::metadata::mirror::{Mirror, MirroredTopic, Phase, SourceTopic};
+
+/// These settings decide which records a topic accepts and keeps, so they are copied even if the topic only inherits them.
+const INHERITED: [&str; 11] = [
+    "cleanup.policy",
+    "compression.type",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+
+/// The value that a topic setting has at the source.
+pub(super) struct Setting {
+    pub(super) key: String,
+    pub(super) value: String,
+    pub(super) is_override: bool,
+}
+
+/// The settings of each topic, or why the source does not tell them.
+pub(super) type Described = BTreeMap<String, Result<Vec<Setting>, String>>;
+
+/// The topics that a mirror has to look at: those that it follows, and those that it selects.
+pub(super) fn wanted(
+    image: &MetadataImage,
+    (name, mirror): (&str, &Mirror),
+    selection: &Selection,
+    source: &Metadata,
+) -> Vec<String> {
+    let names = source.topics.keys().filter(|topic| {
+        let writer = image
+            .topics()
+            .by_name(topic)
+            .and_then(|it| image.mirrors().writer_of(it.id()));
+        (writer == Some(name) || selection.has_topic(topic))
+            && mirror.promoted.binary_search(topic).is_err()
+    });
+    names.cloned().collect()
+}
+
+/// Whether the source's topic is the one that was mirrored so far.
+pub(super) fn is_same_topic(state: &MirroredTopic, source: &Topic) -> bool {
+    state.source_id == *source.id.as_bytes()
+}
+
+/// `delete.retention.ms`, if these settings make a topic compacted.
+pub(super) fn tombstones_last(settings: &[Setting]) -> Option<Duration> {
+    let value = |key: &str| Some(&settings.iter().find(|it| it.key == key)?.value);
+    let millis = value("delete.retention.ms")?.parse().ok()?;
+    value("cleanup.policy")?
+        .contains("compact")
+        .then(|| Duration::from_millis(millis))
+}
+
+/// A comparison of the source's topics with the local ones.
+pub(super) struct Comparison<'a> {
+    pub(super) image: &'a MetadataImage,
+    /// What a local topic inherits.
+    pub(super) defaults: Layers<'a>,
+    pub(super) mirror: &'a str,
+    pub(super) source: &'a Metadata,
+    pub(super) now: WallMillis,
+}
+
+impl Comparison<'_> {
+    /// The topics that differ. `reversed` has the states of those that a reversal takes over. What cannot be copied is added to `status`.
+    pub(super) fn changes(
+        &self,
+        described: &Described,
+        reversed: &BTreeMap<String, MirroredTopic>,
+        status: &mut SyncStatus,
+    ) -> Vec<SourceTopic> {
+        let mut changes = Vec::new();
+        let mut problems = BTreeMap::<String, Vec<&str>>::new();
+        let mut left_out = BTreeMap::<String, Vec<&str>>::new();
+        for (name, settings) in described {
+            let settings = settings.as_ref().map_err(String::clone).map(|settings| {
+                let copied = settings.iter().filter_map(|it| {
+                    self.override_for(it).unwrap_or_else(|| {
+                        left_out
+                            .entry(format!("{}={}", it.key, it.value))
+                            .or_default()
+                            .push(name);
+                        None
+                    })
+                });
+                copied.collect()
+            });
+            match settings.and_then(|settings| self.change(name, settings, reversed.get(name))) {
+                Ok(change) => changes.extend(change),
+                Err(reason) => problems.entry(reason).or_default().push(name),
+            }
+        }
+        status.problems.extend(
+            problems
+                .iter()
+                .map(|(reason, names)| format!("topic {}: {reason}", listed(names))),
+        );
+        status.notes.extend(left_out.iter().map(|(setting, names)| {
+            format!(
+                "topic {}: {setting} is not copied, because ottla does not support it",
+                listed(names)
+            )
+        }));
+        changes
+    }
+
+    fn change(
+        &self,
+        name: &str,
+        settings: Vec<(String, String)>,
+        reversed: Option<&MirroredTopic>,
+    ) -> Result<Option<SourceTopic>, String> {
+        let found = self
+            .source
+            .topics
+            .get(name)
+            .filter(|it| !it.partitions.is_empty());
+        let found = found.ok_or("the source does not list its partitions yet")?;
+        if found.id.is_nil() {
+            return Err("the source gives it no id, so the mirror could not tell it from a new topic of the same name: set inter.broker.protocol.version to 2.8 or later there".to_owned());
+        }
+        let mut topic = SourceTopic {
+            name: name.to_owned(),
+            partition_count: i32::try_from(found.partitions.len()).unwrap_or(i32::MAX),
+            leader_epoch: found
+                .partitions
+                .values()
+                .map(|it| it.leader_epoch)
+                .max()
+                .unwrap_or(0),
+            settings,
+            first_state: reversed.cloned(),
+        };
+        let Some(local) = self.image.topics().by_name(name) else {
+            topic.first_state = Some(MirroredTopic {
+                mirror: self.mirror.to_owned(),
+                source_id: *found.id.as_bytes(),
+                phase: Phase::Following,
+                complete_at: self.now.as_millis(),
+                stops: Vec::new(),
+                reversal: None,
+            });
+            return Ok(Some(topic));
+        };
+        match self.image.mirrors().topic(local.id()) {
+            Some(state) if state.mirror == self.mirror => {
+                let old = self.image.topic_overrides(local.id()).cloned().unwrap_or_default();
+                let is_current = state.phase == Phase::Following && is_same_topic(state, found) && found.partitions.len() >= local.partition_count();
+                let differs = found.partitions.len() > local.partition_count() || topic.is_near_epochs_of(local) || topic.settings_over(&old) != old;
+                Ok((is_current && differs).then_some(topic))
+            }
+            Some(state) if state.is_read_only() => Err(format!("the mirror {} already copies a topic of that name: leave it out with --exclude", state.mirror)),
+            _ if topic.first_state.is_some() => Ok(Some(topic)),
+            _ => Err("a local topic of that name already exists: delete it, or leave it out with --exclude; if the source is a promoted mirror of it, create the mirror with --reverse".to_owned()),
+        }
+    }
+
+    /// The override that a setting needs here, if it needs one. The outer `None` means that it cannot be copied.
+    #[expect(clippy::option_option, reason = "the caller takes them apart at once")]
+    fn override_for(&self, setting: &Setting) -> Option<Option<(String, String)>> {
+        let Setting {
+            key,
+            value,
+            is_override,
+        } = setting;
+        // The throttles name brokers of the source.
+        if key.ends_with(".throttled.replicas")
+            || !(*is_override || INHERITED.contains(&key.as_str()))
+        {
+            return Some(None);
+        }
+        let is_tiering = key.starts_with("remote.") || key.starts_with("local.retention.");
+        let entry = topic_keys::find(key).filter(|_| !is_tiering)?;
+        let value = entry.key.normalise(value).ok()?;
+        let is_needed = *is_override || self.defaults.topic_value(entry).0.as_ref() != Some(&value);
+        Some(is_needed.then(|| (key.clone(), value)))
+    }
+}
