@@ -15,6 +15,7 @@ const GOLDEN_V6: &[u8] = include_bytes!("golden-v6.bin");
 const GOLDEN_V7: &[u8] = include_bytes!("golden-v7.bin");
 const GOLDEN_V8: &[u8] = include_bytes!("golden-v8.bin");
 const GOLDEN_V9: &[u8] = include_bytes!("golden-v9.bin");
+const GOLDEN_V10: &[u8] = include_bytes!("golden-v10.bin");
 
 #[test]
 fn version_4_has_users_acls_and_quotas_and_no_older_one_takes_them() {
@@ -146,6 +147,106 @@ fn version_9_has_records_of_nodes_and_directories_and_no_older_one_takes_them() 
     assert_eq!(newest.clone().encode(9).unwrap(), GOLDEN_V9);
     assert_eq!(Entry::decode(GOLDEN_V9).unwrap(), newest);
     assert_eq!(newest.encode(8), Err(NO_NODES));
+}
+
+#[test]
+fn version_10_has_mirrors_whose_secrets_are_not_shown() {
+    use crate::mirror::{
+        MirrorOptions, MirrorState, OpenTransaction, Phase, Promotion, Reversal, SourceSecret, Stop,
+    };
+    let texts = |text: &str| vec![text.to_owned()];
+    let options = MirrorOptions {
+        source: texts("kafka:9092"),
+        topics: texts("t"),
+        patterns: texts("p.*"),
+        exclude: texts("x"),
+        groups: texts("g"),
+        copy_groups: true,
+        copy_acls: false,
+        copy_quotas: true,
+        throttle: Some(5),
+        replication_factor: Some(3),
+        sync_interval_ms: 1000,
+        allow_missed_deletes: false,
+    };
+    let mirror = Mirror {
+        options,
+        secret: SourceSecret("password".to_owned()),
+        source_cluster: "c".to_owned(),
+        state: MirrorState::Paused,
+        promoted: texts("old"),
+        acls: Vec::new(),
+        quotas: vec![(
+            QuotaEntity::default(),
+            QuotaKey::ConsumerByteRate,
+            QuotaValue::new(2.0).unwrap(),
+        )],
+    };
+    let aborted = vec![OpenTransaction {
+        partition: 0,
+        producer_id: 1,
+        producer_epoch: 2,
+        coordinator_epoch: 3,
+        first_offset: 4,
+    }];
+    let promotion = Promotion {
+        at_ms: 9,
+        forced: true,
+        end_offsets: vec![7],
+        first_epoch: 6,
+        first_producer_id: 8,
+        aborted,
+    };
+    let mut records = vec![
+        Record::Topic {
+            id: [3; 16],
+            name: "t".to_owned(),
+        },
+        Record::of_mirror("m", &mirror),
+    ];
+    for phase in [
+        Phase::Following,
+        Phase::Frozen(1),
+        Phase::Aborting(promotion.clone()),
+        Phase::Promoted(promotion),
+    ] {
+        let value = Box::new(MirroredTopic {
+            mirror: "m".to_owned(),
+            source_id: [4; 16],
+            phase,
+            complete_at: 5,
+            stops: vec![Stop {
+                partition: 0,
+                reason: "r".to_owned(),
+            }],
+            reversal: Some(Reversal {
+                shared_ends: vec![1],
+                first_epoch: 2,
+                own_ends: vec![3],
+            }),
+        });
+        records.push(Record::MirroredTopic {
+            topic: [3; 16],
+            value,
+        });
+    }
+    let entry = Entry {
+        decided_on: 0,
+        records,
+    };
+    let image = crate::MetadataImage::default().apply(&entry).image;
+    assert_eq!(
+        image.mirrors().revision(),
+        6_966_790_057_240_643_483,
+        "stored snapshots have this digest"
+    );
+    let mut loaded = crate::MetadataImage::default();
+    loaded.apply_records(&image.to_records()).unwrap();
+    assert_eq!(loaded.mirrors(), image.mirrors());
+    assert!(!format!("{entry:?}").contains("password"), "A3");
+    assert_eq!(entry.clone().encode(10).unwrap(), GOLDEN_V10);
+    assert_eq!(Entry::decode(GOLDEN_V10).unwrap(), entry);
+    assert_eq!(entry.encode(9), Err(NO_MIRRORS));
 }
 
 /// A3: `ottla log` prints facts as `Debug` has them.
