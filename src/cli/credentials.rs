@@ -25,7 +25,7 @@ use ottla_security::node_secret::NodeSecret;
 use ottla_security::tls::ClientTls;
 
 pub(super) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
-const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+pub(super) const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 const HEADING: &str = "Encryption and login";
 const USER: &str = "OTTLA_USER";
 pub(super) const PASSWORD: &str = "OTTLA_PASSWORD";
@@ -113,7 +113,10 @@ pub(super) fn bootstrap_servers(path: &Path) -> Result<Vec<HostPort>> {
 }
 
 /// The wanted settings of a properties file, with their placeholders resolved.
-fn properties(path: &Path, is_wanted: fn(&str) -> bool) -> Result<BTreeMap<String, String>> {
+pub(super) fn properties(
+    path: &Path,
+    is_wanted: fn(&str) -> bool,
+) -> Result<BTreeMap<String, String>> {
     /// The file may be a pipe, which can be read only once.
     static FIRST: OnceLock<(PathBuf, Vec<(String, String)>)> = OnceLock::new();
     let pairs = match FIRST.get() {
@@ -125,6 +128,28 @@ fn properties(path: &Path, is_wanted: fn(&str) -> bool) -> Result<BTreeMap<Strin
     let env = Sources::with_process_env(Vec::new(), None).env;
     providers::resolve_for_client(&wanted.collect(), &env)
         .map_err(|error| anyhow!("{}: {error}", path.display()))
+}
+
+pub(super) fn protocol(settings: &Lookup<'_>) -> Result<SecurityProtocol, String> {
+    let Some(name) = settings.text("security.protocol") else {
+        return Ok(SecurityProtocol::Plaintext);
+    };
+    SecurityProtocol::parse(&name).ok_or_else(|| {
+        format!(
+            "security.protocol is {name}, not one of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL"
+        )
+    })
+}
+
+/// The mechanisms with which a password may be used, the preferred one first.
+pub(super) fn password_mechanisms(chosen: Option<Mechanism>, has_tls: bool) -> Vec<Mechanism> {
+    let mut mechanisms = vec![
+        Mechanism::Scram(ScramHash::Sha512),
+        Mechanism::Scram(ScramHash::Sha256),
+    ];
+    // PLAIN sends the password itself.
+    mechanisms.extend(has_tls.then_some(Mechanism::Plain));
+    chosen.map_or(mechanisms, |chosen| vec![chosen])
 }
 
 impl Credentials {
@@ -148,14 +173,7 @@ impl Credentials {
         };
         let given = |key: &str| properties.get(key).cloned();
         let settings = Lookup::new(&given);
-        let protocol = match settings.text("security.protocol") {
-            None => SecurityProtocol::Plaintext,
-            Some(name) => SecurityProtocol::parse(&name).ok_or_else(|| {
-                self.in_file(&format!(
-                    "security.protocol is {name}, not one of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL"
-                ))
-            })?,
-        };
+        let protocol = protocol(&settings).map_err(|error| self.in_file(&error))?;
         let has_tls =
             protocol.has_tls() || self.tls || self.tls_ca.is_some() || self.tls_cert.is_some();
         let tls = has_tls.then(|| self.encryption(&settings)).transpose()?;
@@ -192,13 +210,7 @@ impl Credentials {
         let Some((user, password)) = self.user_and_password(sasl, chosen)? else {
             return Ok(Vec::new());
         };
-        let mut mechanisms = vec![
-            Mechanism::Scram(ScramHash::Sha512),
-            Mechanism::Scram(ScramHash::Sha256),
-        ];
-        // PLAIN sends the password itself.
-        mechanisms.extend(has_tls.then_some(Mechanism::Plain));
-        let mechanisms = chosen.map_or(mechanisms, |chosen| vec![chosen]);
+        let mechanisms = password_mechanisms(chosen, has_tls);
         let login = |mechanism| {
             Login::Password(PasswordLogin {
                 mechanism,

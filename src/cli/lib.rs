@@ -28,6 +28,7 @@ mod leaderless;
 mod line;
 mod log;
 mod log_dirs;
+mod mirror;
 mod node;
 mod output;
 mod partition;
@@ -130,6 +131,9 @@ enum Command {
     /// Move partitions to other brokers, or change their replication factor
     #[command(subcommand)]
     Reassign(reassign::Command),
+    /// Copy another Kafka or ottla cluster with the same offsets, to migrate or for disaster recovery
+    #[command(subcommand)]
+    Mirror(mirror::Command),
     /// Show the cluster's status, check its health, or upgrade its feature level
     #[command(subcommand)]
     Cluster(cluster::Command),
@@ -316,6 +320,7 @@ async fn ask_cluster(command: Command) -> anyhow::Result<()> {
         Command::ClientMetrics(command) => client_metrics::run(command).await,
         Command::Broker(command) => broker::run(command).await,
         Command::Reassign(command) => reassign::run(command).await,
+        Command::Mirror(command) => mirror::run(command).await,
         Command::Cluster(command) => cluster::run(command).await,
         Command::Doctor(options) => doctor::run(options).await,
         Command::Quorum(command) => quorum::run(command).await,
@@ -436,6 +441,8 @@ mod tests {
             "broker list",
             "broker config list",
             "client-metrics list",
+            "mirror create m --source h:1",
+            "mirror status",
             "cluster status",
             "cluster health",
             "quorum status",

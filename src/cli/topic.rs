@@ -20,6 +20,7 @@ use anyhow::{Result, bail};
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
+pub(super) use self::delete::delete_request;
 pub(super) use self::describe::topic_id;
 pub(super) use self::eligible::{Eligible, eligible_leaders};
 pub(super) use self::settings::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};

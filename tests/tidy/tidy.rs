@@ -41,6 +41,11 @@ const PURE: &[&str] = &[
     "src/broker/repair/search.rs",
     "src/broker/repair/turns.rs",
     "src/broker/scrub/schedule.rs",
+    "src/metadata/mirror.rs",
+    "src/mirror/access.rs",
+    "src/mirror/progress",
+    "src/mirror/selection.rs",
+    "src/mirror/topics.rs",
     "src/net/bucket.rs",
     "src/node/recovery/plan.rs",
     "src/security/access/denials.rs",
@@ -269,7 +274,7 @@ fn every_invariant_is_cited_by_a_test() {
 
 fn is_invariant(word: &str) -> bool {
     let mut characters = word.chars();
-    let letter = characters.next().is_some_and(|c| "SRQMWCA".contains(c));
+    let letter = characters.next().is_some_and(|c| "SRQMWCAX".contains(c));
     let digits = characters.as_str();
     letter && !digits.is_empty() && digits.len() <= 2 && digits.chars().all(|c| c.is_ascii_digit())
 }

@@ -21,6 +21,7 @@ mod lab;
 
 mod cli;
 mod cluster;
+mod mirror;
 mod node;
 mod quorum;
 mod repair;

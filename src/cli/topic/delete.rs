@@ -49,12 +49,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if !options.yes {
         confirm::deletion_of(&format!("{} and all records", names.join(", ")))?;
     }
-    let request = DeleteTopicsRequest {
-        topics: names.iter().map(|name| by_name(name)).collect(),
-        // The same names for brokers that know no topic ids here.
-        topic_names: names.iter().map(|name| name.as_str().into()).collect(),
-        timeout_ms: client.timeout_ms(),
-    };
+    let request = delete_request(&names, client.timeout_ms());
     let answer = client.call_any(&request).await?;
     let responses = answer.decode()?.responses;
     let kept_until = kept_until(&mut client, &names).await;
@@ -80,6 +75,15 @@ pub(super) async fn run(options: Options) -> Result<()> {
 async fn kept_until(client: &mut Client, names: &[String]) -> BTreeMap<Uuid, i64> {
     let kept = deleted::kept(client, Some(names)).await.unwrap_or_default();
     kept.iter().map(|kept| (kept.id, kept.until_ms)).collect()
+}
+
+pub(crate) fn delete_request(names: &[String], timeout_ms: i32) -> DeleteTopicsRequest<'_> {
+    DeleteTopicsRequest {
+        topics: names.iter().map(|name| by_name(name)).collect(),
+        // The same names for brokers that know no topic ids here.
+        topic_names: names.iter().map(|name| name.as_str().into()).collect(),
+        timeout_ms,
+    }
 }
 
 fn by_name(name: &str) -> DeleteTopicState<'_> {

@@ -1,0 +1,152 @@
+//! `ottla mirror`: follows another cluster with the same offsets, and takes over from it (docs/mirror.md).
+
+mod alter;
+mod choices;
+mod create;
+mod delete;
+mod list;
+mod progress;
+mod promote;
+mod receipt;
+mod source_config;
+mod status;
+mod waiting;
+
+use std::io::{self, Write};
+
+use anyhow::{Context as _, Result, anyhow};
+use ottla_client::mirror::{MirrorStatus, Order, Receipt};
+use ottla_client::{Client, ClientError};
+use ottla_wire::error_code::ErrorCode;
+use serde::Serialize;
+
+use crate::Reporting;
+use crate::output::{Report, print, printable};
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum Command {
+    /// Start copying topics, group offsets, ACLs and quotas from a Kafka or ottla cluster
+    Create(Box<create::Options>),
+    /// List the mirrors
+    #[command(visible_alias = "ls")]
+    List(list::Options),
+    /// Show the lag of mirrors and anything that has stopped (exit code 1 if there is a problem)
+    #[command(alias = "describe")]
+    Status(status::Options),
+    /// Change the options or the credentials of a mirror
+    Alter(Box<alter::Options>),
+    /// Stop copying until the mirror is resumed
+    Pause(Named),
+    /// Continue a paused mirror, and retry its stopped partitions
+    Resume(Named),
+    /// Stop mirroring topics and make them writable
+    Promote(promote::Options),
+    /// Delete a mirror and its credentials
+    #[command(visible_alias = "rm")]
+    Delete(delete::Options),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Named {
+    /// The name of the mirror
+    name: String,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+pub(super) async fn run(command: Command) -> Result<()> {
+    match command {
+        Command::Create(options) => create::run(*options).await,
+        Command::List(options) => list::run(options).await,
+        Command::Status(options) => status::run(options).await,
+        Command::Alter(options) => alter::run(*options).await,
+        Command::Pause(named) => named.change(&Order::Pause, "paused").await,
+        Command::Resume(named) => named.change(&Order::Resume, "resumed").await,
+        Command::Promote(options) => promote::run(options).await,
+        Command::Delete(options) => delete::run(options).await,
+    }
+}
+
+impl Named {
+    /// Sends an order, and reports that the mirror is now `status`.
+    async fn change(&self, order: &Order, status: &'static str) -> Result<()> {
+        let mut client = self.reporting.connect.client()?;
+        let notes = send(&mut client, &self.name, order).await?.notes;
+        print(
+            &Changed {
+                mirror: &self.name,
+                status,
+                notes,
+            },
+            self.reporting.format(),
+        )
+    }
+}
+
+#[derive(Debug, Serialize)]
+struct Changed<'a> {
+    mirror: &'a str,
+    status: &'static str,
+    notes: Vec<String>,
+}
+
+impl Report for Changed<'_> {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        writeln!(out, "{} mirror {}", self.status, printable(self.mirror))?;
+        write_remarks(out, "note", &self.notes)
+    }
+}
+
+async fn send(client: &mut Client, name: &str, order: &Order) -> Result<Receipt> {
+    client
+        .manage_mirror(name, order)
+        .await
+        .map_err(|error| match error {
+            ClientError::Timeout { .. } | ClientError::Closed { .. } => {
+                anyhow!("{error}; `ottla mirror status` shows whether the command took effect")
+            }
+            _ => explain(error),
+        })
+}
+
+async fn find(client: &mut Client, name: &str) -> Result<MirrorStatus> {
+    let mut found = client.mirrors(Some(name)).await.map_err(explain)?;
+    found.pop().with_context(|| {
+        format!("there is no mirror {name}; `ottla mirror list` shows the mirrors")
+    })
+}
+
+fn explain(error: ClientError) -> anyhow::Error {
+    match error {
+        ClientError::NoCommonVersion { address, .. } => anyhow!(
+            "{address} does not support mirrors, so it is Apache Kafka or an older ottla; --bootstrap must name the ottla cluster that receives the copy"
+        ),
+        // Brokers use this code for most refusals, so it adds nothing to the message.
+        ClientError::Told {
+            code: ErrorCode::InvalidRequest,
+            message,
+        } => anyhow!(printable(&message)),
+        other => other.into(),
+    }
+}
+
+fn write_remarks(out: &mut dyn Write, kind: &str, remarks: &[String]) -> io::Result<()> {
+    remarks
+        .iter()
+        .try_for_each(|remark| writeln!(out, "{kind}: {}", printable(remark)))
+}
+
+/// `1 topic` or `2 topics`.
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// What a mirror copies besides topics.
+fn besides_topics(groups: usize, acls: usize, quotas: usize) -> String {
+    format!(
+        "the offsets of {}, {} and {}",
+        counted(groups, "group"),
+        counted(acls, "ACL"),
+        counted(quotas, "quota")
+    )
+}

@@ -1,0 +1,83 @@
+//! `ottla mirror delete`.
+
+use anyhow::{Context as _, Result, bail};
+use ottla_client::mirror::{MirrorStatus, Order};
+use ottla_client::{Client, told};
+use ottla_wire::error_code::ErrorCode;
+
+use super::{Named, counted, find, send};
+use crate::output::named;
+use crate::{confirm, say, topic};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Also delete this cluster's copies of the topics that are not promoted
+    #[arg(long)]
+    delete_topics: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    mirror: Named,
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let name = &options.mirror.name;
+    let mut client = options.mirror.reporting.connect.client()?;
+    let topics = unpromoted(find(&mut client, name).await?);
+    if !topics.is_empty() && !options.delete_topics {
+        bail!(
+            "mirror {name} still has topics that are not promoted ({}): keep them with `ottla mirror promote {name}`, or add --delete-topics",
+            named(&topics)
+        );
+    }
+    if !options.yes {
+        confirm::deletion_of(&if topics.is_empty() {
+            format!("mirror {name}, which a reversal and the detection of late writes need")
+        } else {
+            format!(
+                "mirror {name} and this cluster's copy of {}",
+                named(&topics)
+            )
+        })?;
+    }
+    if !topics.is_empty() {
+        // A running mirror would create the topics again.
+        send(&mut client, name, &Order::Pause).await?;
+        delete_topics(&mut client, name)
+            .await
+            .with_context(|| format!("mirror {name} is paused, but not deleted"))?;
+    }
+    options.mirror.change(&Order::Delete, "deleted").await
+}
+
+fn unpromoted(mirror: MirrorStatus) -> Vec<String> {
+    let topics = mirror
+        .topics
+        .into_iter()
+        .filter(|topic| topic.promotion.is_none());
+    topics.map(|topic| topic.name).collect()
+}
+
+async fn delete_topics(client: &mut Client, mirror: &str) -> Result<()> {
+    // Topics may have been added or promoted while the command waited for the confirmation.
+    let names = unpromoted(find(client, mirror).await?);
+    let request = topic::delete_request(&names, client.timeout_ms());
+    let answer = client.call_any(&request).await?;
+    for topic in &answer.decode()?.responses {
+        if topic.error_code != ErrorCode::UnknownTopicOrPartition {
+            told(topic.error_code, topic.error_message.as_deref()).with_context(|| {
+                format!(
+                    "cannot delete topic {}",
+                    topic.name.as_deref().unwrap_or_default()
+                )
+            })?;
+        }
+    }
+    say(&format!(
+        "deleted {}: {}",
+        counted(names.len(), "topic"),
+        named(&names)
+    ));
+    Ok(())
+}

@@ -1,0 +1,80 @@
+//! `ottla mirror list`.
+
+use std::io::{self, Write};
+
+use anyhow::Result;
+use ottla_client::mirror::MirrorStatus;
+use serde::Serialize;
+
+use super::explain;
+use super::progress::{Lag, partitions, seconds, state_name, trouble};
+use crate::Reporting;
+use crate::output::{Report, Table, joined, optional, print};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Debug, Serialize)]
+struct Listing {
+    mirrors: Vec<Summary>,
+}
+
+#[derive(Debug, Serialize)]
+struct Summary {
+    name: String,
+    state: &'static str,
+    source: Vec<String>,
+    topics: usize,
+    partitions: usize,
+    #[serde(flatten)]
+    lag: Lag,
+    healthy: bool,
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let mut client = options.reporting.connect.client()?;
+    let summary = |mirror: &MirrorStatus| Summary {
+        name: mirror.name.clone(),
+        state: state_name(mirror.state),
+        source: mirror.options.source.clone(),
+        topics: mirror.topics.len(),
+        partitions: partitions(mirror).count(),
+        lag: Lag::of(partitions(mirror)),
+        healthy: trouble(mirror).is_none(),
+    };
+    let mirrors = client.mirrors(None).await.map_err(explain)?;
+    let mirrors = mirrors.iter().map(summary).collect();
+    print(&Listing { mirrors }, options.reporting.format())
+}
+
+impl Report for Listing {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut table = Table::new(&[
+            "MIRROR",
+            "STATE",
+            "HEALTHY",
+            "TOPICS",
+            "PARTITIONS",
+            "LAG",
+            "LAG-SECONDS",
+            "SOURCE",
+        ]);
+        for mirror in &self.mirrors {
+            let healthy = if mirror.healthy { "yes" } else { "no" };
+            table.row([
+                &mirror.name,
+                &mirror.state,
+                &healthy,
+                &mirror.topics,
+                &mirror.partitions,
+                &optional(mirror.lag.records),
+                &seconds(mirror.lag.ms),
+                &joined(&mirror.source),
+            ]);
+        }
+        table.write(out)
+    }
+}

@@ -1,0 +1,140 @@
+//! What the status of a mirror adds up to (pure).
+
+use ottla_client::mirror::{MirrorStatus, PartitionState, PartitionStatus};
+use ottla_metadata::mirror::MirrorState;
+use serde::Serialize;
+
+use super::counted;
+use crate::output::optional;
+
+/// The lag of the unpromoted partitions among some. It is unknown if that of any of them is.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(super) struct Lag {
+    /// The sum over the partitions.
+    #[serde(rename = "lag")]
+    pub(super) records: Option<u64>,
+    /// The maximum over the partitions.
+    #[serde(rename = "lag_ms")]
+    pub(super) ms: Option<u64>,
+}
+
+impl Lag {
+    pub(super) fn of<'a>(partitions: impl IntoIterator<Item = &'a PartitionStatus>) -> Self {
+        let (mut records, mut ms) = (Some(0_u64), Some(0_u64));
+        for one in partitions {
+            if one.state != PartitionState::Promoted {
+                records = records
+                    .zip(one.lag)
+                    .map(|(sum, lag)| sum.saturating_add(lag));
+                ms = ms.zip(one.lag_ms).map(|(most, lag)| most.max(lag));
+            }
+        }
+        Self { records, ms }
+    }
+}
+
+/// Milliseconds as seconds with one decimal, for a table.
+pub(super) fn seconds(ms: Option<u64>) -> String {
+    optional(ms.map(|ms| format!("{}.{}", ms / 1000, ms % 1000 / 100)))
+}
+
+pub(super) const fn state_name(state: MirrorState) -> &'static str {
+    match state {
+        MirrorState::Running => "running",
+        MirrorState::Paused => "paused",
+        MirrorState::Promoted => "promoted",
+    }
+}
+
+pub(super) fn partitions(mirror: &MirrorStatus) -> impl Iterator<Item = &PartitionStatus> {
+    mirror.topics.iter().flat_map(|topic| &topic.partitions)
+}
+
+pub(super) fn stopped(mirror: &MirrorStatus) -> usize {
+    partitions(mirror)
+        .filter(|it| it.state == PartitionState::Stopped)
+        .count()
+}
+
+/// Why the mirror needs an operator, if it does.
+pub(super) fn trouble(mirror: &MirrorStatus) -> Option<String> {
+    let late = mirror.topics.iter().filter(|it| !it.late_writes.is_empty());
+    let counts = [
+        (mirror.sync.problems.len(), "problem", ""),
+        (stopped(mirror), "stopped partition", ""),
+        (late.count(), "topic", " with late writes at the source"),
+    ];
+    let found = counts.into_iter().filter(|(count, ..)| *count > 0);
+    let found: Vec<_> = found
+        .map(|(count, noun, rest)| format!("{}{rest}", counted(count, noun)))
+        .collect();
+    (!found.is_empty()).then(|| format!("mirror {} has {}", mirror.name, found.join(" and ")))
+}
+
+/// Why the mirror has not caught up with its source, if it has not.
+pub(super) fn outstanding(mirror: &MirrorStatus) -> Option<String> {
+    let name = &mirror.name;
+    let is_behind = |it: &&PartitionStatus| match it.state {
+        PartitionState::Promoted => false,
+        PartitionState::Mirroring => it.lag != Some(0),
+        _ => true,
+    };
+    let behind: Vec<_> = partitions(mirror).filter(is_behind).collect();
+    if mirror.state == MirrorState::Paused {
+        return Some(format!(
+            "mirror {name} is paused; `ottla mirror resume {name}` continues it"
+        ));
+    }
+    if behind.is_empty() {
+        let is_due = mirror.state == MirrorState::Running && mirror.sync.synced_at_ms.is_none();
+        let why = mirror
+            .sync
+            .problems
+            .first()
+            .map(|problem| format!(": {problem}"));
+        return is_due.then(|| {
+            format!(
+                "mirror {name} has not completed a sync yet{}",
+                optional(why)
+            )
+        });
+    }
+    let why = behind
+        .iter()
+        .find_map(|it| it.reason.as_ref())
+        .map(|reason| format!(": {reason}"));
+    let count = counted(behind.len(), "partition");
+    let lag = Lag::of(behind)
+        .records
+        .map(|lag| format!(", with a lag of {lag}"));
+    Some(format!(
+        "mirror {name} is behind in {count}{}{}",
+        optional(lag),
+        optional(why)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_lag_is_not_counted_as_zero_unless_the_partition_is_promoted() {
+        let partition = |state, lag| PartitionStatus {
+            state,
+            lag,
+            lag_ms: lag,
+            ..PartitionStatus::default()
+        };
+        let mut all = vec![
+            partition(PartitionState::Mirroring, Some(2)),
+            partition(PartitionState::Paused, Some(3)),
+            partition(PartitionState::Promoted, None),
+        ];
+        let lag = Lag::of(&all);
+        assert_eq!((lag.records, lag.ms), (Some(5), Some(3)));
+        all.push(partition(PartitionState::Waiting, None));
+        let lag = Lag::of(&all);
+        assert_eq!((lag.records, lag.ms), (None, None));
+    }
+}

@@ -1,0 +1,165 @@
+//! The report of `mirror create` and `mirror promote`.
+
+use std::io::{self, Write};
+
+use anyhow::Result;
+use ottla_client::mirror::{OffsetRange, Receipt};
+use ottla_metadata::mirror::Promotion;
+use serde::Serialize;
+
+use super::{besides_topics, counted, write_remarks};
+use crate::confirm;
+use crate::output::{Report, Table, optional, printable};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Create,
+    Reverse,
+    Promote,
+    Force,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Outcome<'a> {
+    pub(super) mirror: &'a str,
+    pub(super) dry_run: bool,
+    #[serde(flatten)]
+    pub(super) receipt: Receipt,
+    #[serde(skip)]
+    pub(super) action: Action,
+}
+
+impl Outcome<'_> {
+    /// Shows the result of a dry run on the standard error, and asks whether to go ahead.
+    pub(super) fn confirm(&self, question: &str) -> Result<()> {
+        self.write_table(&mut io::stderr().lock())?;
+        confirm::ask(question, "nothing was changed")
+    }
+
+    fn headline(&self) -> String {
+        let Receipt {
+            topics,
+            groups,
+            acls,
+            quotas,
+            ..
+        } = &self.receipt;
+        let (name, topics) = (printable(self.mirror), counted(topics.len(), "topic"));
+        let rest = besides_topics(*groups, *acls, *quotas);
+        let (create, promote) = if self.dry_run {
+            ("would create", "would promote")
+        } else {
+            ("created", "promoted")
+        };
+        match self.action {
+            Action::Create | Action::Reverse => {
+                format!("{create} mirror {name} for {topics}, {rest}")
+            }
+            // A dry run does not look at groups, ACLs and quotas.
+            Action::Promote if self.dry_run => format!("{promote} {topics} of mirror {name}"),
+            Action::Promote => format!("{promote} {topics} of mirror {name}, with {rest}"),
+            Action::Force => format!("{promote} {topics} of mirror {name} by force"),
+        }
+    }
+
+    fn promotions(&self) -> impl Iterator<Item = (&String, &Promotion)> {
+        let topics = self.receipt.topics.iter();
+        topics.filter_map(|topic| Some((&topic.name, topic.promotion.as_ref()?)))
+    }
+
+    fn write_forced(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut ends = Table::new(&["TOPIC", "PARTITION", "LAST-MIRRORED-OFFSET"]);
+        let mut aborted =
+            Table::new(&["TOPIC", "PARTITION", "PRODUCER-ID", "EPOCH", "FIRST-OFFSET"]);
+        for (topic, promotion) in self.promotions() {
+            for (partition, end) in promotion.end_offsets.iter().enumerate() {
+                ends.row([topic, &partition, &optional((*end > 0).then(|| end - 1))]);
+            }
+            for open in &promotion.aborted {
+                aborted.row([
+                    topic,
+                    &open.partition,
+                    &open.producer_id,
+                    &open.producer_epoch,
+                    &open.first_offset,
+                ]);
+            }
+        }
+        ends.write(out)?;
+        if self.promotions().all(|(_, it)| it.aborted.is_empty()) {
+            return writeln!(out, "\nNo transaction was open.");
+        }
+        let verb = if self.dry_run { "would be" } else { "were" };
+        writeln!(
+            out,
+            "\nThese open transactions {verb} aborted, although the source may have committed them:"
+        )?;
+        aborted.write(out)
+    }
+}
+
+impl Report for Outcome<'_> {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let topics = &self.receipt.topics;
+        writeln!(out, "{}", self.headline())?;
+        write_remarks(out, "note", &self.receipt.notes)?;
+        if topics.is_empty() {
+            return Ok(());
+        }
+        writeln!(out)?;
+        if self.action == Action::Force {
+            return self.write_forced(out);
+        }
+        let mut table = Table::new(&["TOPIC", "PARTITIONS"]);
+        for topic in topics {
+            table.row([&topic.name, &topic.partitions]);
+        }
+        table.write(out)?;
+        if self.action == Action::Reverse && topics.iter().all(|it| it.set_aside.is_empty()) {
+            return writeln!(
+                out,
+                "\nThe source has received all records, so none have to be set aside."
+            );
+        }
+        let verb = if self.dry_run { "would be" } else { "are" };
+        let title = format!(
+            "These records never reached the source. They {verb} set aside in *.aside files, which are kept for a day:"
+        );
+        write_ranges(
+            out,
+            &title,
+            topics.iter().map(|it| (&it.name, &it.set_aside)),
+        )
+    }
+}
+
+/// Writes ranges of offsets under a title, or nothing if there are none.
+pub(super) fn write_ranges<'a>(
+    out: &mut dyn Write,
+    title: &str,
+    topics: impl Iterator<Item = (&'a String, &'a Vec<OffsetRange>)>,
+) -> io::Result<()> {
+    let mut topics = topics.filter(|(_, ranges)| !ranges.is_empty()).peekable();
+    if topics.peek().is_none() {
+        return Ok(());
+    }
+    let mut table = Table::new(&["TOPIC", "PARTITION", "FIRST-OFFSET", "LAST-OFFSET", "COUNT"]);
+    for (topic, ranges) in topics {
+        for OffsetRange {
+            partition,
+            start,
+            end,
+        } in ranges
+        {
+            table.row([
+                topic,
+                partition,
+                start,
+                &end.saturating_sub(1),
+                &end.saturating_sub(*start),
+            ]);
+        }
+    }
+    writeln!(out, "\n{title}")?;
+    table.write(out)
+}

@@ -1,0 +1,78 @@
+//! Reads `--source-config`. Variables such as `OTTLA_PASSWORD` belong to the local cluster, and never apply to the source.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context as _, Error, Result, anyhow, bail};
+use ottla_client::mirror::login;
+use ottla_config::sasl::PasswordLogin;
+use ottla_config::security::Lookup;
+use ottla_config::tls::TlsConfig;
+use ottla_metadata::mirror::SourceSecret;
+
+use crate::credentials::{BOOTSTRAP_SERVERS, password_mechanisms, properties, protocol};
+
+pub(super) fn read(path: &Path) -> Result<SourceSecret> {
+    let properties = properties(path, |key| key != BOOTSTRAP_SERVERS)?;
+    secret(&properties).map_err(|error| anyhow!("{}: {error}", path.display()))
+}
+
+fn secret(properties: &BTreeMap<String, String>) -> Result<SourceSecret> {
+    // Otherwise a wrong file would silently turn encryption off.
+    if properties
+        .get("security.protocol")
+        .is_none_or(|name| name.trim().is_empty())
+    {
+        bail!("security.protocol is not set: set it to SASL_SSL, SSL, SASL_PLAINTEXT or PLAINTEXT");
+    }
+    let given = |key: &str| properties.get(key).cloned();
+    let settings = Lookup::new(&given);
+    let protocol = protocol(&settings).map_err(Error::msg)?;
+    let mut logins = Vec::new();
+    if protocol.has_sasl() {
+        let chosen = settings
+            .text("sasl.mechanism")
+            .map(|name| login::mechanism(&name));
+        for mechanism in
+            password_mechanisms(chosen.transpose().map_err(Error::msg)?, protocol.has_tls())
+        {
+            logins.push(PasswordLogin::resolve(&settings, mechanism)?.context(
+                "sasl.jaas.config lacks a username or a password: a mirror logs in with SCRAM or PLAIN, which need both",
+            )?);
+        }
+    }
+    let tls = protocol.has_tls().then(|| TlsConfig::resolve(&settings));
+    login::secret(tls.transpose()?, logins).map_err(Error::msg)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_cannot_work_is_refused_with_the_cause() {
+        for (file, cause) in [
+            ("sasl.mechanism=PLAIN", "security.protocol is not set"),
+            (
+                "security.protocol=SASL_SSL sasl.mechanism=GSSAPI",
+                "with GSSAPI",
+            ),
+            (
+                "security.protocol=SASL_SSL sasl.mechanism=OAUTHBEARER",
+                "with OAUTHBEARER",
+            ),
+            ("security.protocol=SASL_PLAINTEXT", "lacks a username"),
+            (
+                "security.protocol=SSL ssl.truststore.certificates=x",
+                "neither PEM",
+            ),
+        ] {
+            let pairs = file.split(' ').filter_map(|pair| pair.split_once('='));
+            let properties = pairs
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .collect();
+            let error = secret(&properties).unwrap_err().to_string();
+            assert!(error.contains(cause), "{file}: {error}");
+        }
+    }
+}

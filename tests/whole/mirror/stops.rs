@@ -1,0 +1,67 @@
+//! X4: a partition stops and keeps its records if copying would make it differ from the source's.
+
+use super::{await_partition, await_records, mirror_of, node, read, source};
+use crate::lab::{Lab, copy_directory, until};
+
+#[track_caller]
+fn assert_stops(lab: &Lab, words: &str) {
+    let partition = await_partition(lab, "state", "stopped");
+    assert!(
+        partition["reason"].as_str().unwrap().contains(words),
+        "{partition}"
+    );
+    assert_eq!(lab.try_run("mirror status", "").code(), 1);
+}
+
+#[test]
+fn a_source_that_has_lost_records_or_made_the_topic_anew_stops_the_copy() {
+    let mut source = source();
+    let target = mirror_of(&source);
+    copy_directory(&source.data(1), &source.path("backup"));
+    source.run("produce t", "lost\n");
+    await_records(&target, "a\nb\nlost\n");
+    source.kill(1);
+    source.wipe(1);
+    copy_directory(&source.path("backup"), &source.data(1));
+    source.start_all();
+    source.run("produce t", "c\nd\n");
+    assert_stops(&target, "truncated its log at offset 2");
+    assert_eq!(read(&target), "a\nb\nlost\n");
+
+    target.run("topic delete t --yes", "");
+    await_records(&target, "a\nb\nc\nd\n");
+    // The first copy still has the source's producers, so it takes no writes before a promotion.
+    target.run("topic restore t --as u", "");
+    target
+        .try_run("produce u", "x\n")
+        .assert_failed(&["POLICY_VIOLATION"]);
+    target.run("mirror promote m --topic u --force --yes", "");
+    target.run("produce u", "x\n");
+    source.run("topic delete t --yes", "");
+    source.run("produce t", "1\n2\n3\n4\n5\n");
+    assert_stops(&target, "created a new one");
+    target
+        .try_run("mirror promote m", "")
+        .assert_failed(&["created a new one"]);
+    assert_eq!(read(&target), "a\nb\nc\nd\n");
+}
+
+#[test]
+fn compaction_past_a_paused_mirror_stops_it() {
+    let source = node(&["log.cleaner.backoff.ms=20"]);
+    source.run("topic create t -p 1 -c cleanup.policy=compact -c delete.retention.ms=1 -c segment.ms=1 -c min.cleanable.dirty.ratio=0", "");
+    source.run("produce t -K :", "key:old\n");
+    let target = mirror_of(&source);
+    target.run("mirror pause m", "");
+    await_partition(&target, "state", "paused");
+    source.run("produce t -K : -Z", "key:\n");
+    until("the source has dropped the tombstone", || {
+        source.run("produce t -K :", "other:new\n");
+        read(&source).starts_with("new")
+    });
+    target.run("mirror resume m", "");
+    assert_stops(&target, "delete.retention.ms");
+    assert_eq!(read(&target), "old\n");
+    target.run("mirror alter m --allow-missed-deletes", "");
+    await_partition(&target, "lag", 0);
+}
