@@ -75,6 +75,8 @@ const ALLOWED: &[Allowed] = &[
     changes("broker config set", 1, "id"),
     changes("broker config unset", 1, "id"),
     reads("reassign status", 0, ""),
+    reads("mirror list", 0, ""),
+    reads("mirror status", 1, ""),
     reads("topic list", 0, "internal"),
     reads("topic describe", 100, "summary configs partitions unavailable under-min-isr under-replicated"),
     changes("topic create", 1, "partitions replication-factor config"),

@@ -36,6 +36,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "views/group.js"
     "views/groups.js"
     "views/messages.js"
+    "views/mirrors.js"
     "views/overview.js"
     "views/problems.js"
     "views/produce.js"

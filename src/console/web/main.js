@@ -9,6 +9,7 @@ import { broker, brokers } from "./views/brokers.js";
 import { clients } from "./views/clients.js";
 import { group } from "./views/group.js";
 import { groups } from "./views/groups.js";
+import { mirror, mirrors } from "./views/mirrors.js";
 import { overview } from "./views/overview.js";
 import { problem } from "./views/problems.js";
 import { topic } from "./views/topic.js";
@@ -24,6 +25,7 @@ const VIEWS = [
   { title: "Groups", all: groups, one: group },
   { title: "Transactions", all: transactions, one: transaction },
   { title: "Brokers", all: brokers, one: broker },
+  { title: "Mirrors", all: mirrors, one: mirror },
   { title: "Clients", all: clients },
   { title: "Access", all: access },
 ];

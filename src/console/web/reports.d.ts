@@ -30,6 +30,15 @@ export interface Transaction { transactional_id: string; state: string; producer
 export interface Producer { topic: string; partition: number; producer_id: number; epoch: number; last_timestamp_ms: number | null; start_offset: number | null }
 export interface User { name: string; mechanisms: string[] }
 export interface Acl { permission: string; principal: string; host: string; operation: string; resource_type: string; pattern_type: string; name: string }
+export interface MirrorLag { lag: number | null; lag_ms: number | null }
+export interface MirrorSummary extends MirrorLag { name: string; state: string; healthy: boolean; source: string[]; topics: number }
+export interface MirroredPartition extends MirrorLag { partition: number; state: string; reason: string | null; end_offset: number | null; source_end_offset: number | null }
+export interface OffsetRange { partition: number; start: number; end: number }
+export interface Mirror extends MirrorLag {
+  state: string; healthy: boolean; options: { source: string[]; throttle: number | null };
+  synced_at_ms: number | null; groups: number; acls: number; quotas: number; problems: string[]; notes: string[];
+  topics: { name: string; late_writes: OffsetRange[]; set_aside: OffsetRange[]; partitions: MirroredPartition[] }[];
+}
 export interface Quota { entity: Record<string, string | null>; key: string; value: number | null }
 
 export interface Message {
@@ -50,6 +59,8 @@ export interface Reports {
   "broker describe": Broker & { directories: Directory[] | null; topics: { name: string; replicas: number; bytes: number }[] };
   "broker config list": { settings: Setting[] };
   "reassign status": { moves: Move[]; directory_moves: DirectoryMove[]; throttle_bytes: number | null };
+  "mirror list": { mirrors: MirrorSummary[] };
+  "mirror status": { mirrors: [Mirror] };
   "topic list": { topics: Topic[] };
   "topic deleted": { topics: DeletedTopic[] };
   "topic describe": { topics: [Description, ...Description[]] };
