@@ -13,6 +13,7 @@ from typing import Any
 from lab import wire
 from lab.binaries import binary
 from lab.cluster import Cluster
+from lab.node import Node
 from lab.ports import free_port
 from lab.proof import wait_for, workdir
 
@@ -71,6 +72,22 @@ class Lab:
             wait_for("a commit", lambda: self.values('ottla_group_lag_records{group="readers"}'))
             self.client("orders").fetch("orders", 0, 1 << 40)
             yield
+
+    @contextmanager
+    def mirror(self, name: str, *topics: str) -> Iterator[Node]:
+        """Yields the source of a mirror that has copied one record of each topic."""
+        with Node(self.home / name) as source:
+            for topic in topics:
+                at_source(source, f"topic create {topic} -p 1")
+                at_source(source, f"produce {topic}", "first")
+            self.ottla(f"mirror create {name} --source {source.bootstrap} --sync-interval 1s")
+            self.ottla(f"mirror status {name} --wait --within 1m")
+            yield source
+            self.ottla(f"mirror delete {name} --delete-topics --yes")
+
+
+def at_source(source: Node, line: str, stdin: str = "") -> None:
+    wire.ottla(binary(), source.bootstrap, *line.split(), input=stdin)
 
 
 @contextmanager

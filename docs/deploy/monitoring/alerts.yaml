@@ -109,3 +109,23 @@ groups:
         expr: ottla_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations: {summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} has {{ $value | humanizeDuration }} left"}
+      - alert: OttlaMirrorStopped
+        expr: sum by (job, mirror) (ottla_mirror_partitions{state="stopped"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "Mirror {{ $labels.mirror }} has stopped copying {{ $value }} partitions"}
+      - alert: OttlaMirrorProblem
+        expr: max by (job, mirror) (ottla_mirror_problems) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Mirror {{ $labels.mirror }} cannot sync everything from its source"}
+      - alert: OttlaMirrorLagging
+        # Set the threshold to the seconds of writes that you can afford to lose with the source.
+        expr: max by (job, mirror) (ottla_mirror_lag_seconds) > 30
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "Mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind its source"}
+      - alert: OttlaMirrorLateWrites
+        expr: max by (job, mirror) (ottla_mirror_late_records) > 0
+        labels: {severity: critical}
+        annotations: {summary: "The source of mirror {{ $labels.mirror }} has {{ $value }} records that the promoted topics lack"}
