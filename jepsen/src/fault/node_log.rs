@@ -33,7 +33,11 @@ const BUGS: [&str; 6] = [
     "an entry of the metadata log was rejected",
 ];
 /// What a line may hold only after files were damaged on purpose. The loss of unsynced writes is no damage.
-const DAMAGE: [&str; 2] = ["was on stable storage", "is damaged"];
+const DAMAGE: [&str; 3] = [
+    "was on stable storage",
+    "is damaged",
+    "how far logs were cleaned is not known",
+];
 /// Lines that sound like damage and occur without it.
 const NO_DAMAGE: [&str; 2] = [
     // The controller gives this reason for any change that a broker's storage causes, including a full disk.

@@ -118,14 +118,13 @@ fn line_name(key: LogKey, state: &LogState) -> LogName {
 /// The lines of the file. A damaged file has none.
 fn read(directory: &Directory) -> io::Result<BTreeMap<LogName, Offset>> {
     let path = directory.path.join(CLEANER_FILE);
-    let bytes = match directory.checksums.read(CLEANER_FILE, FILE_BYTES_MAX) {
-        Ok(bytes) => bytes,
+    let offsets = match directory.checksums.read(CLEANER_FILE, FILE_BYTES_MAX) {
+        Ok(bytes) => decode_offsets(&bytes).map_err(|error| error.to_string()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
-        // Its lines can't be read.
-        Err(error) if is_damage(&error) => Vec::new(),
+        Err(error) if is_damage(&error) => Err(error.to_string()),
         Err(error) => return Err(error),
     };
-    Ok(decode_offsets(&bytes).unwrap_or_else(|error| {
+    Ok(offsets.unwrap_or_else(|error| {
         tracing::warn!(path = %path.display(), %error, "how far logs were cleaned is not known");
         BTreeMap::new()
     }))
