@@ -200,6 +200,7 @@ PARTS: dict[str, Callable[[], None]] = {
     "java": java,
     "tools": tools,
     "kafka": lambda: jars(CLIENTS / "kafka/pom.xml", "kafka"),
+    "kafka-3": lambda: jars(CLIENTS / "kafka-3/pom.xml", "kafka-3"),
     "go": lambda: go_build("go/interop", "."),
     "python": python,
     "node": node,

@@ -1,4 +1,8 @@
-"""One Apache Kafka process, by default both broker and controller, in the version that tests/clients/versions names."""
+"""One Apache Kafka process, by default both broker and controller, in the version that tests/clients/versions names.
+
+`Kafka(data, release="3.9")` runs the older release. A KRaft cluster of three is
+`Cluster(data, [*LEAN, *REPLICATED], kind="kafka", release="4", jvm=QUICK_JVM)`. As with any server, `kill` sends SIGKILL and `start` restarts.
+"""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -12,6 +16,9 @@ from lab.server import Server
 
 #: Options of a JVM that starts quickly and stays small.
 SMALL_JVM = ("-Xms256m", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
+#: Options for proofs that start many JVMs. Classes are not verified, and the heap is enough only with the settings in `LEAN`.
+QUICK_JVM = ("-Xms192m", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-XX:-PrintWarnings",
+             "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote")
 #: The heap and collector of Kafka's own start script. Measurements use these.
 STOCK_JVM = ("-Xms1G", "-Xmx1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
              "-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true")
@@ -19,24 +26,33 @@ CLUSTER_ID = "Rm9yLWNvbXBhcmluZy0xMg"
 DEFAULTS = ["process.roles=broker,controller", "controller.listener.names=CONTROLLER", "offsets.topic.replication.factor=1",
             "offsets.topic.num.partitions=4", "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1",
             "group.initial.rebalance.delay.ms=0"]
+#: Settings for few threads and small buffers. The short session lets a killed broker register again soon.
+LEAN = ["num.network.threads=1", "num.io.threads=2", "background.threads=2", "log.cleaner.dedupe.buffer.size=4194304",
+        "log.index.size.max.bytes=262144", "transaction.state.log.num.partitions=4", "broker.heartbeat.interval.ms=500",
+        "broker.session.timeout.ms=6000"]
+#: Settings with which a cluster of three survives the loss of a node.
+REPLICATED = ["default.replication.factor=3", "min.insync.replicas=2", "offsets.topic.replication.factor=3",
+              "transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2"]
+#: For each release, the part of `lab.install` that provides it, which is also its directory in tests/.work.
+RELEASES = {"4": "kafka", "3.9": "kafka-3"}
 
 
 class Kafka(Server):
     kind = "kafka"
 
-    def __init__(self, data: Path | str, config: Sequence[str] = (), *, jvm: Sequence[str] = SMALL_JVM, **server: Any) -> None:
+    def __init__(self, data: Path | str, config: Sequence[str] = (), *, jvm: Sequence[str] = SMALL_JVM, release: str = "4", **server: Any) -> None:
         super().__init__(data, config, **server)
-        self.jvm = list(jvm)
+        self.jvm, self.release = list(jvm), release
         self.properties = self.data / "server.properties"
         #: Further options of `kafka-storage format`.
         self.format_options: list[str] = []
-        install("kafka")
+        install(RELEASES[release])
 
     def data_directories(self) -> list[Path]:
         return [self.data / name for name in self.directories or ["logs"]]
 
     def java(self, *words: str) -> list[str]:
-        return ["java", *self.jvm, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{WORK}/kafka/*", *words]
+        return ["java", *self.jvm, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{WORK / RELEASES[self.release]}/*", *words]
 
     def prepare(self) -> None:
         """Writes the configuration, in which a later line overrides an earlier one, and formats new data directories."""
