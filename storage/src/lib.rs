@@ -14,6 +14,7 @@ mod directory;
 pub mod epoch_cache;
 pub mod fs;
 pub mod ids;
+pub mod import;
 pub mod index;
 pub mod journal;
 pub mod log;

@@ -23,7 +23,7 @@ use crate::view::ReadError;
 
 pub(crate) mod epochs;
 pub(crate) mod intact;
-mod leftovers;
+pub(crate) mod leftovers;
 mod load;
 mod patch;
 mod salvage;

@@ -26,6 +26,7 @@ use crate::time::{MonoMillis, WallMillis};
 pub(crate) mod checked;
 pub(crate) mod file;
 mod index_files;
+pub(crate) mod linked;
 pub(crate) mod open_files;
 pub(crate) mod reader;
 pub(crate) mod scan;
@@ -328,8 +329,8 @@ impl Segment {
     }
 
     /// The log file for work that is done later. Like a small range, it keeps a descriptor only once the name is given up.
-    pub(crate) fn lasting_file(&self) -> Arc<dyn File> {
-        Arc::<SegmentFile>::clone(&self.file)
+    pub(crate) fn lasting_file(&self) -> Arc<SegmentFile> {
+        Arc::clone(&self.file)
     }
 
     /// Whether the error means that the closed log file can never be opened again. If the log still needs the file, the segment

@@ -18,9 +18,10 @@ use crate::compact::desk::Desk;
 use crate::directory::queue::Later;
 use crate::directory::{Directory, Fault, RETRY_AFTER};
 use crate::epoch_cache::EpochCache;
-use crate::fs::{File, OpenMode};
+use crate::fs::OpenMode;
 use crate::ids::Offset;
 use crate::journal::{self, LogKey, LogState};
+use crate::segment::file::SegmentFile;
 use crate::segment::{Home, Segment};
 use crate::view::LogView;
 
@@ -54,7 +55,7 @@ pub(crate) struct LogShared {
 pub(crate) struct Tail {
     pub(crate) segment: Arc<Segment>,
     /// The segment may leave the log, and its file may lose its name, before the tail is taken off.
-    pub(crate) file: Arc<dyn File>,
+    pub(crate) file: Arc<SegmentFile>,
     pub(crate) size: u64,
     /// The segment as views before the cut know it: when it is gone, so are their ranges.
     pub(crate) before: Weak<Segment>,
@@ -63,9 +64,13 @@ pub(crate) struct Tail {
 impl Tail {
     /// A file that somebody else has removed has no tail left, and must not hold up the log's flushes.
     fn take_off(&self) -> Result<(), Fault> {
-        match self.file.set_len(self.size) {
-            Err(error) if self.segment.is_gone(&error) => Ok(()),
-            result => result.map_err(Fault::of_call),
+        match self.file.cut(self.size) {
+            Err(Fault::Call(error) | Fault::OutOfResources(error))
+                if self.segment.is_gone(&error) =>
+            {
+                Ok(())
+            }
+            result => result,
         }
     }
 }

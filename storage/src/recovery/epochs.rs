@@ -88,7 +88,7 @@ pub(crate) fn note_start(home: &Home, start: Offset) -> Result<(), OpenError> {
 }
 
 /// Makes the checkpoint hold `epochs`. A file that does so already was synced before it got its name. The caller syncs the directory.
-pub(super) fn write_if_changed(home: &Home, epochs: &EpochCache) -> Result<(), Fault> {
+pub(crate) fn write_if_changed(home: &Home, epochs: &EpochCache) -> Result<(), Fault> {
     let text = encode_epochs(epochs);
     let files = [(LEADER_EPOCH_FILE, text.as_bytes())];
     match home.checksums.read(LEADER_EPOCH_FILE, FILE_BYTES_MAX) {

@@ -165,7 +165,7 @@ fn follows_zeros(file: &dyn File, position: u64) -> Result<bool, ScanError> {
 }
 
 /// The position of the first intact batch after the damaged one at `damaged`.
-pub(super) fn next_batch(
+pub(crate) fn next_batch(
     file: &dyn File,
     damaged: u64,
     size: u64,

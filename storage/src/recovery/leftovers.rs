@@ -99,7 +99,7 @@ fn finish_swap(
 }
 
 /// Removes the files of a segment.
-pub(super) fn remove_segment(home: &Home, base: Offset) -> Result<(), Fault> {
+pub(crate) fn remove_segment(home: &Home, base: Offset) -> Result<(), Fault> {
     for kind in FileKind::ALL {
         ignore_missing(home.fs.remove(&home.path(base, kind))).map_err(Fault::of_call)?;
     }

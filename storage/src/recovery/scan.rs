@@ -13,6 +13,7 @@ use crate::epoch_cache::EpochCache;
 use crate::fs::{File, OpenMode};
 use crate::log::{Found, Growing, Transactions, aside, files, observe};
 use crate::producer_state::ProducerStates;
+use crate::segment::linked::{self, Names};
 use crate::segment::reader::BatchReader;
 use crate::segment::{Segment, placeholder_in, write_index_files};
 use crate::time::WallMillis;
@@ -293,7 +294,7 @@ fn apply(
     }
     for (base, size) in &outcome.trusted {
         let file = open(site, *base, OpenMode::Existing)?;
-        cut(&*file, *size, file.stat().map_err(Fault::of_call)?.len)?;
+        cut(site, (*base, file), *size, false)?;
     }
     let epochs = epochs_of(site, state, &outcome)?;
     epochs::write_if_changed(home, &epochs)?;
@@ -324,7 +325,12 @@ fn apply(
             tracing::warn!(dir = %home.dir.display(), %from, "cutting off records that were not known to be synced and lie behind damage; they are set aside");
             aside::copy_tail(home, &*scanned.file, (scanned.size, from), site.now)?;
         }
-        cut(&*scanned.file, scanned.size, scanned.file_size)?;
+        scanned.file = cut(
+            site,
+            (scanned.base, scanned.file),
+            scanned.size,
+            at + 1 == count,
+        )?;
         if !stays_bare {
             // Entries of one scan rise, so closing the index can not fail.
             let _ = scanned.growing.index.close();
@@ -352,12 +358,26 @@ fn apply(
     finish(site, state, &found, stays_bare)
 }
 
-fn cut(file: &dyn File, size: u64, file_size: u64) -> Result<(), OpenError> {
-    if size < file_size {
+/// Returns the segment's file, synced and of `size` bytes. A linked file that is too long, or will be appended to, is copied.
+fn cut(
+    site: &Site,
+    (base, file): (Offset, Arc<dyn File>),
+    size: u64,
+    is_active: bool,
+) -> Result<Arc<dyn File>, Fault> {
+    let path = site.home.path(base, FileKind::Log);
+    let is_longer = size < file.stat().map_err(Fault::of_call)?.len;
+    if (is_longer || is_active)
+        && linked::names(&*file, &path).map_err(Fault::of_call)? != Names::Own
+    {
+        return linked::replace_with_copy(&*site.home.fs, &path, &*file, size);
+    }
+    if is_longer {
         file.set_len(size).map_err(Fault::of_call)?;
     }
     // Also what was not cut may never have been synced.
-    Ok(file.sync().map_err(Fault::Sync)?)
+    file.sync().map_err(Fault::Sync)?;
+    Ok(file)
 }
 
 fn epochs_of(site: &Site, state: &LogState, outcome: &Outcome) -> Result<EpochCache, OpenError> {

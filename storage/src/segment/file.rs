@@ -13,8 +13,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use rustix::io::Errno;
 
+use super::linked::{self, Names};
 use super::open_files::OpenFiles;
 use super::{FileKind, Home};
+use crate::directory::Fault;
 use crate::fs::{File, FileStat, OpenMode};
 use crate::ids::Offset;
 use crate::time::WallMillis;
@@ -254,6 +256,22 @@ impl SegmentFile {
 
     pub(super) fn is_unsynced(&self) -> bool {
         self.unsynced.load(Ordering::Acquire)
+    }
+
+    /// Shortens the file to `size`, or replaces it with a shorter copy if it is linked. On the I/O thread only.
+    pub(crate) fn cut(&self, size: u64) -> Result<(), Fault> {
+        let file = self.hold().map_err(Fault::of_call)?;
+        let (fs, path) = (&*self.home.fs, self.home.path(self.base, FileKind::Log));
+        match linked::names(&*file, &path).map_err(Fault::of_call)? {
+            Names::Own => self.set_len(size).map_err(Fault::of_call),
+            Names::Others => Ok(()),
+            Names::Shared => {
+                let copy = linked::replace_with_copy(fs, &path, &*file, size)?;
+                // The old descriptor is held and therefore still open, so the number of open files stays the same.
+                self.lock().open = Some(copy);
+                fs.sync_dir(&self.home.dir).map_err(Fault::of_sync_dir)
+            }
+        }
     }
 
     fn change<T>(&self, change: impl FnOnce(&dyn File) -> io::Result<T>) -> io::Result<T> {

@@ -19,6 +19,7 @@ mod directory;
 mod faults;
 mod flush;
 mod future;
+mod import;
 mod model;
 mod open_files;
 mod recovery;

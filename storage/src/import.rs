@@ -1,0 +1,253 @@
+//! Makes a closed, clean log out of a partition's directory that Apache Kafka wrote (decision 0038).
+//!
+//! - Kafka's files are only read. Every batch is read once and checked (S2, S3, S4).
+//! - Indexes, producers and aborted transactions are derived from the batches, because Kafka's files of them follow other rules.
+//! - A gap between two segments gets a segment of its own that holds a filler, so no segment is ever padded.
+//! - A segment is linked only if Kafka will not change it either: it is sealed, synced and committed.
+
+mod files;
+mod read;
+
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::batch::{BatchView, LogOrder};
+use crate::epoch_cache::EpochCache;
+use crate::ids::{LeaderEpoch, LogId, Offset};
+use crate::index::AbortedIndex;
+use crate::journal::LogState;
+use crate::log::{Growing, SegmentConfig, Transactions, observe};
+use crate::producer_state::ProducerStates;
+use crate::segment::FileKind;
+use crate::time::WallMillis;
+use files::NewLog;
+pub use read::{FileEnd, read_batches, segments};
+
+/// A log of a stopped Kafka broker, with the offsets that the broker's checkpoints have for it.
+#[derive(Clone, Debug)]
+pub struct KafkaLog {
+    /// The partition's directory.
+    pub dir: PathBuf,
+    /// The topic's name.
+    pub topic: String,
+    /// The topic's id.
+    pub id: LogId,
+    /// The first offset that may be read, if it is above the first segment's base.
+    pub log_start: Offset,
+    /// Everything below it was committed.
+    pub high_watermark: Offset,
+    /// Everything below it was synced.
+    pub recovery_point: Offset,
+    /// Whether the broker closed its logs, so that no write can be torn.
+    pub is_clean: bool,
+}
+
+/// How a log is imported.
+#[derive(Clone, Copy, Debug)]
+pub struct ImportOptions<'a> {
+    /// The directory to create for the log. With `None`, nothing is written.
+    pub to: Option<&'a Path>,
+    /// The device of that directory, or `None` if all segments are to be copied.
+    pub links_on: Option<u64>,
+    /// The present time.
+    pub now: WallMillis,
+    /// `producer.id.expiration.ms`.
+    pub producer_expiry: Duration,
+}
+
+/// What became of a log.
+#[derive(Clone, Debug, Default)]
+pub struct ImportedLog {
+    /// What the journal has to say. It is `None` if no file was written.
+    pub state: Option<LogState>,
+    /// The offset after the last record.
+    pub log_end: Offset,
+    /// The size of the segments that are hard links.
+    pub linked_bytes: u64,
+    /// The size of the segments that are copies.
+    pub copied_bytes: u64,
+    /// The bytes from a torn write on, which were left out.
+    pub torn_bytes: u64,
+    /// The first range of offsets that lies between two segments.
+    pub first_gap: Option<Range<Offset>>,
+}
+
+/// Why a log cannot be imported.
+#[derive(Debug, thiserror::Error)]
+pub enum ImportError {
+    /// A segment has messages with magic 0 or 1.
+    #[error(
+        "{0} holds messages in a format from before Kafka 0.11, which ottla does not read. Delete those records in Kafka, or copy them to a new topic"
+    )]
+    OldFormat(PathBuf),
+    /// A batch that Kafka had synced fails a check.
+    #[error(
+        "{0} is damaged at byte {1}. Let Kafka copy this replica again from another node, or restore the file from a backup"
+    )]
+    Damaged(PathBuf, u64),
+    /// The cleaner was interrupted.
+    #[error(
+        "Kafka stopped while it was putting {0} in place. Start Kafka once, and stop it cleanly"
+    )]
+    Swapping(PathBuf),
+    /// One of Kafka's files cannot be read.
+    #[error("cannot read {0}: {1}")]
+    Read(PathBuf, #[source] io::Error),
+    /// The new log cannot be written.
+    #[error("cannot write to {0}: {1}")]
+    Write(PathBuf, #[source] io::Error),
+}
+
+/// What the batches that were read so far say about the log.
+struct Replay {
+    log_start: Offset,
+    order: LogOrder,
+    /// Kafka's checkpoint, until a batch contradicts it. Unlike the batches, it knows the epochs that compaction has emptied.
+    listed_epochs: Option<EpochCache>,
+    seen_epochs: EpochCache,
+    producers: ProducerStates,
+    aborted: AbortedIndex,
+    /// Each with the epoch of the batch before it.
+    gaps: Vec<(Range<Offset>, Option<LeaderEpoch>)>,
+}
+
+impl Replay {
+    /// Continues at `offset`, if the log has not reached it.
+    fn skip_to(&mut self, offset: Offset) {
+        let (end, epoch) = (self.order.next_offset(), self.order.last_epoch());
+        if end < offset {
+            self.gaps.push((end..offset, epoch));
+            self.order = LogOrder::new(offset, epoch);
+        }
+    }
+
+    /// Returns false, and changes nothing, if the batch cannot be the next one.
+    fn add(&mut self, batch: &BatchView<'_>) -> bool {
+        let (header, mut order) = (batch.header(), self.order);
+        if order.check(batch).is_err() {
+            return false;
+        }
+        if header.last_offset() >= self.log_start {
+            if Transactions::replay_into(&mut self.aborted, &mut self.producers, batch).is_err() {
+                return false;
+            }
+            self.listed_epochs.take_if(|listed| {
+                listed.epoch_for_offset(header.last_offset()) != header.leader_epoch()
+            });
+        }
+        if let Some(epoch) = header.leader_epoch() {
+            self.seen_epochs.assign(epoch, header.base_offset());
+        }
+        self.order = order;
+        true
+    }
+}
+
+impl KafkaLog {
+    /// Checks the log, shows its batches to `each`, and writes the new log durably.
+    ///
+    /// # Errors
+    /// [`ImportError`]. The caller removes what was written.
+    pub fn import(
+        &self,
+        options: ImportOptions<'_>,
+        each: &mut dyn FnMut(&BatchView<'_>),
+    ) -> Result<ImportedLog, ImportError> {
+        let all = segments(&self.dir)?;
+        let expired = all
+            .partition_point(|(base, _)| *base <= self.log_start)
+            .saturating_sub(1);
+        let segments = &all[expired..];
+        let mut outcome = ImportedLog::default();
+        if self.log_start == Offset::ZERO && segments.iter().all(|it| *it == (Offset::ZERO, 0)) {
+            return Ok(outcome);
+        }
+        let first = segments.first().map_or(self.log_start, |(base, _)| *base);
+        let log_start = self.log_start.max(first);
+        let mut replay = Replay {
+            log_start,
+            order: LogOrder::new(first, None),
+            listed_epochs: read::epochs(&self.dir),
+            seen_epochs: EpochCache::new(),
+            producers: ProducerStates::new(log_start),
+            aborted: AbortedIndex::default(),
+            gaps: Vec::new(),
+        };
+        let mut new = options
+            .to
+            .map(|to| NewLog::create(to, self.id))
+            .transpose()?;
+        for (at, &(base, size)) in segments.iter().enumerate() {
+            let later = &segments[at + 1..];
+            let next = later.first().map(|(next, _)| *next);
+            if size == 0 && next.is_some() {
+                continue;
+            }
+            let path = self.dir.join(FileKind::Log.name(base));
+            if base.since(replay.order.next_offset()) > Some(files::GAP_MAX) {
+                return Err(ImportError::Damaged(path, 0));
+            }
+            replay.skip_to(base);
+            let is_final =
+                next.is_some_and(|next| next <= self.high_watermark.min(self.recovery_point));
+            if let Some(new) = new.as_ref().filter(|_| !is_final && base > log_start) {
+                // A follower that truncates this segment then need not read the earlier ones.
+                new.write_snapshot(base, &replay.producers)?;
+            }
+            let (segment, end) = read_segment(&path, (base, next), &mut replay, each)?;
+            if end.is_early && (self.is_clean || replay.order.next_offset() < self.recovery_point) {
+                return Err(ImportError::Damaged(path, end.position));
+            }
+            replay
+                .producers
+                .expire(options.now, options.producer_expiry);
+            let mut is_linked = is_final
+                && !end.is_early
+                && options
+                    .links_on
+                    .is_some_and(|device| files::may_link(&path, device));
+            if let Some(new) = &mut new {
+                is_linked = new.add_segment(&path, base, segment, is_linked)?;
+            }
+            if is_linked {
+                outcome.linked_bytes += end.position;
+            } else {
+                outcome.copied_bytes += end.position;
+            }
+            if end.is_early {
+                outcome.torn_bytes = size.saturating_sub(end.position)
+                    + later.iter().map(|(_, size)| size).sum::<u64>();
+                break;
+            }
+        }
+        outcome.log_end = replay.order.next_offset().max(log_start);
+        outcome.first_gap = replay.gaps.first().map(|(gap, _)| gap.clone());
+        outcome.state = new.map(|new| new.finish(self, replay)).transpose()?;
+        Ok(outcome)
+    }
+}
+
+fn read_segment(
+    path: &Path,
+    (base, next): (Offset, Option<Offset>),
+    replay: &mut Replay,
+    each: &mut dyn FnMut(&BatchView<'_>),
+) -> Result<(Growing, FileEnd), ImportError> {
+    let mut segment = Growing::new(base, &SegmentConfig::default());
+    let limit = base
+        .saturating_add(crate::batch::SPAN_MAX + 1)
+        .min(next.unwrap_or(Offset::MAX));
+    let end = read_batches(path, &mut |batch| {
+        let header = batch.header();
+        let fits = header.last_offset() < limit && replay.add(batch);
+        if fits {
+            observe(&mut segment.index, None, header, segment.size);
+            segment.size += header.size() as u64;
+            each(batch);
+        }
+        fits
+    })?;
+    Ok((segment, end))
+}

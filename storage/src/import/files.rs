@@ -1,0 +1,206 @@
+//! Writes the files of an imported log. All of them are durable once [`NewLog::finish`] has returned.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::ops::Range;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::{ImportError, KafkaLog, Replay};
+use crate::batch::{HEADER_SIZE, SPAN_MAX, filler};
+use crate::directory::{Fault, replace_file};
+use crate::fs::StdFs;
+use crate::ids::{LeaderEpoch, LogId, Offset};
+use crate::journal::LogState;
+use crate::log::{Found, Growing, SegmentConfig, Transactions, files};
+use crate::partition_metadata;
+use crate::producer_state::ProducerStates;
+use crate::recovery::epochs;
+use crate::segment::{FileKind, Home, Segment, write_file, write_index_files};
+
+/// A longer gap comes from a wrong file name, and would take too many fillers.
+pub(super) const GAP_MAX: u64 = SPAN_MAX << 12;
+
+/// Whether a link to the file can be made on `device`, and would serve a node of this user. Changing the owner or the mode of a link
+/// afterwards would change them for Kafka too.
+pub(super) fn may_link(path: &Path, device: u64) -> bool {
+    let user = rustix::process::geteuid().as_raw();
+    path.symlink_metadata().is_ok_and(|it| {
+        it.is_file() && it.dev() == device && it.uid() == user && it.mode() & 0o600 == 0o600
+    })
+}
+
+pub(super) struct NewLog {
+    home: Arc<Home>,
+    /// The base offsets and sizes of the segments.
+    segments: Vec<(Offset, u64)>,
+}
+
+impl NewLog {
+    pub(super) fn create(dir: &Path, id: LogId) -> Result<Self, ImportError> {
+        let new = Self {
+            home: Arc::new(Home::new(Arc::new(StdFs), dir.to_owned())),
+            segments: Vec::new(),
+        };
+        fs::create_dir(dir).map_err(|error| new.failed(Fault::Call(error)))?;
+        let text = partition_metadata::encode(id);
+        replace_file(&StdFs, &dir.join(partition_metadata::FILE), text.as_bytes())
+            .map_err(|fault| new.failed(fault))?;
+        Ok(new)
+    }
+
+    fn failed(&self, fault: Fault) -> ImportError {
+        ImportError::Write(self.home.dir.clone(), fault.into_source())
+    }
+
+    pub(super) fn write_snapshot(
+        &self,
+        at: Offset,
+        producers: &ProducerStates,
+    ) -> Result<(), ImportError> {
+        write_file(
+            &self.home,
+            at,
+            FileKind::ProducerSnapshot,
+            &producers.encode(),
+        )
+        .map_err(|fault| self.failed(fault))
+    }
+
+    /// Links or copies a segment, and returns whether it is a link. A link can fail even on one device, such as between two mounts.
+    pub(super) fn add_segment(
+        &mut self,
+        from: &Path,
+        base: Offset,
+        mut segment: Growing,
+        tries_link: bool,
+    ) -> Result<bool, ImportError> {
+        let to = self.home.path(base, FileKind::Log);
+        let is_linked = tries_link && fs::hard_link(from, &to).is_ok();
+        let file = if is_linked {
+            File::open(&to)
+        } else {
+            copy(from, &to, segment.size)
+        };
+        // Entries of one scan rise, so closing the index cannot fail.
+        let _ = segment.index.close();
+        file.and_then(|file| file.sync_all())
+            .map_err(Fault::Call)
+            .and_then(|()| write_index_files(&self.home, base, &segment.index))
+            .map_err(|fault| self.failed(fault))?;
+        self.segments.push((base, segment.size));
+        Ok(is_linked)
+    }
+
+    /// A filler has no timestamp, so retention goes by the time of its file. That is the time of the segment before the gap, or of the
+    /// one after it if the log begins with the gap.
+    fn fill(
+        &mut self,
+        gap: &Range<Offset>,
+        epoch_before: &dyn Fn(Offset) -> Option<LeaderEpoch>,
+    ) -> io::Result<()> {
+        let before = self
+            .segments
+            .iter()
+            .map(|(base, _)| *base)
+            .filter(|base| *base < gap.start)
+            .max();
+        let modified = self
+            .home
+            .path(before.unwrap_or(gap.end), FileKind::Log)
+            .metadata()?
+            .modified()?;
+        let mut start = gap.start;
+        while start < gap.end {
+            let end = gap.end.min(start.saturating_add(SPAN_MAX));
+            let mut file = File::create_new(self.home.path(start, FileKind::Log))?;
+            file.write_all(&filler(&(start..end), epoch_before(end)))?;
+            file.set_modified(modified)?;
+            file.sync_all()?;
+            let index = Growing::new(start, &SegmentConfig::default()).index;
+            write_index_files(&self.home, start, &index).map_err(Fault::into_source)?;
+            self.segments.push((start, HEADER_SIZE as u64));
+            start = end;
+        }
+        Ok(())
+    }
+
+    /// Writes what depends on the whole log, and returns the log's entry for the journal.
+    pub(super) fn finish(
+        mut self,
+        log: &KafkaLog,
+        replay: Replay,
+    ) -> Result<LogState, ImportError> {
+        self.write_rest(log, replay)
+            .map_err(|fault| self.failed(fault))
+    }
+
+    fn write_rest(&mut self, log: &KafkaLog, mut replay: Replay) -> Result<LogState, Fault> {
+        let (home, log_start) = (Arc::clone(&self.home), replay.log_start);
+        let log_end = replay.order.next_offset().max(log_start);
+        if self.segments.is_empty() || replay.order.next_offset() < log_start {
+            // Every record was deleted, and the log continues at its start.
+            for (base, _) in self.segments.drain(..) {
+                crate::recovery::leftovers::remove_segment(&home, base)?;
+            }
+            files::keep_end(&home, 1, log_end)?;
+        }
+        let mut epochs = replay.listed_epochs.unwrap_or(replay.seen_epochs);
+        for (gap, before) in &replay.gaps {
+            self.fill(gap, &|end| {
+                epochs.epoch_for_offset(end.saturating_sub(1)).max(*before)
+            })
+            .map_err(Fault::Call)?;
+        }
+        epochs.truncate_from_end(log_end);
+        epochs.truncate_from_start(log_start);
+        epochs::write_if_changed(&home, &epochs)?;
+
+        self.segments.sort_unstable();
+        let (active_base, active_size) = self.segments.pop().unwrap_or((log_end, 0));
+        let sealed = self
+            .segments
+            .iter()
+            .map(|(base, size)| Segment::sealed(*base, Arc::clone(&home), *size));
+        let segments = sealed.chain([Segment::growing(active_base, Arc::clone(&home), None)]);
+        replay.producers.advance_to(log_end);
+        let mut active = Growing::new(active_base, &SegmentConfig::default());
+        active.size = active_size;
+        let found = Found {
+            log_start,
+            log_end,
+            segments: segments.map(Arc::new).collect(),
+            active,
+            written_epochs: epochs.clone(),
+            epochs,
+            transactions: Transactions::new(replay.aborted, &replay.producers, Vec::new()),
+            producers: replay.producers,
+            set_aside: Vec::new(),
+        };
+        let view = found.view();
+        files::write_snapshot(&home, &view, &found.producers.encode())?;
+        home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)?;
+        Ok(LogState {
+            topic: log.topic.as_str().into(),
+            recovery_point: log_end,
+            log_end,
+            log_start,
+            high_watermark: log.high_watermark.clamp(log_start, log_end),
+            last_epoch: view.last_epoch(),
+            active_base,
+            active_size,
+            is_dirty: false,
+        })
+    }
+}
+
+/// Copies the first `size` bytes of a file, and the time of its last change.
+fn copy(from: &Path, to: &Path, size: u64) -> io::Result<File> {
+    let (from, mut to) = (File::open(from)?, File::create_new(to)?);
+    if io::copy(&mut (&from).take(size), &mut to)? < size {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    to.set_modified(from.metadata()?.modified()?)?;
+    Ok(to)
+}

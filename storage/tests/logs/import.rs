@@ -1,0 +1,227 @@
+//! Logs that were imported from Apache Kafka read as they did there, and no later work on them changes Kafka's files.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_storage::fs::{Fs, StdFs};
+use ottla_storage::import::{ImportError, ImportOptions, ImportedLog, KafkaLog};
+use ottla_storage::journal::{Journal, LogState};
+use ottla_storage::log::PartitionLog;
+use ottla_storage::time::WallMillis;
+use tempfile::TempDir;
+
+use crate::support::{
+    Bench, TOPIC, append_values, contents, epoch, key, offset, placed_batch, small_config, start,
+};
+
+/// The base offsets of Kafka's segments. Each has three batches of one record, so there is a gap before the last.
+const BASES: [u32; 3] = [0, 3, 10];
+
+struct Site {
+    root: TempDir,
+    log: KafkaLog,
+}
+
+fn segment(base: u32) -> Vec<u8> {
+    (base..base + 3)
+        .flat_map(|at| placed_batch(offset(at), epoch(1), &["kafka"]))
+        .collect()
+}
+
+fn offsets(log: &PartitionLog) -> Vec<i64> {
+    contents(log).into_iter().map(|(at, _)| at).collect()
+}
+
+impl Site {
+    fn new() -> Self {
+        let root = tempfile::tempdir().unwrap();
+        let log = KafkaLog {
+            dir: root.path().join("kafka"),
+            topic: TOPIC.to_owned(),
+            id: key(0).log,
+            log_start: offset(0),
+            high_watermark: offset(12),
+            recovery_point: offset(10),
+            is_clean: false,
+        };
+        fs::create_dir(&log.dir).unwrap();
+        fs::create_dir(root.path().join("data")).unwrap();
+        let site = Self { root, log };
+        for base in BASES {
+            fs::write(site.file("kafka", base), segment(base)).unwrap();
+        }
+        site
+    }
+
+    fn file(&self, dir: &str, base: u32) -> PathBuf {
+        self.root.path().join(format!("{dir}/{base:020}.log"))
+    }
+
+    fn import(&self) -> Result<ImportedLog, ImportError> {
+        let to = self.root.path().join("data/orders-0");
+        let options = ImportOptions {
+            to: Some(&to),
+            links_on: Some(self.root.path().metadata().unwrap().dev()),
+            now: WallMillis::ZERO,
+            producer_expiry: Duration::from_hours(24),
+        };
+        self.log.import(options, &mut |_| ())
+    }
+
+    fn open(&self, state: Option<LogState>) -> (Bench, PartitionLog) {
+        let (fs, data): (Arc<dyn Fs>, _) = (Arc::new(StdFs), self.root.path().join("data"));
+        if let Some(state) = state {
+            Journal::open(&fs, &data)
+                .unwrap()
+                .put(key(0), state)
+                .unwrap();
+        }
+        let bench = start(fs, &data).unwrap();
+        bench.recover(&small_config());
+        let log = bench.create(key(0), &small_config()).unwrap();
+        (bench, log)
+    }
+
+    fn links(&self) -> [u64; 3] {
+        BASES.map(|base| self.file("kafka", base).metadata().unwrap().nlink())
+    }
+
+    fn assert_unchanged(&self) {
+        for base in BASES {
+            assert_eq!(fs::read(self.file("kafka", base)).unwrap(), segment(base));
+        }
+    }
+}
+
+#[test]
+fn only_sealed_synced_and_committed_segments_are_linked() {
+    for (committed, synced, links) in [(13, 13, [2, 2, 1]), (5, 13, [2, 1, 1]), (13, 2, [1, 1, 1])]
+    {
+        let mut site = Site::new();
+        (site.log.high_watermark, site.log.recovery_point) = (offset(committed), offset(synced));
+        site.import().unwrap();
+        assert_eq!(site.links(), links);
+    }
+}
+
+/// Without a filler, a scan takes the gap for the end of the log.
+#[test]
+fn a_gap_survives_a_scan_of_the_whole_log() {
+    let site = Site::new();
+    let state = site.import().unwrap().state.unwrap();
+    let (_bench, log) = site.open(Some(LogState {
+        recovery_point: offset(0),
+        is_dirty: true,
+        ..state
+    }));
+    assert_eq!(offsets(&log), [0, 1, 2, 3, 4, 5, 10, 11, 12]);
+    assert_eq!(site.links(), [2, 2, 1]);
+}
+
+#[test]
+fn the_log_starts_where_kafkas_did() {
+    for (log_start, end, expected) in [
+        (4, 13, &[4, 5, 10, 11, 12][..]),
+        (8, 13, &[10, 11, 12]),
+        (20, 20, &[]),
+    ] {
+        let mut site = Site::new();
+        site.log.log_start = offset(log_start);
+        let (_bench, log) = site.open(site.import().unwrap().state);
+        assert_eq!(
+            (log.log_start(), log.log_end()),
+            (offset(log_start), offset(end))
+        );
+        assert_eq!(offsets(&log), expected);
+    }
+}
+
+#[test]
+fn a_truncation_cuts_a_copy() {
+    let site = Site::new();
+    let (bench, mut log) = site.open(site.import().unwrap().state);
+    log.truncate_to(offset(4), WallMillis::ZERO).unwrap();
+    bench.settle();
+    append_values(&mut log, epoch(2), &["ottla"]);
+    assert_eq!(offsets(&log), [0, 1, 2, 3, 4]);
+    bench.close(log);
+    site.assert_unchanged();
+    assert_eq!(site.links(), [2, 1, 1]);
+    drop(bench);
+    assert_eq!(
+        contents(&site.open(None).1).pop(),
+        Some((4, "ottla".to_owned()))
+    );
+}
+
+/// The open file then has one name again, and that one is Kafka's.
+#[test]
+fn a_cut_that_waits_until_its_segment_is_deleted_is_dropped() {
+    let site = Site::new();
+    let (bench, mut log) = site.open(site.import().unwrap().state);
+    let reader = log.view();
+    for target in [4, 3] {
+        log.truncate_to(offset(target), WallMillis::ZERO).unwrap();
+        bench.settle();
+    }
+    assert_eq!(site.links(), [2, 1, 1]);
+    drop(reader);
+    bench.close(log);
+    site.assert_unchanged();
+}
+
+/// A crash in a truncation can leave a linked segment as the last one, or as one that overlaps the next.
+#[test]
+fn a_recovery_copies_what_it_cuts_or_appends_to() {
+    for end in [6, 4] {
+        let site = Site::new();
+        let state = site.import().unwrap().state.unwrap();
+        for base in [6, 10] {
+            fs::remove_file(site.file("data/orders-0", base)).unwrap();
+        }
+        if end == 4 {
+            fs::write(site.file("data/orders-0", end), "").unwrap();
+        }
+        let (bench, mut log) = site.open(Some(LogState {
+            recovery_point: offset(end),
+            is_dirty: true,
+            ..state
+        }));
+        append_values(&mut log, epoch(2), &["ottla"]);
+        assert_eq!(contents(&log).pop(), Some((end.into(), "ottla".to_owned())));
+        bench.close(log);
+        site.assert_unchanged();
+    }
+}
+
+#[test]
+fn a_torn_write_is_cut_off_only_where_kafka_had_not_synced() {
+    for (base, is_clean, end) in [(10, false, Some(12)), (10, true, None), (3, false, None)] {
+        let mut site = Site::new();
+        site.log.is_clean = is_clean;
+        fs::write(
+            site.file("kafka", base),
+            segment(base).split_last().unwrap().1,
+        )
+        .unwrap();
+        match site.import() {
+            Ok(imported) => {
+                assert_eq!(Some(site.open(imported.state).1.log_end()), end.map(offset))
+            }
+            Err(error) => assert!(
+                end.is_none() && matches!(error, ImportError::Damaged(..)),
+                "{error}"
+            ),
+        }
+    }
+}
+
+#[test]
+fn preallocated_zeros_are_not_an_old_format() {
+    let site = Site::new();
+    fs::write(site.file("kafka", 10), [segment(10), vec![0; 100]].concat()).unwrap();
+    assert_eq!(site.import().unwrap().torn_bytes, 100);
+}
