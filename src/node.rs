@@ -44,6 +44,7 @@ pub(crate) mod embedded;
 mod first_users;
 mod http;
 mod identity;
+pub(crate) mod import;
 mod log_sizes;
 mod marker_sender;
 mod memory;
@@ -147,6 +148,14 @@ pub enum StartError {
     #[error("`ottla quorum recover` did not finish in {dir}: run the same command again")]
     RecoveryUnfinished {
         /// The directory of the quorum's log.
+        dir: PathBuf,
+    },
+    /// The directory may lack some of Kafka's logs.
+    #[error(
+        "`ottla import kafka` has not finished in {dir}: wait for it, or run the same command again"
+    )]
+    ImportUnfinished {
+        /// The directory.
         dir: PathBuf,
     },
     /// The metadata quorum.

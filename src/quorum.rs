@@ -11,6 +11,7 @@ mod census;
 mod damage;
 mod following;
 mod hello;
+mod imported;
 mod joining;
 mod keeper;
 mod left_behind;
@@ -47,6 +48,7 @@ use transport::Peers;
 
 pub use crate::broker::members::node_id;
 pub(crate) use census::{Presence, census};
+pub(crate) use imported::IMPORTED_METADATA;
 pub(crate) use joining::{Admission, Joining};
 pub(crate) use keeper::{QuorumHandle, Registry};
 pub(crate) use left_behind::LeftBehind;
@@ -237,6 +239,14 @@ pub enum QuorumError {
     Look {
         /// Where.
         dir: PathBuf,
+        /// Why not.
+        source: std::io::Error,
+    },
+    /// The first start after `ottla import kafka` failed.
+    #[error("cannot begin the imported cluster from {path}: {source}")]
+    Imported {
+        /// The file with the imported metadata.
+        path: PathBuf,
         /// Why not.
         source: std::io::Error,
     },
@@ -432,6 +442,9 @@ impl Search {
             return Err(QuorumError::LogElsewhere { dir });
         }
         if let Some(cluster) = me.cluster {
+            if me.incarnation.is_some() {
+                self.begin_imported().await?;
+            }
             self.mend().await?;
             let raft = self.open((cluster, me.incarnation), &mut machine).await?;
             if raft.is_initialized().await? {
@@ -449,14 +462,8 @@ impl Search {
             return self.join(&self.seeds.clone(), &mut machine).await;
         }
         loop {
-            let asked = self.asking.ask_all().await;
-            if let Some(peers) = bootstrap::found(&asked) {
-                self.doors.set_peers(PeersDigest::of(&peers));
-            }
-            match self
-                .unless_ambiguous(bootstrap::decide(&self.doors.hello(), &asked))
-                .await
-            {
+            let (asked, step) = self.next_step().await;
+            match step {
                 Step::Wait(waiting) => {
                     said.say(waiting.to_string());
                     tokio::time::sleep(ASK_EVERY).await;
@@ -485,6 +492,16 @@ impl Search {
                 }
             }
         }
+    }
+
+    /// Asks all peers, and decides what a node without a quorum does next.
+    async fn next_step(&self) -> (Vec<Asked>, Step) {
+        let asked = self.asking.ask_all().await;
+        if let Some(peers) = bootstrap::found(&asked) {
+            self.doors.set_peers(PeersDigest::of(&peers));
+        }
+        let step = bootstrap::decide(&self.doors.hello(), &asked);
+        (asked, self.unless_ambiguous(step).await)
     }
 
     /// Whether the settings name no node from which this one could copy a lost log.

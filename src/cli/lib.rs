@@ -3,7 +3,7 @@
 //! - Exit codes: 0 done, 1 it failed (one message on the standard error says what and the way out),
 //!   2 the command line is wrong, 10 the cluster is not healthy.
 //! - The standard output carries results only; messages and progress go to the standard error.
-//! - Only the command line uses `anyhow`.
+//! - Only the command line and the import, whose errors go straight to it, use `anyhow`.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
@@ -24,6 +24,7 @@ mod dev;
 mod doctor;
 mod embedded;
 mod group;
+pub mod import;
 mod leaderless;
 mod line;
 mod log;
@@ -138,6 +139,9 @@ enum Command {
     /// Show and change the metadata quorum
     #[command(subcommand)]
     Quorum(quorum::Command),
+    /// Take over the data of a stopped Apache Kafka cluster
+    #[command(subcommand)]
+    Import(import::Command),
     /// Measure throughput and latency
     #[command(subcommand)]
     Bench(bench::Command),
@@ -219,6 +223,9 @@ pub struct Server<'a> {
     pub run_node: &'a dyn Fn(NodeConfig) -> anyhow::Result<()>,
     /// Prepares `ottla quorum recover`.
     pub prepare_recovery: recovery::Prepare<'a>,
+    /// Carries out `ottla import kafka`.
+    pub import_kafka:
+        fn(&import::ImportRequest, import::Progress) -> anyhow::Result<import::ImportReport>,
 }
 
 /// All commands and flags, as clap describes them.
@@ -270,6 +277,7 @@ pub fn run(arguments: Vec<OsString>, server: &Server<'_>) -> ExitCode {
     let outcome = match cli.command {
         Command::Node(command) => node::run(command, server),
         Command::Quorum(quorum::Command::Recover(options)) => recovery::run(*options, server),
+        Command::Import(command) => import::run(command, server),
         Command::Debug(command) => block_on(debug::run(command, server)),
         Command::Dev(options) => block_on(dev::run(options)),
         Command::Log(command) => log::run(&command),
@@ -323,6 +331,7 @@ async fn ask_cluster(command: Command) -> anyhow::Result<()> {
         Command::Node(_)
         | Command::Debug(_)
         | Command::Dev(_)
+        | Command::Import(_)
         | Command::Log(_)
         | Command::Profile(_)
         | Command::Completions(_) => {

@@ -39,7 +39,7 @@ pub use directory_states::{DirectoryStates, Vacancy};
 pub use load::BrokerLoad;
 pub use partition::{PartitionImage, RecoveryState};
 pub use quotas::QuotasImage;
-pub use recovery::{KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
+pub use recovery::{COUNTER_MARGIN, EPOCH_MARGIN, KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
 pub use topics::{TopicImage, TopicsImage, squashed_name};
 pub use users::UsersImage;
 

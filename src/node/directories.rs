@@ -30,6 +30,8 @@ pub(super) const QUORUM_VOTER: &str = "ottla.quorum.voter";
 pub(super) const QUORUM_INCARNATION: &str = "ottla.quorum.incarnation";
 /// The key in the same file that is present while `ottla quorum recover` changes the node.
 pub(super) const QUORUM_RECOVERY: &str = "ottla.quorum.recovery";
+/// The key that is present in every directory while `ottla import kafka` fills it.
+pub(super) const IMPORT: &str = "ottla.import";
 
 /// The started directories, in the order of the configuration.
 #[derive(Debug)]
@@ -180,6 +182,9 @@ pub(super) fn survey(config: &NodeConfig, fs: &dyn Fs) -> Result<Option<String>,
     let all = &config.storage.dirs;
     let mut first: Option<(&PathBuf, String)> = None;
     for dir in all {
+        if LogDir::peek(fs, dir).is_some_and(|it| it.other.contains_key(IMPORT)) {
+            return Err(StartError::ImportUnfinished { dir: dir.clone() });
+        }
         let Some(cluster) = LogDir::survey(fs, dir, all, config.node_id.get())? else {
             continue;
         };
@@ -324,7 +329,7 @@ pub(super) fn parse(dir: &str, id: &str) -> Result<Uuid, StartError> {
 
 /// The cluster of an id that somebody chose: any text, as with Kafka. One that is no id of ours stands for the same cluster
 /// on every node, and clients are told the text.
-fn cluster_of(id: &str) -> Uuid {
+pub(super) fn cluster_of(id: &str) -> Uuid {
     if let Ok(id) = id.parse::<LogId>() {
         return id.uuid();
     }

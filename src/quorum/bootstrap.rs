@@ -58,6 +58,8 @@ pub(super) enum Waiting {
     Silent(Vec<Peer>),
     /// Peers that were started with other `--peers`.
     OtherPeers(Vec<BrokerId>),
+    /// Peers that were imported from other metadata of Kafka than this node, or only one side was imported.
+    OtherImport(Vec<BrokerId>),
     /// At a peer's address another node answers.
     OtherNode { wanted: BrokerId, found: BrokerId },
     /// A peer's disk belongs to another cluster than this one's, or than another peer's.
@@ -117,6 +119,11 @@ pub(super) fn decide(me: &Hello, asked: &[Asked]) -> Step {
     let is_initialized = others().any(|(_, hello)| hello.is_initialized);
     if let Some(cluster) = cluster.filter(|_| is_initialized) {
         return Step::Join { cluster };
+    }
+    let strangers = others().filter(|(_, hello)| hello.incarnation != me.incarnation);
+    let strangers: Vec<_> = strangers.map(|(_, hello)| hello.node).collect();
+    if !strangers.is_empty() {
+        return Step::Wait(Waiting::OtherImport(strangers));
     }
     if !peers.is_empty() && !answered.iter().any(|(_, hello)| is_me(hello)) {
         return Step::Wait(Waiting::Unnamed(peers));
@@ -190,6 +197,12 @@ impl fmt::Display for Waiting {
             Self::OtherPeers(peers) => write!(
                 f,
                 "{} was started with other --peers: restart it or this node, all must name the same nodes",
+                List(&nodes(peers))
+            ),
+            Self::OtherImport(peers) => write!(
+                f,
+                "this node and {} were not imported from the same metadata of Kafka: run `ottla import kafka` for every node with \
+                 the same --metadata, so that all report the same import id",
                 List(&nodes(peers))
             ),
             Self::OtherNode { wanted, found } => write!(

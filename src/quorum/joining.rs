@@ -377,6 +377,7 @@ async fn ask(
 pub(super) fn other_incarnation(address: &str) -> String {
     format!(
         "the node at {address} belongs to another incarnation of this cluster, because the quorum was recovered, and the two refuse \
-         each other. Stop the node that has the old metadata, and run `ottla quorum recover --rejoin` on it; see docs/recovery.md"
+         each other. Stop the node that has the old metadata, and run `ottla quorum recover --rejoin` on it; see docs/recovery.md. \
+         If the nodes were just imported from Kafka, they were given different --metadata instead; see docs/import.md"
     )
 }

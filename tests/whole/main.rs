@@ -21,6 +21,7 @@ mod lab;
 
 mod cli;
 mod cluster;
+mod import;
 mod node;
 mod quorum;
 mod repair;

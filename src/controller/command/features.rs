@@ -116,7 +116,7 @@ pub enum FeatureErrorKind {
     },
     /// A release that works at the lower level does not know incarnations.
     #[error(
-        "The quorum was recovered, and an older release would not refuse the nodes from before the recovery."
+        "The quorum was recovered or imported from Kafka, and an older release would not refuse nodes that have other metadata."
     )]
     Recovered,
     /// Transactions were used, and a release that works at the lower level takes their records for plain ones.

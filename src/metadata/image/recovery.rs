@@ -20,9 +20,9 @@ use crate::record::{FEATURE, NODES_SINCE, PartitionState, Record, Resource};
 use crate::{BrokerEpoch, BrokerId, PartitionIndex, TopicId, is_internal};
 
 /// Leader and partition epochs jump by more than this, to a multiple of it.
-const EPOCH_MARGIN: i32 = 1_000_000;
+pub const EPOCH_MARGIN: i32 = 1_000_000;
 /// Broker epochs and producer ids jump by this much.
-const COUNTER_MARGIN: i64 = 1_000_000_000;
+pub const COUNTER_MARGIN: i64 = 1_000_000_000;
 /// A kept topic stays at least this long, because the lost history may have restored it.
 const KEPT_FOR: Duration = Duration::from_hours(30 * 24);
 /// This much of a name leaves room for the topic's id behind it.

@@ -97,7 +97,7 @@ fn kafkas_directories() {
     for (files, word) in cases {
         let lab = tempfile::tempdir().unwrap();
         plant(lab.path(), files);
-        assert_left_alone(lab.path(), &["Apache Kafka", word, "--data"]);
+        assert_left_alone(lab.path(), &["Apache Kafka", word, "ottla import kafka"]);
     }
 }
 

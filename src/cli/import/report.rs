@@ -1,0 +1,131 @@
+//! What an import has brought along, or would bring, and what it leaves behind.
+
+use std::fmt;
+use std::io::{self, Write};
+
+use serde::Serialize;
+
+use crate::output::{Report, Table, printable};
+use crate::value::{bytes, cell_bytes};
+
+/// The result of `ottla import kafka`. docs/import.md describes the fields.
+#[derive(Debug, Default, Serialize)]
+pub struct ImportReport {
+    pub done: bool,
+    pub cluster_id: String,
+    pub node: i32,
+    pub import_id: String,
+    pub metadata_directory: String,
+    pub metadata_epoch: i32,
+    pub metadata_offset: i64,
+    pub topics: Vec<ImportedTopic>,
+    pub linked_bytes: u64,
+    pub copied_bytes: u64,
+    pub settings: usize,
+    pub acls: usize,
+    pub quotas: usize,
+    pub users: Vec<String>,
+    pub left_out: Vec<Finding>,
+    pub refused: Vec<Finding>,
+    pub warnings: Vec<String>,
+}
+
+/// A topic of the cluster, and this node's share of it.
+#[derive(Debug, Serialize)]
+pub struct ImportedTopic {
+    pub name: String,
+    pub id: String,
+    pub partitions: usize,
+    pub local_replicas: usize,
+    pub local_bytes: u64,
+}
+
+/// Something that is not imported.
+#[derive(Debug, Serialize)]
+pub struct Finding {
+    pub name: String,
+    pub reason: String,
+}
+
+impl Finding {
+    pub fn new(name: String, reason: &dyn fmt::Display) -> Self {
+        Self {
+            name,
+            reason: reason.to_string(),
+        }
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.name, self.reason)
+    }
+}
+
+impl Report for ImportReport {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut table = Table::new(&["TOPIC", "ID", "PARTITIONS", "LOCAL-REPLICAS", "LOCAL-SIZE"]);
+        for topic in &self.topics {
+            table.row([
+                &topic.name,
+                &topic.id,
+                &topic.partitions,
+                &topic.local_replicas,
+                &cell_bytes(topic.local_bytes),
+            ]);
+        }
+        table.write(out)?;
+        writeln!(
+            out,
+            "\nCluster:   {}, node {}",
+            printable(&self.cluster_id),
+            self.node
+        )?;
+        writeln!(
+            out,
+            "Metadata:  epoch {}, offset {}, from {}",
+            self.metadata_epoch,
+            self.metadata_offset,
+            printable(&self.metadata_directory)
+        )?;
+        writeln!(
+            out,
+            "Import id: {} (it must be the same on every node)",
+            self.import_id
+        )?;
+        writeln!(
+            out,
+            "Segments:  {} linked, {} copied",
+            bytes(self.linked_bytes),
+            bytes(self.copied_bytes)
+        )?;
+        writeln!(
+            out,
+            "Settings:  {}\nACLs:      {}\nQuotas:    {}\nUsers:     {}\n",
+            self.settings,
+            self.acls,
+            self.quotas,
+            self.users.len()
+        )?;
+        for finding in &self.left_out {
+            writeln!(out, "left out: {}", printable(&finding.to_string()))?;
+        }
+        for warning in &self.warnings {
+            writeln!(out, "warning: {}", printable(warning))?;
+        }
+        if self.done {
+            writeln!(
+                out,
+                "Node {} is imported. Once all nodes are, run `ottla node start` with the node's flags.",
+                self.node
+            )?;
+        } else if self.refused.is_empty() {
+            writeln!(
+                out,
+                "Node {} can be imported. This was a dry run, and nothing was written.",
+                self.node
+            )?;
+        }
+        Ok(())
+    }
+}

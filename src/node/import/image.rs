@@ -1,0 +1,206 @@
+//! Turns Kafka's metadata into the first image of the new cluster. Pure.
+//!
+//! No partition keeps a leader. The replicas that Kafka trusted become its last known members, and the controller elects the one
+//! with the most complete log once all of them have answered, as it does after a recovery of the quorum (decision 0036).
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use ottla_cli::import::{Finding, ImportReport, ImportedTopic};
+use ottla_storage::DirectoryId;
+use uuid::Uuid;
+
+use super::records::KafkaMetadata;
+use super::settings;
+use crate::config::NodeConfig;
+use crate::controller::decide::check_name;
+use crate::metadata::ids::{DIRECTORY_UNASSIGNED, is_reserved_directory};
+use crate::metadata::image::{COUNTER_MARGIN, EPOCH_MARGIN};
+use crate::metadata::quota::{QuotaKey, QuotaValue};
+use crate::metadata::record::{
+    BrokerRegistration, Entry, FEATURE, FEATURE_MAX, FEATURE_MIN, PartitionState, Record,
+};
+use crate::metadata::{BrokerId, MetadataImage};
+
+const CONTRADICTION: &str = "Kafka's metadata contradicts itself";
+
+pub(super) fn build(
+    kafka: &KafkaMetadata,
+    config: &NodeConfig,
+    report: &mut ImportReport,
+) -> Result<MetadataImage> {
+    ensure!(
+        kafka.version.is_some(),
+        "this Kafka cluster was formatted but has never run, so there is nothing to import"
+    );
+    ensure!(
+        !kafka.is_migrating,
+        "this cluster's migration from ZooKeeper is not finished: finalize it in Kafka first"
+    );
+    // An entry gives the image a version, so that the controller does not add the first records of a new cluster.
+    let level = Record::FeatureLevel {
+        name: FEATURE.to_owned(),
+        level: FEATURE_MAX,
+    };
+    let mut image = MetadataImage::default()
+        .apply(&Entry {
+            decided_on: 0,
+            records: vec![level],
+        })
+        .image;
+    image
+        .apply_records(&brokers(kafka, report))
+        .context(CONTRADICTION)?;
+    settings::of_cluster(kafka, config, &mut image, report)?;
+
+    for (id, topic) in &kafka.topics {
+        let (id, name) = (id.into_bytes(), &topic.name);
+        check_name(name)
+            .map_err(|error| anyhow!("the topic {name:?} has an illegal name: {error}"))?;
+        let mut records = vec![Record::Topic {
+            id,
+            name: name.clone(),
+        }];
+        for (index, state) in &topic.partitions {
+            records.push(Record::Partition {
+                topic: id,
+                partition: *index,
+                state: leaderless(state.clone()),
+            });
+        }
+        records.extend(settings::of_topic(kafka, (id, name), report));
+        image
+            .apply_records(&records)
+            .with_context(|| format!("{CONTRADICTION} about the topic {name}"))?;
+    }
+    let mut records = security(kafka, report);
+    records.push(Record::ProducerIds {
+        broker: 0,
+        broker_epoch: 0,
+        next: kafka.next_producer_id.saturating_add(COUNTER_MARGIN),
+    });
+    image.apply_records(&records).context(CONTRADICTION)?;
+
+    report.acls = image.acls().iter().count();
+    for topic in image.topics().iter_by_name() {
+        report.topics.push(ImportedTopic {
+            name: topic.name().to_string(),
+            id: topic.id().to_string(),
+            partitions: topic.partition_count(),
+            local_replicas: 0,
+            local_bytes: 0,
+        });
+    }
+    report.warnings.extend(settings::warnings(config, &image));
+    Ok(image)
+}
+
+/// Fenced registrations, so that the cluster shows which brokers it still waits for. Their high epochs mark the cluster as one that
+/// has an incarnation.
+fn brokers(kafka: &KafkaMetadata, report: &mut ImportReport) -> Vec<Record> {
+    let partitions = kafka
+        .topics
+        .values()
+        .flat_map(|topic| topic.partitions.values());
+    let holders: BTreeSet<i32> = partitions
+        .flat_map(|state| state.replicas.iter().copied())
+        .collect();
+    for id in holders.iter().filter(|id| !kafka.brokers.contains_key(id)) {
+        report.warnings.push(format!("broker {id} has replicas, but is not registered in Kafka. Move them with `ottla reassign` after the start."));
+    }
+    let registrations = (COUNTER_MARGIN..)
+        .zip(&kafka.brokers)
+        .map(|(epoch, (id, broker))| BrokerRegistration {
+            broker: *id,
+            epoch,
+            incarnation: Uuid::max().into_bytes(),
+            registered_at: 0,
+            endpoints: Vec::new(),
+            rack: broker.rack.clone(),
+            directories: broker
+                .directories
+                .iter()
+                .map(|it| it.uuid().into_bytes())
+                .collect(),
+            feature_min: FEATURE_MIN,
+            feature_max: FEATURE_MAX,
+            fenced: true,
+            in_controlled_shutdown: false,
+        });
+    registrations.map(Record::BrokerRegistration).collect()
+}
+
+fn leaderless(mut state: PartitionState) -> PartitionState {
+    let mut members = state.replicas.clone();
+    members.retain(|id| state.isr.contains(id) || state.elr.contains(id));
+    if members.is_empty() {
+        // Every replica has restarted uncleanly since it was last in sync, so any of them may have the longest log.
+        members.clone_from(&state.replicas);
+    }
+    if state.directories.len() != state.replicas.len() {
+        state.directories.clear();
+    }
+    for directory in &mut state.directories {
+        if is_reserved_directory(DirectoryId::new(Uuid::from_bytes(*directory))) {
+            *directory = DIRECTORY_UNASSIGNED.uuid().into_bytes();
+        }
+    }
+    PartitionState {
+        isr: Vec::new(),
+        elr: Vec::new(),
+        last_known_elr: members,
+        leader: BrokerId::to_wire(None),
+        // The image rejects a negative epoch.
+        leader_epoch: (state.leader_epoch / EPOCH_MARGIN + 1)
+            .checked_mul(EPOCH_MARGIN)
+            .unwrap_or(-1),
+        recovering: true,
+        ..state
+    }
+}
+
+fn security(kafka: &KafkaMetadata, report: &mut ImportReport) -> Vec<Record> {
+    let mut records: Vec<_> = kafka
+        .acls
+        .values()
+        .map(|acl| Record::Acl {
+            acl: acl.clone(),
+            is_present: true,
+        })
+        .collect();
+    for ((user, hash), credential) in &kafka.credentials {
+        records.push(Record::Credential {
+            user: user.clone(),
+            hash: *hash,
+            credential: Some(credential.clone()),
+        });
+        report.users.push(user.clone());
+    }
+    report.users.dedup();
+    for ((entity, name), value) in &kafka.quotas {
+        if let Some((key, value)) = QuotaKey::from_name(name).zip(QuotaValue::new(*value)) {
+            records.push(Record::Quota {
+                entity: entity.clone(),
+                key,
+                value: Some(value),
+            });
+            report.quotas += 1;
+        } else {
+            let parts: Vec<_> = entity
+                .parts()
+                .map(|(kind, name)| format!("{kind} {}", name.to_wire().unwrap_or("<default>")))
+                .collect();
+            report.left_out.push(Finding::new(
+                format!("quota {name}={value} of {}", parts.join(", ")),
+                &"ottla has no such quota",
+            ));
+        }
+    }
+    for owner in kafka.tokens.values() {
+        report.left_out.push(Finding::new(
+            format!("a delegation token of {owner}"),
+            &"ottla has no delegation tokens; create a user for its clients",
+        ));
+    }
+    records
+}

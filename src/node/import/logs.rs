@@ -1,0 +1,272 @@
+//! Matches the logs in Kafka's directories with the node's replicas, and imports them on a few threads.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::mpsc::sync_channel;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use ottla_cli::import::{Finding, ImportReport, ImportRequest, Progress};
+use ottla_storage::batch::BatchView;
+use ottla_storage::checkpoint::{LOG_START_FILE, LogName, RECOVERY_POINT_FILE, REPLICATION_FILE};
+use ottla_storage::import::{ImportError, ImportOptions, ImportedLog, KafkaLog};
+use ottla_storage::journal::{LogKey, LogState};
+use ottla_storage::{LogId, clean_shutdown, partition_metadata};
+
+use super::source::{KafkaDir, log_name, read_text};
+use super::target::Target;
+use crate::clock;
+use crate::config::{Layers, NodeConfig, TopicConfig};
+use crate::metadata::{BrokerId, GROUP_TOPIC, MetadataImage, PartitionIndex, TopicImage};
+use crate::wire::reader::Reader;
+
+/// The threads mostly wait for the disks.
+const THREAD_COUNT: usize = 8;
+const PROGRESS_EVERY: Duration = Duration::from_secs(10);
+const RECORDS_BYTES_MAX: usize = 64 << 20;
+
+/// One log to import.
+pub(super) struct Job {
+    /// The position of its directory, among Kafka's as among the new ones.
+    directory: usize,
+    key: LogKey,
+    log: KafkaLog,
+    is_compacted: bool,
+    producer_expiry: Duration,
+}
+
+/// A line for the journal of the data directory at this position.
+pub(super) type JournalEntry = (usize, LogKey, LogState);
+
+pub(super) fn find(
+    dirs: &[&KafkaDir],
+    (image, config, node): (&MetadataImage, &NodeConfig, BrokerId),
+    report: &mut ImportReport,
+) -> Result<Vec<Job>> {
+    let layers = Layers {
+        topic: None,
+        broker: image.broker_overrides(node),
+        cluster: image.cluster_overrides(),
+        fixed: &config.values,
+    };
+    let producer_expiry = TopicConfig::resolve(&layers).producer_id_expiration;
+    let (mut jobs, mut found) = (Vec::new(), BTreeSet::new());
+    for (directory, dir) in dirs.iter().enumerate() {
+        let checkpoints = [
+            dir.checkpoint(LOG_START_FILE)?,
+            dir.checkpoint(REPLICATION_FILE)?,
+            dir.checkpoint(RECOVERY_POINT_FILE)?,
+        ];
+        let is_clean = dir.path.join(clean_shutdown::FILE).exists();
+        for subdirectory in &dir.subdirectories {
+            let path = dir.path.join(subdirectory);
+            let Some(name) = log_name(subdirectory) else {
+                if subdirectory.ends_with("-stray") || subdirectory.ends_with("-future") {
+                    report.left_out.push(Finding::new(
+                        path.display().to_string(),
+                        &"Kafka had set it aside, or had not finished copying it",
+                    ));
+                }
+                continue;
+            };
+            let id = topic_id(&path.join(partition_metadata::FILE))?;
+            let Some(topic) = topic_of_replica(image, &name, node)
+                .filter(|it| id.is_none_or(|id| id == it.id().log_id()))
+            else {
+                report.left_out.push(Finding::new(
+                    path.display().to_string(),
+                    &"its topic was deleted, or its replica has moved to another broker",
+                ));
+                continue;
+            };
+            let key = LogKey {
+                log: topic.id().log_id(),
+                partition: name.partition,
+            };
+            ensure!(
+                found.insert(key),
+                "{subdirectory} is in two of the directories: move the outdated one away"
+            );
+            let [log_start, high_watermark, recovery_point] = checkpoints
+                .each_ref()
+                .map(|all| all.get(&name).copied().unwrap_or_default());
+            let policy = image
+                .topic_overrides(topic.id())
+                .and_then(|all| all.get("cleanup.policy"));
+            jobs.push(Job {
+                directory,
+                key,
+                log: KafkaLog {
+                    dir: path,
+                    topic: name.topic,
+                    id: key.log,
+                    log_start,
+                    high_watermark,
+                    recovery_point,
+                    is_clean,
+                },
+                producer_expiry,
+                is_compacted: policy.is_some_and(|it| it.contains("compact")),
+            });
+        }
+    }
+    for topic in image.topics().iter_by_name() {
+        for (index, partition) in topic.partitions() {
+            let key = LogKey {
+                log: topic.id().log_id(),
+                partition: index.get().unsigned_abs(),
+            };
+            if partition.last_known_elr.contains(&node) && !found.contains(&key) {
+                report.refused.push(Finding::new(
+                    format!("partition {}-{index}", topic.name()),
+                    &"Kafka counts on this node's replica, but no DIR holds it. Give all of the node's log.dirs, or start Kafka once and stop it cleanly",
+                ));
+            }
+        }
+    }
+    // Sorted by partition, the threads work on all disks at once.
+    jobs.sort_unstable_by_key(|job| job.key);
+    Ok(jobs)
+}
+
+/// Kafka may not have written the file yet for a log that is empty.
+fn topic_id(file: &std::path::Path) -> Result<Option<LogId>> {
+    let id = read_text(file)?.map(|bytes| partition_metadata::decode(&bytes));
+    id.transpose().with_context(|| {
+        format!(
+            "{} is damaged; copy it from another partition of the topic",
+            file.display()
+        )
+    })
+}
+
+fn topic_of_replica<'a>(
+    image: &'a MetadataImage,
+    name: &LogName,
+    node: BrokerId,
+) -> Option<&'a TopicImage> {
+    let topic = image.topics().by_name(&name.topic)?;
+    let partition = topic.partition(PartitionIndex::from_wire(name.partition.cast_signed())?)?;
+    partition.has_replica(node).then_some(&**topic)
+}
+
+/// Checks all logs, and writes them if `writes` is set. After a refusal it only checks, so that the report names every obstacle.
+pub(super) fn import(
+    jobs: &[Job],
+    (request, target, writes): (&ImportRequest, &Target, bool),
+    progress: Progress,
+    report: &mut ImportReport,
+) -> Result<Vec<JournalEntry>> {
+    let (next, writes) = (AtomicUsize::new(0), AtomicBool::new(writes));
+    let work = |job: &Job| {
+        let dir = &target.dirs[job.directory];
+        let (to, mut groups) = (dir.path.join(job.name()), BTreeSet::new());
+        let options = ImportOptions {
+            to: writes.load(Ordering::Relaxed).then_some(to.as_path()),
+            links_on: (!request.copies_all).then_some(dir.device),
+            now: clock::wall(),
+            producer_expiry: job.producer_expiry,
+        };
+        let holds_groups = job.log.topic == GROUP_TOPIC;
+        let imported = job.log.import(options, &mut |batch| {
+            if holds_groups {
+                note_foreign_groups(batch, &mut groups);
+            }
+        });
+        imported.map(|log| (log, groups))
+    };
+    std::thread::scope(|scope| {
+        // The threads end when the receiver is dropped.
+        let (sender, results) = sync_channel(THREAD_COUNT);
+        for sender in std::iter::repeat_n(sender, THREAD_COUNT) {
+            let (next, work) = (&next, &work);
+            std::thread::Builder::new().spawn_scoped(scope, move || {
+                while let Some(job) = jobs.get(next.fetch_add(1, Ordering::Relaxed))
+                    && sender.send((job, work(job))).is_ok()
+                {}
+            })?;
+        }
+        let (mut entries, mut said) = (Vec::new(), clock::mono());
+        for (done, (job, result)) in (1..).zip(results) {
+            match result {
+                Ok((log, groups)) => {
+                    job.note(&log, report);
+                    entries.extend(log.state.map(|state| (job.directory, job.key, state)));
+                    let reason = "ottla does not have this group protocol; see docs/import.md";
+                    report
+                        .left_out
+                        .extend(groups.into_iter().map(|group| Finding::new(group, &reason)));
+                }
+                Err(error @ (ImportError::Read(..) | ImportError::Write(..))) => {
+                    return Err(error.into());
+                }
+                Err(error) => {
+                    writes.store(false, Ordering::Relaxed);
+                    report
+                        .refused
+                        .push(Finding::new(format!("partition {}", job.name()), &error));
+                }
+            }
+            if clock::mono() >= said.saturating_add(PROGRESS_EVERY) {
+                progress(done, jobs.len());
+                said = clock::mono();
+            }
+        }
+        Ok(entries)
+    })
+}
+
+impl Job {
+    fn name(&self) -> String {
+        format!("{}-{}", self.log.topic, self.key.partition)
+    }
+
+    fn note(&self, log: &ImportedLog, report: &mut ImportReport) {
+        let (name, end) = (self.name(), log.log_end);
+        report.linked_bytes += log.linked_bytes;
+        report.copied_bytes += log.copied_bytes;
+        if let Ok(at) = report
+            .topics
+            .binary_search_by(|it| it.name.cmp(&self.log.topic))
+        {
+            report.topics[at].local_replicas += 1;
+            report.topics[at].local_bytes += log.linked_bytes + log.copied_bytes;
+        }
+        if log.torn_bytes > 0 {
+            let reason = format!(
+                "a write at offset {end} is incomplete, and Kafka would cut the log there too"
+            );
+            report.left_out.push(Finding::new(
+                format!("the last {} bytes of {name}", log.torn_bytes),
+                &reason,
+            ));
+        }
+        let reached = self.log.recovery_point.max(self.log.high_watermark);
+        if end < reached {
+            report.warnings.push(format!("{name} ends at offset {end}, but Kafka's checkpoints say that it had reached {reached}. Check whether files are missing."));
+        }
+        if let Some(gap) = log.first_gap.as_ref().filter(|_| !self.is_compacted) {
+            report.warnings.push(format!("{name} has no records between the offsets {} and {}. Unless the topic was compacted, a segment is missing.", gap.start, gap.end));
+        }
+    }
+}
+
+/// Keeps the set of the share groups and streams groups that exist, whose records ottla's coordinator skips.
+fn note_foreign_groups(batch: &BatchView<'_>, groups: &mut BTreeSet<String>) {
+    let Ok(records) = batch.records(RECORDS_BYTES_MAX) else {
+        return;
+    };
+    for record in records.iter().flatten() {
+        let mut key = Reader::new(record.key.unwrap_or_default());
+        let group = match (key.i16(), key.string()) {
+            (Ok(11), Ok(name)) => format!("share group {name}"),
+            (Ok(17), Ok(name)) => format!("streams group {name}"),
+            _ => continue,
+        };
+        if record.value.is_some() {
+            groups.insert(group);
+        } else {
+            groups.remove(&group);
+        }
+    }
+}

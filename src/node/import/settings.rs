@@ -1,0 +1,212 @@
+//! Takes over Kafka's dynamic settings, with the checks that an admin request would meet. Pure.
+//!
+//! A setting that fails them is left out and reported. If records could be deleted without it, the import is refused instead.
+
+use anyhow::Result;
+use ottla_cli::import::{Finding, ImportReport};
+use ottla_storage::LogId;
+
+use super::records::{KafkaMetadata, TOPIC_RESOURCE};
+use crate::config::cordon::CORDONED_LOG_DIRS;
+use crate::config::layers::MIN_INSYNC_REPLICAS;
+use crate::config::{NodeConfig, TopicConfig};
+use crate::controller::command::{
+    AlterConfigs, AlterResource, ConfigChange, ConfigOp, NamedResource,
+};
+use crate::controller::decide::{Draw, decide};
+use crate::controller::{Command, Outcome, Sessions, Settings};
+use crate::metadata::image::CLUSTER_ID;
+use crate::metadata::record::{Record, Resource};
+use crate::metadata::{MetadataImage, Overrides, is_internal};
+
+/// The settings that keep records from being deleted, under their names for topics and for brokers.
+const GUARDING: &[&str] = &[
+    "cleanup.policy",
+    "retention.ms",
+    "retention.bytes",
+    "delete.retention.ms",
+    "min.compaction.lag.ms",
+    "log.cleanup.policy",
+    "log.retention.ms",
+    "log.retention.bytes",
+    "log.cleaner.delete.retention.ms",
+    "log.cleaner.min.compaction.lag.ms",
+];
+
+/// Applies the settings of everything but topics. The image has no partitions yet, so no decision has to walk them.
+pub(super) fn of_cluster(
+    kafka: &KafkaMetadata,
+    config: &NodeConfig,
+    image: &mut MetadataImage,
+    report: &mut ImportReport,
+) -> Result<()> {
+    let text_id = Some(report.cluster_id.as_str()).filter(|id| id.parse::<LogId>().is_err());
+    let first = [
+        (MIN_INSYNC_REPLICAS, config.values.text(MIN_INSYNC_REPLICAS)),
+        (CLUSTER_ID, text_id),
+    ];
+    image.apply_records(&first.map(|(key, value)| Record::Config {
+        resource: Resource::Cluster,
+        key: key.to_owned(),
+        value: value.map(str::to_owned),
+    }))?;
+
+    let settings = Settings::new(config);
+    for ((kind, name), values) in &kafka.settings {
+        let (resource, owner) = match *kind {
+            TOPIC_RESOURCE => continue,
+            4 if name.is_empty() => (
+                NamedResource::Broker(String::new()),
+                "the cluster".to_owned(),
+            ),
+            4 if name.parse().is_ok_and(|id| kafka.brokers.contains_key(&id)) => (
+                NamedResource::Broker(name.clone()),
+                format!("broker {name}"),
+            ),
+            16 => (
+                NamedResource::ClientMetrics(name.clone()),
+                format!("metrics subscription {name}"),
+            ),
+            32 => (NamedResource::Group(name.clone()), format!("group {name}")),
+            _ => {
+                let reason = "it belongs to no registered broker, group or metrics subscription";
+                report.left_out.extend(
+                    values
+                        .keys()
+                        .map(|key| Finding::new(format!("setting {key} of {name}"), &reason)),
+                );
+                continue;
+            }
+        };
+        take(values, &owner, report, &mut |values| {
+            if values
+                .get(CORDONED_LOG_DIRS)
+                .is_some_and(|it| !["", "*"].contains(&it.as_str()))
+            {
+                return Err("it names Kafka's directories".to_owned());
+            }
+            let changes = values
+                .iter()
+                .map(|(key, value)| (key.clone(), ConfigOp::Set(Some(value.clone()))));
+            let resources = vec![AlterResource {
+                resource: resource.clone(),
+                change: ConfigChange::Incremental(changes.collect()),
+            }];
+            let command = Command::AlterConfigs(AlterConfigs {
+                resources,
+                validate_only: false,
+            });
+            let decision = decide(
+                &settings,
+                image,
+                &command,
+                &mut Draw::new(0),
+                &Sessions::default(),
+            );
+            if let Outcome::AlterConfigs(results) = &decision.outcome
+                && let [Err(error)] = results.as_slice()
+            {
+                return Err(error.to_string());
+            }
+            image
+                .apply_records(&decision.records)
+                .map_err(|error| error.to_string())
+        });
+    }
+    Ok(())
+}
+
+pub(super) fn of_topic(
+    kafka: &KafkaMetadata,
+    (id, name): ([u8; 16], &str),
+    report: &mut ImportReport,
+) -> Vec<Record> {
+    let (owner, mut taken) = (format!("topic {name}"), Overrides::new());
+    let Some(values) = kafka.settings.get(&(TOPIC_RESOURCE, name.to_owned())) else {
+        return Vec::new();
+    };
+    if values
+        .get("remote.storage.enable")
+        .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+    {
+        report.refused.push(Finding::new(owner, &"it uses tiered storage, so its older records are not in these directories. Use `ottla mirror`, or delete the topic in Kafka"));
+        return Vec::new();
+    }
+    take(values, &owner, report, &mut |values| {
+        taken.extend(TopicConfig::check(values).map_err(|error| error.to_string())?);
+        Ok(())
+    });
+    taken
+        .into_iter()
+        .map(|(key, value)| Record::Config {
+            resource: Resource::Topic(id),
+            key,
+            value: Some(value),
+        })
+        .collect()
+}
+
+/// Sets all values together, because some are legal only in pairs. If that fails, it sets them one by one.
+fn take(
+    values: &Overrides,
+    owner: &str,
+    report: &mut ImportReport,
+    set: &mut dyn FnMut(&Overrides) -> Result<(), String>,
+) {
+    if set(values).is_ok() {
+        report.settings += values.len();
+        return;
+    }
+    for (key, value) in values {
+        let name = format!("setting {key} of {owner}");
+        match set(&Overrides::from([(key.clone(), value.clone())])) {
+            Ok(()) => report.settings += 1,
+            Err(reason) if GUARDING.contains(&key.as_str()) => {
+                report.refused.push(Finding::new(
+                    name,
+                    &format!(
+                        "{reason}. Records could be deleted without it, so change it in Kafka first"
+                    ),
+                ));
+            }
+            Err(reason) => report.left_out.push(Finding::new(name, &reason)),
+        }
+    }
+}
+
+/// Warns of what Kafka may have had in `server.properties`, which is not part of its metadata.
+pub(super) fn warnings(config: &NodeConfig, image: &MetadataImage) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let is_set = |key: &str| {
+        config.values.text(key).is_some()
+            || image
+                .cluster_overrides()
+                .is_some_and(|all| all.contains_key(key))
+    };
+    let has_own = |values: &Overrides| {
+        values.contains_key("retention.ms")
+            || values
+                .get("cleanup.policy")
+                .is_some_and(|it| !it.contains("delete"))
+    };
+    let mut topics = image.topics().iter().filter(|it| !is_internal(it.name()));
+    if config.roles.is_broker
+        && ![
+            "log.retention.ms",
+            "log.retention.minutes",
+            "log.retention.hours",
+        ]
+        .into_iter()
+        .any(is_set)
+        && topics.any(|it| !image.topic_overrides(it.id()).is_some_and(has_own))
+    {
+        warnings.push(
+            "topics without a retention of their own will delete records after 7 days. If Kafka's server.properties sets log.retention.* \
+             or log.cleanup.policy, give the node the same settings before its first start.".to_owned(),
+        );
+    }
+    if image.acls().iter().next().is_some() && config.security.authorizer.is_none() {
+        warnings.push("the ACLs are not enforced unless you start the node with authorizer.class.name, as in Kafka's server.properties.".to_owned());
+    }
+    warnings
+}

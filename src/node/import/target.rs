@@ -1,0 +1,254 @@
+//! The data directories that an import creates.
+//!
+//! The first write marks a directory as unfinished, and the last one removes the mark. No node starts on a marked directory, and
+//! only a marked directory is ever emptied.
+
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result, ensure};
+use ottla_cli::import::ImportRequest;
+use ottla_storage::DirectoryId;
+use ottla_storage::fs::{Fs, StdFs, replace};
+use ottla_storage::journal::{self, Journal};
+use ottla_storage::log_dir::{self, LogDir, StoppedDir};
+use ottla_storage::meta_properties::{self, MetaProperties};
+use uuid::Uuid;
+
+use super::logs::JournalEntry;
+use super::source::{KafkaDir, LOCK, log_name};
+use crate::metadata::BrokerId;
+use crate::node::directories::{
+    IMPORT, QUORUM_INCARNATION, QUORUM_VOTER, cluster_id, metadata_position,
+};
+use crate::quorum::IMPORTED_METADATA;
+
+/// The names that a directory may hold and still count as empty. The last is left by a crash during the first write.
+const HARMLESS: [&str; 3] = ["lost+found", LOCK, "meta.properties.copy.tmp"];
+
+pub(super) struct Target {
+    pub(super) dirs: Vec<TargetDir>,
+    /// The position of the directory for the quorum's log.
+    metadata: usize,
+    /// The directories that this import has locked and may have written to, with their marked properties.
+    begun: Vec<(StoppedDir, MetaProperties)>,
+}
+
+pub(super) struct TargetDir {
+    pub(super) path: PathBuf,
+    pub(super) device: u64,
+    available: u64,
+    is_new: bool,
+}
+
+impl Target {
+    /// Checks that the node's data directories can take `count` directories of logs. It writes nothing.
+    pub(super) fn check(request: &ImportRequest, count: usize) -> Result<Self> {
+        let paths = &request.config.storage.dirs;
+        ensure!(
+            paths.len() >= count,
+            "this Kafka node has {count} log directories: give --data once for each, in the same order"
+        );
+        let mut taken = Vec::new();
+        for path in request.directories.iter().chain(&request.metadata) {
+            taken.push(path.canonicalize()?);
+        }
+        let mut dirs = Vec::new();
+        for given in paths {
+            let name = given.display();
+            let path = resolve(given).with_context(|| format!("cannot use --data {name}"))?;
+            if let Some(other) = taken
+                .iter()
+                .find(|it| it.starts_with(&path) || path.starts_with(it))
+            {
+                anyhow::bail!(
+                    "the data directory {name} overlaps with {}: give --data a new directory outside of it",
+                    other.display()
+                );
+            }
+            check_empty(given)?;
+            let existing = path.ancestors().find(|it| it.exists()).unwrap_or(&path);
+            dirs.push(TargetDir {
+                device: existing.metadata()?.dev(),
+                available: StdFs.space(existing)?.available,
+                is_new: !path.exists(),
+                path: path.clone(),
+            });
+            taken.push(path);
+        }
+        Ok(Self {
+            dirs,
+            metadata: metadata_position(&request.config)?,
+            begun: Vec::new(),
+        })
+    }
+
+    /// A warning if the disks together have less room than the copies need.
+    pub(super) fn lack_of_room(&self, needed: u64) -> Option<String> {
+        let disks = self
+            .dirs
+            .iter()
+            .enumerate()
+            .filter(|(at, dir)| self.dirs[..*at].iter().all(|it| it.device != dir.device));
+        let available: u64 = disks.map(|(_, dir)| dir.available).sum();
+        (available < needed)
+            .then(|| format!("the copies need {needed} bytes, but only {available} are free."))
+    }
+
+    /// Locks and marks the directories. Each takes the id of Kafka's directory, by which the metadata places the replicas.
+    pub(super) fn begin(
+        &mut self,
+        (cluster, incarnation): (Uuid, Uuid),
+        node: BrokerId,
+        sources: &[&KafkaDir],
+    ) -> Result<()> {
+        for (at, TargetDir { path, .. }) in self.dirs.iter().enumerate() {
+            StdFs
+                .create_dir(path)
+                .with_context(|| format!("cannot create {}", path.display()))?;
+            let dir = StoppedDir::open(Arc::new(StdFs), path, node.get())?;
+            check_empty(path)?;
+            let mut properties = MetaProperties {
+                cluster_id: Some(cluster_id(cluster)),
+                node_id: Some(node.get()),
+                directory_id: Some(
+                    sources
+                        .get(at)
+                        .and_then(|it| it.id)
+                        .unwrap_or_else(|| DirectoryId::new(Uuid::new_v4())),
+                ),
+                ..MetaProperties::default()
+            };
+            let notes = &mut properties.other;
+            notes.insert(IMPORT.to_owned(), "unfinished".to_owned());
+            notes.insert(QUORUM_INCARNATION.to_owned(), cluster_id(incarnation));
+            if at == self.metadata {
+                // A node that is imported a second time has the same directory id, but has forgotten its votes.
+                notes.insert(QUORUM_VOTER.to_owned(), cluster_id(Uuid::new_v4()));
+            }
+            remove_contents(path).with_context(|| {
+                format!("cannot remove the unfinished import in {}", path.display())
+            })?;
+            let marked = dir.write_properties(&properties);
+            self.begun.push((dir, properties));
+            marked?;
+        }
+        Ok(())
+    }
+
+    /// Writes the journals and the metadata, and then removes the marks.
+    pub(super) fn finish(&self, entries: &[JournalEntry], metadata: &[u8]) -> Result<()> {
+        let fs: Arc<dyn Fs> = Arc::new(StdFs);
+        for (at, dir) in self.dirs.iter().enumerate() {
+            let write = || -> Result<()> {
+                let journal = Journal::open(&fs, &dir.path)?;
+                for (_, key, state) in entries.iter().filter(|it| it.0 == at) {
+                    journal.put(*key, state.clone())?;
+                }
+                journal.sync()?;
+                if at == self.metadata {
+                    replace(&*fs, &dir.path.join(IMPORTED_METADATA), metadata)?;
+                }
+                Ok(fs.sync_dir(&dir.path)?)
+            };
+            write().with_context(|| format!("cannot write to {}", dir.path.display()))?;
+        }
+        for (dir, marked) in &self.begun {
+            let mut properties = marked.clone();
+            properties.other.remove(IMPORT);
+            dir.write_properties(&properties)?;
+        }
+        Ok(())
+    }
+
+    /// Removes what was written. Whatever cannot be removed keeps its mark, and the next import removes it.
+    pub(super) fn undo(&mut self) {
+        for ((dir, marked), target) in self.begun.drain(..).zip(&self.dirs) {
+            let path = dir.path();
+            let is_finished = LogDir::peek(&StdFs, path).is_some() && !is_marked(path);
+            if (is_finished && dir.write_properties(&marked).is_err())
+                || remove_contents(path).is_err()
+            {
+                continue;
+            }
+            let _ = remove(path, &|name| {
+                name.starts_with(meta_properties::FILE) || name == LOCK
+            });
+            if target.is_new {
+                let _ = std::fs::remove_dir(path);
+            }
+        }
+    }
+}
+
+/// Adds the consequence to the error of an import that was undone.
+pub(super) fn explain(error: anyhow::Error) -> anyhow::Error {
+    let is_full = error.chain().any(|cause| {
+        matches!(
+            cause.downcast_ref().map(io::Error::kind),
+            Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+        ) || matches!(
+            cause.downcast_ref(),
+            Some(log_dir::StartError::DiskFull { .. })
+        )
+    });
+    error.context(if is_full {
+        "nothing was imported, because the disk is full. Free as much space as --dry-run shows as copied, and repeat the command"
+    } else {
+        "nothing was imported"
+    })
+}
+
+/// The absolute path without symbolic links, of a directory that need not exist.
+fn resolve(path: &Path) -> io::Result<PathBuf> {
+    let mut resolved = PathBuf::new();
+    for part in std::path::absolute(path)?.components() {
+        if part == Component::ParentDir {
+            resolved.pop();
+        } else {
+            resolved.push(part);
+        }
+        if resolved.is_symlink() {
+            resolved = resolved.canonicalize()?;
+        }
+    }
+    Ok(resolved)
+}
+
+fn is_marked(dir: &Path) -> bool {
+    LogDir::peek(&StdFs, dir).is_some_and(|it| it.other.contains_key(IMPORT))
+}
+
+fn check_empty(dir: &Path) -> Result<()> {
+    let name = dir.display();
+    let entries = match StdFs.list(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        entries => entries.with_context(|| format!("cannot use --data {name}"))?,
+    };
+    ensure!(
+        is_marked(dir)
+            || entries
+                .iter()
+                .all(|it| HARMLESS.contains(&it.name.as_str())),
+        "{name} is not empty, and an import never replaces data: give --data a new directory"
+    );
+    Ok(())
+}
+
+/// Removes all that an import writes, except for the mark.
+fn remove_contents(dir: &Path) -> io::Result<()> {
+    remove(dir, &|name| {
+        log_name(name).is_some()
+            || name.starts_with(journal::FILE_NAME)
+            || name.starts_with(IMPORTED_METADATA)
+    })
+}
+
+fn remove(dir: &Path, is_chosen: &dyn Fn(&str) -> bool) -> io::Result<()> {
+    for entry in StdFs.list(dir)?.iter().filter(|it| is_chosen(&it.name)) {
+        StdFs.remove(&dir.join(&entry.name))?;
+    }
+    StdFs.sync_dir(dir)
+}

@@ -1,0 +1,95 @@
+//! The first start of a node that was imported from Apache Kafka (decision 0038).
+//!
+//! - The rules of `bootstrap` apply, so an import that is repeated later joins the cluster and never begins a second one.
+//! - Only the node that begins the quorum uses its imported metadata. All others copy the metadata from that node.
+//! - The file is removed before the quorum's log is first opened, so a crash can only repeat this step.
+
+use std::io;
+use std::path::Path;
+
+use ottla_raft::{Raft, Remains};
+
+use super::bootstrap::{Founder, Step, Waiting};
+use super::{ASK_EVERY, QuorumError, Said, Search, member, node_id};
+use crate::controller::MetadataMachine;
+use crate::metadata::{Publisher, snapshot};
+
+/// The snapshot that an import leaves beside the quorum's directory.
+pub(crate) const IMPORTED_METADATA: &str = "imported-metadata";
+
+impl Search {
+    /// Returns once the imported cluster has a quorum, and at once if this is not the first start after an import.
+    pub(super) async fn begin_imported(&self) -> Result<(), QuorumError> {
+        let (disk, dir) = (&*self.config.disk, &self.config.log_dir);
+        let path = dir.with_file_name(IMPORTED_METADATA);
+        let failed = |source| QuorumError::Imported {
+            path: path.clone(),
+            source,
+        };
+        let file = match disk.open_to_read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            file => file.map_err(failed)?,
+        };
+        if let Some(founder) = self.await_turn().await {
+            self.found(&*file, founder).map_err(failed)?;
+            tracing::info!(
+                "beginning the cluster with the metadata that was imported from Apache Kafka"
+            );
+        } else if self.has_log()? {
+            Raft::set_aside(disk, dir).map_err(failed)?;
+        }
+        disk.remove(&path)
+            .and_then(|()| disk.sync_dir(path.parent().unwrap_or_else(|| Path::new("."))))
+            .map_err(failed)
+    }
+
+    /// Returns this node if it has to begin the quorum, and `None` if that is left to another.
+    async fn await_turn(&self) -> Option<Founder> {
+        let (me, mut said) = (self.doors.hello(), Said::default());
+        while self.seeds.is_empty() {
+            let (asked, step) = self.next_step().await;
+            let waiting = match step {
+                Step::Initialize { mut members, .. } => return members.remove(&me.node),
+                Step::Wait(waiting) => waiting,
+                Step::Join { .. } => {
+                    let begun = asked
+                        .iter()
+                        .filter_map(|it| it.hello)
+                        .filter(|it| it.is_initialized);
+                    if begun.clone().any(|it| it.quorum() == me.quorum()) {
+                        break;
+                    }
+                    Waiting::OtherImport(begun.map(|it| it.node).collect())
+                }
+            };
+            said.say(waiting.to_string());
+            tokio::time::sleep(ASK_EVERY).await;
+        }
+        None
+    }
+
+    /// Writes a quorum whose only voter is this node. As its leader, the node then adds the other peers.
+    fn found(&self, file: &dyn ottla_raft::fs::File, founder: Founder) -> io::Result<()> {
+        let (disk, dir, node) = (&*self.config.disk, &self.config.log_dir, self.config.node);
+        let mut state = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
+        file.read_at(0, &mut state)?;
+        let image = snapshot::decode(&state)
+            .map_err(|error| io::Error::other(format!("{error}. Import this node again")))?;
+        if self.asking.peers.is_empty() && image.brokers().iter().any(|it| it.id != node) {
+            return Err(io::Error::other(
+                "the cluster has other nodes, so this one needs --peers or --join",
+            ));
+        }
+        let mut unused = MetadataMachine::new(Publisher::default(), Box::new(|_| ()));
+        let remains = Remains::read(disk, dir, &mut unused).map_err(io::Error::other)?;
+        remains
+            .begin_anew(
+                disk,
+                dir,
+                node_id(node),
+                member(founder.directory, founder.address),
+                &state,
+            )
+            .map(drop)
+    }
+}
