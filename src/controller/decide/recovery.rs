@@ -144,10 +144,25 @@ pub(crate) fn winner(
             || (!is_member(report)
                 && best_member.is_some_and(|it| diverges(report, it, it.log_end)))
     };
+    // An imported log that retention had emptied has no epoch to rank it by, but its high watermark says how far the partition had come.
+    let emptied = reports.iter().filter(|it| {
+        partition.awaits_survivors() && is_member(it) && is_intact(it) && it.last_epoch.is_none()
+    });
+    let reached = emptied
+        .map(|it| it.high_watermark)
+        .max()
+        .unwrap_or_default();
+    let is_outdated = |report: &LogReport| {
+        report.log_end < reached || (reached > Offset::ZERO && !is_member(report))
+    };
     // `max_by_key` returns the last of equal logs, which after `rev` is the first in the order of preference.
     let best = reports.iter().rev().max_by_key(|report| {
         let is_wanted = Candidates::new(image).is_wanted(report.broker);
-        let is_credible = (is_plausible(report), !has_abandoned_epoch(report));
+        let is_credible = (
+            is_plausible(report),
+            !has_abandoned_epoch(report),
+            !is_outdated(report),
+        );
         (is_credible, extent(report), is_intact(report), is_wanted)
     });
     best.map(|report| report.broker)
