@@ -19,6 +19,7 @@ pub(crate) enum Command {
 }
 
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each one is a flag")]
 pub(crate) struct Options {
     /// All of the Kafka node's log.dirs, and its metadata.log.dir if it has one; they are not changed
     #[arg(value_name = "DIR", required = true, value_delimiter = ',')]
@@ -33,6 +34,9 @@ pub(crate) struct Options {
     /// Copy all segments instead of making hard links
     #[arg(long)]
     copy: bool,
+    /// Accept missing offsets in topics that are not compacted, but once were
+    #[arg(long)]
+    allow_gaps: bool,
     /// Print a table or JSON
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     output: OutputFormat,
@@ -54,6 +58,7 @@ pub struct ImportRequest {
     pub metadata: Vec<PathBuf>,
     pub is_dry_run: bool,
     pub copies_all: bool,
+    pub allows_gaps: bool,
 }
 
 /// Is called from time to time with the number of logs that are done, and the number of all logs.
@@ -66,9 +71,10 @@ pub(crate) fn run(Command::Kafka(options): Command, server: &Server<'_>) -> Resu
         metadata: options.metadata,
         is_dry_run: options.dry_run,
         copies_all: options.copy,
+        allows_gaps: options.allow_gaps,
     };
     let report = (server.import_kafka)(&request, |done, all| {
-        say(&format!("{done} of {all} logs are done"))
+        say(&format!("{done} of {all} logs are done"));
     })?;
     print(
         &report,

@@ -2,6 +2,7 @@
 //!
 //! Kafka's files are only read. The new directories are either complete, or marked so that no node starts on them.
 
+mod continuity;
 mod image;
 mod logs;
 mod metadata_log;
@@ -55,6 +56,7 @@ pub(crate) fn run(request: &ImportRequest, progress: Progress) -> Result<ImportR
             target.begin((cluster_of(&source.cluster), incarnation), node, &dirs)?;
         }
         let entries = logs::import(&jobs, (request, &target, writes), progress, &mut report)?;
+        source.check_unchanged()?;
         if writes && report.refused.is_empty() {
             target.finish(&entries, &snapshot::encode(&image)?)?;
             report.done = true;

@@ -9,7 +9,9 @@ use std::path::Path;
 
 use ottla_raft::{Raft, Remains};
 
+use super::application::Application;
 use super::bootstrap::{Founder, Step, Waiting};
+use super::joining::insist;
 use super::{ASK_EVERY, QuorumError, Said, Search, member, node_id};
 use crate::controller::MetadataMachine;
 use crate::metadata::{Publisher, snapshot};
@@ -30,6 +32,7 @@ impl Search {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             file => file.map_err(failed)?,
         };
+        self.doors.set_newly_imported();
         if let Some(founder) = self.await_turn().await {
             self.found(&*file, founder).map_err(failed)?;
             tracing::info!(
@@ -43,10 +46,20 @@ impl Search {
             .map_err(failed)
     }
 
-    /// Returns this node if it has to begin the quorum, and `None` if that is left to another.
+    /// Returns this node if it has to begin the quorum, and `None` once another has done so.
     async fn await_turn(&self) -> Option<Founder> {
         let (me, mut said) = (self.doors.hello(), Said::default());
-        while self.seeds.is_empty() {
+        if !self.seeds.is_empty() {
+            insist(
+                &self.asking.connections,
+                &self.seeds,
+                Some(&me),
+                &Application::Cluster,
+            )
+            .await;
+            return None;
+        }
+        loop {
             let (asked, step) = self.next_step().await;
             let waiting = match step {
                 Step::Initialize { mut members, .. } => return members.remove(&me.node),
@@ -57,7 +70,7 @@ impl Search {
                         .filter_map(|it| it.hello)
                         .filter(|it| it.is_initialized);
                     if begun.clone().any(|it| it.quorum() == me.quorum()) {
-                        break;
+                        return None;
                     }
                     Waiting::OtherImport(begun.map(|it| it.node).collect())
                 }
@@ -65,7 +78,6 @@ impl Search {
             said.say(waiting.to_string());
             tokio::time::sleep(ASK_EVERY).await;
         }
-        None
     }
 
     /// Writes a quorum whose only voter is this node. As its leader, the node then adds the other peers.

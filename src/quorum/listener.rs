@@ -97,6 +97,8 @@ struct Inner {
     raft: OnceLock<Raft>,
     /// Set once `raft` has said that it is initialized.
     has_quorum: AtomicBool,
+    /// Set if the disk has a cluster, but is known never to have taken part in its quorum.
+    is_newly_imported: AtomicBool,
     brokers: Mutex<Option<Arc<dyn ServeBrokers>>>,
 }
 
@@ -109,6 +111,7 @@ impl Doors {
             keeper: OnceLock::new(),
             raft: OnceLock::new(),
             has_quorum: AtomicBool::new(false),
+            is_newly_imported: AtomicBool::new(false),
             brokers: Mutex::new(None),
         }))
     }
@@ -140,6 +143,11 @@ impl Doors {
     pub(super) fn set_initialized(&self) {
         let mut hello = self.0.hello.lock().unwrap_or_else(PoisonError::into_inner);
         hello.is_initialized = true;
+    }
+
+    /// Lets the node introduce itself before it has opened a log.
+    pub(super) fn set_newly_imported(&self) {
+        self.0.is_newly_imported.store(true, Ordering::Relaxed);
     }
 
     /// This node knows more of the peers that it was told of.
@@ -175,6 +183,7 @@ impl Doors {
         let is_initialized = match self.0.raft.get() {
             _ if hello.is_initialized => true,
             Some(raft) => self.has_quorum(raft).await,
+            None if self.0.is_newly_imported.load(Ordering::Relaxed) => false,
             None if hello.cluster.is_some() => return None,
             None => false,
         };

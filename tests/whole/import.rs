@@ -11,11 +11,12 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 use uuid::Uuid;
 
 use crate::lab::run::Done;
-use crate::lab::{IDS, Lab, assert_says};
+use crate::lab::{IDS, Lab, assert_says, until};
 
 const ORDERS: Uuid = Uuid::from_u128(0xabcd);
 const METADATA: &str = "__cluster_metadata-0/00000000000000000000.log";
 const SEGMENT: &str = "orders-0/00000000000000000000.log";
+const LATER_SEGMENT: &str = "orders-0/00000000000000000009.log";
 
 /// A metadata record of this type, in version 0.
 fn record(kind: u32, fields: impl FnOnce(&mut Writer)) -> Vec<u8> {
@@ -201,6 +202,12 @@ fn what_cannot_be_taken_whole_is_refused_and_leaves_nothing() {
         .assert_failed(&["overlaps"]);
     lab.try_run("import kafka kafka-1 --id 2", "")
         .assert_failed(&["--id 1"]);
+    fs::write(dir.join(LATER_SEGMENT), "").unwrap();
+    assert_refused(&["orders-0", "offsets 1 to 8 are missing"]);
+    import(&lab, 1, "--allow-gaps --dry-run").succeeded();
+    lab.write("kafka-1/.kafka_cleanshutdown", "");
+    lab.write("kafka-1/orders-0/leader-epoch-checkpoint", "0\n1\n4 0\n");
+    assert_refused(&["orders-0", "contradicts Kafka's checkpoints"]);
     fs::write(dir.join(SEGMENT).with_added_extension("swap"), "").unwrap();
     assert_refused(&[".swap", "Start Kafka once"]);
     fs::remove_dir_all(dir.join("orders-0")).unwrap();
@@ -234,12 +241,33 @@ fn three_nodes_begin_only_with_the_same_metadata_and_the_longest_log_leads() {
         lab.wipe(1);
         import(&lab, 1, all).succeeded();
         lab.start_all();
-        crate::lab::until("three voters", || {
-            lab.run("quorum status", "").matches("ollower").count() == 2
+        until("three voters", || {
+            lab.run("quorum status", "").matches("  voter  ").count() == 2
         });
         lab.run("cluster health --wait --brokers 3", "");
         lab.run("produce orders", "d\n");
         assert_eq!(values(&lab), expected);
     }
     assert!(lab.run("topic describe orders", "").contains("123456"));
+}
+
+/// The emptied logs have no leader epoch, so the stale log once ranked higher, and its offsets were given out again.
+#[test]
+fn a_stale_replica_does_not_lead_a_partition_that_retention_has_emptied() {
+    let mut lab = Lab::three();
+    for id in IDS {
+        let dir = kafka(&lab, id, &cluster(&IDS), &["expired"]);
+        if id > 1 {
+            fs::remove_file(dir.join(SEGMENT)).unwrap();
+            fs::write(dir.join(LATER_SEGMENT), "").unwrap();
+        }
+        import(&lab, id, "--metadata kafka-1").succeeded();
+    }
+    lab.start_all();
+    lab.run("produce orders", "new\n");
+    lab.run("cluster health --wait --brokers 3", "");
+    assert_eq!(
+        lab.run("consume orders --from-beginning --exit -f %o:%v", ""),
+        "9:new"
+    );
 }

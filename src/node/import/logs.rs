@@ -13,6 +13,7 @@ use ottla_storage::import::{ImportError, ImportOptions, ImportedLog, KafkaLog};
 use ottla_storage::journal::{LogKey, LogState};
 use ottla_storage::{LogId, clean_shutdown, partition_metadata};
 
+use super::continuity::Continuity;
 use super::source::{KafkaDir, log_name, read_text};
 use super::target::Target;
 use crate::clock;
@@ -35,6 +36,12 @@ pub(super) struct Job {
     producer_expiry: Duration,
 }
 
+enum Verdict {
+    /// With the groups in the log that ottla cannot continue.
+    Taken(ImportedLog, BTreeSet<String>),
+    Refused(String),
+}
+
 /// A line for the journal of the data directory at this position.
 pub(super) type JournalEntry = (usize, LogKey, LogState);
 
@@ -43,13 +50,6 @@ pub(super) fn find(
     (image, config, node): (&MetadataImage, &NodeConfig, BrokerId),
     report: &mut ImportReport,
 ) -> Result<Vec<Job>> {
-    let layers = Layers {
-        topic: None,
-        broker: image.broker_overrides(node),
-        cluster: image.cluster_overrides(),
-        fixed: &config.values,
-    };
-    let producer_expiry = TopicConfig::resolve(&layers).producer_id_expiration;
     let (mut jobs, mut found) = (Vec::new(), BTreeSet::new());
     for (directory, dir) in dirs.iter().enumerate() {
         let checkpoints = [
@@ -90,9 +90,12 @@ pub(super) fn find(
             let [log_start, high_watermark, recovery_point] = checkpoints
                 .each_ref()
                 .map(|all| all.get(&name).copied().unwrap_or_default());
-            let policy = image
-                .topic_overrides(topic.id())
-                .and_then(|all| all.get("cleanup.policy"));
+            let settings = TopicConfig::resolve(&Layers {
+                topic: image.topic_overrides(topic.id()),
+                broker: image.broker_overrides(node),
+                cluster: image.cluster_overrides(),
+                fixed: &config.values,
+            });
             jobs.push(Job {
                 directory,
                 key,
@@ -105,8 +108,8 @@ pub(super) fn find(
                     recovery_point,
                     is_clean,
                 },
-                producer_expiry,
-                is_compacted: policy.is_some_and(|it| it.contains("compact")),
+                producer_expiry: settings.producer_id_expiration,
+                is_compacted: settings.cleanup.compact,
             });
         }
     }
@@ -167,13 +170,24 @@ pub(super) fn import(
             now: clock::wall(),
             producer_expiry: job.producer_expiry,
         };
+        let mut continuity = Continuity::default();
         let holds_groups = job.log.topic == GROUP_TOPIC;
         let imported = job.log.import(options, &mut |batch| {
+            continuity.add(batch.header());
             if holds_groups {
                 note_foreign_groups(batch, &mut groups);
             }
         });
-        imported.map(|log| (log, groups))
+        match imported {
+            Ok(log) => Ok(
+                match continuity.obstacle(&job.log, &log, job.is_compacted || request.allows_gaps) {
+                    Some(reason) => Verdict::Refused(reason),
+                    None => Verdict::Taken(log, groups),
+                },
+            ),
+            Err(error @ (ImportError::Read(..) | ImportError::Write(..))) => Err(error),
+            Err(error) => Ok(Verdict::Refused(error.to_string())),
+        }
     };
     std::thread::scope(|scope| {
         // The threads end when the receiver is dropped.
@@ -188,8 +202,8 @@ pub(super) fn import(
         }
         let (mut entries, mut said) = (Vec::new(), clock::mono());
         for (done, (job, result)) in (1..).zip(results) {
-            match result {
-                Ok((log, groups)) => {
+            match result? {
+                Verdict::Taken(log, groups) => {
                     job.note(&log, report);
                     entries.extend(log.state.map(|state| (job.directory, job.key, state)));
                     let reason = "ottla does not have this group protocol; see docs/import.md";
@@ -197,14 +211,11 @@ pub(super) fn import(
                         .left_out
                         .extend(groups.into_iter().map(|group| Finding::new(group, &reason)));
                 }
-                Err(error @ (ImportError::Read(..) | ImportError::Write(..))) => {
-                    return Err(error.into());
-                }
-                Err(error) => {
+                Verdict::Refused(reason) => {
                     writes.store(false, Ordering::Relaxed);
                     report
                         .refused
-                        .push(Finding::new(format!("partition {}", job.name()), &error));
+                        .push(Finding::new(format!("partition {}", job.name()), &reason));
                 }
             }
             if clock::mono() >= said.saturating_add(PROGRESS_EVERY) {
@@ -244,9 +255,6 @@ impl Job {
         let reached = self.log.recovery_point.max(self.log.high_watermark);
         if end < reached {
             report.warnings.push(format!("{name} ends at offset {end}, but Kafka's checkpoints say that it had reached {reached}. Check whether files are missing."));
-        }
-        if let Some(gap) = log.first_gap.as_ref().filter(|_| !self.is_compacted) {
-            report.warnings.push(format!("{name} has no records between the offsets {} and {}. Unless the topic was compacted, a segment is missing.", gap.start, gap.end));
         }
     }
 }

@@ -103,7 +103,7 @@ impl Replay {
                 self.state = self
                     .before_transaction
                     .take()
-                    .context("no transaction is open")?
+                    .context("no transaction is open")?;
             }
             (kind, version) => self.state.apply(kind, version, &mut reader)?,
         }

@@ -17,7 +17,11 @@ use crate::controller::decide::{Draw, decide};
 use crate::controller::{Command, Outcome, Sessions, Settings};
 use crate::metadata::image::CLUSTER_ID;
 use crate::metadata::record::{Record, Resource};
-use crate::metadata::{MetadataImage, Overrides, is_internal};
+use crate::metadata::{GROUP_TOPIC, MetadataImage, Overrides, is_internal};
+
+const BROKER_RESOURCE: i8 = 4;
+const CLIENT_METRICS_RESOURCE: i8 = 16;
+const GROUP_RESOURCE: i8 = 32;
 
 /// The settings that keep records from being deleted, under their names for topics and for brokers.
 const GUARDING: &[&str] = &[
@@ -51,23 +55,32 @@ pub(super) fn of_cluster(
         value: value.map(str::to_owned),
     }))?;
 
+    let of_kafka = kafka.settings.get(&(BROKER_RESOURCE, String::new()));
+    if kafka.brokers.len() > 1 && !of_kafka.is_some_and(|all| all.contains_key(MIN_INSYNC_REPLICAS))
+    {
+        report.warnings.push(format!(
+            "Kafka's metadata has no min.insync.replicas for the cluster, and this node's settings say {}. Only the value that is given to the import of the voter with the lowest id counts.",
+            config.values.text(MIN_INSYNC_REPLICAS).unwrap_or("nothing, which means 2 from three replicas on and otherwise 1")
+        ));
+    }
+
     let settings = Settings::new(config);
     for ((kind, name), values) in &kafka.settings {
         let (resource, owner) = match *kind {
             TOPIC_RESOURCE => continue,
-            4 if name.is_empty() => (
+            BROKER_RESOURCE if name.is_empty() => (
                 NamedResource::Broker(String::new()),
                 "the cluster".to_owned(),
             ),
-            4 if name.parse().is_ok_and(|id| kafka.brokers.contains_key(&id)) => (
+            BROKER_RESOURCE if name.parse().is_ok_and(|id| kafka.brokers.contains_key(&id)) => (
                 NamedResource::Broker(name.clone()),
                 format!("broker {name}"),
             ),
-            16 => (
+            CLIENT_METRICS_RESOURCE => (
                 NamedResource::ClientMetrics(name.clone()),
                 format!("metrics subscription {name}"),
             ),
-            32 => (NamedResource::Group(name.clone()), format!("group {name}")),
+            GROUP_RESOURCE => (NamedResource::Group(name.clone()), format!("group {name}")),
             _ => {
                 let reason = "it belongs to no registered broker, group or metrics subscription";
                 report.left_out.extend(
@@ -204,6 +217,10 @@ pub(super) fn warnings(config: &NodeConfig, image: &MetadataImage) -> Vec<String
             "topics without a retention of their own will delete records after 7 days. If Kafka's server.properties sets log.retention.* \
              or log.cleanup.policy, give the node the same settings before its first start.".to_owned(),
         );
+    }
+    let has_groups = image.topics().by_name(GROUP_TOPIC).is_some();
+    if config.roles.is_broker && has_groups && !is_set("offsets.retention.minutes") {
+        warnings.push("the offsets of groups that have been empty for 7 days will expire. If Kafka's server.properties sets offsets.retention.minutes, give the node the same setting.".to_owned());
     }
     if image.acls().iter().next().is_some() && config.security.authorizer.is_none() {
         warnings.push("the ACLs are not enforced unless you start the node with authorizer.class.name, as in Kafka's server.properties.".to_owned());

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::ErrorKind;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use ottla_storage::checkpoint::{LogName, decode_offsets};
@@ -37,6 +39,8 @@ pub(super) struct KafkaDir {
     /// The names of its subdirectories, apart from the metadata log.
     pub(super) subdirectories: Vec<String>,
     cluster: String,
+    /// When a name in it last changed.
+    modified: SystemTime,
     _lock: Option<Lock>,
 }
 
@@ -79,6 +83,18 @@ impl Source {
             own,
             given,
         })
+    }
+
+    /// A directory that this user may only read has no lock. A start of Kafka shows there too, because it creates the lock file.
+    pub(super) fn check_unchanged(&self) -> Result<()> {
+        for dir in &self.own {
+            ensure!(
+                dir.path.metadata()?.modified()? == dir.modified,
+                "{} has changed during the import: make sure that nothing starts Kafka, and repeat the command",
+                dir.path.display()
+            );
+        }
+        Ok(())
     }
 
     /// The node's `log.dirs`, which must all have been given.
@@ -132,6 +148,7 @@ impl KafkaDir {
         let names = entries.into_iter().map(|entry| entry.name);
         Ok(Self {
             _lock: Lock::take(path, is_own)?,
+            modified: path.metadata()?.modified()?,
             path: path.to_owned(),
             id: properties.directory_id,
             node,
@@ -188,6 +205,10 @@ impl Lock {
     fn take(dir: &Path, creates: bool) -> Result<Option<Self>> {
         let path = dir.join(LOCK);
         let created = creates.then(|| File::create_new(&path).ok()).flatten();
+        if let Some(file) = &created {
+            // If the import is killed, the file stays, and Kafka's user must be able to open it for writing. Some file systems have no modes.
+            let _ = file.set_permissions(fs::Permissions::from_mode(0o666));
+        }
         let mut lock = match created.map_or_else(
             || File::open(&path).map(|file| (file, None)),
             |file| Ok((file, Some(path.clone()))),

@@ -232,7 +232,7 @@ fn check_empty(dir: &Path) -> Result<()> {
             || entries
                 .iter()
                 .all(|it| HARMLESS.contains(&it.name.as_str())),
-        "{name} is not empty, and an import never replaces data: give --data a new directory"
+        "{name} is not empty, and an import never replaces data: give --data a new directory, or empty it if it holds an earlier attempt"
     );
     Ok(())
 }

@@ -209,7 +209,7 @@ fn a_torn_write_is_cut_off_only_where_kafka_had_not_synced() {
         .unwrap();
         match site.import() {
             Ok(imported) => {
-                assert_eq!(Some(site.open(imported.state).1.log_end()), end.map(offset))
+                assert_eq!(Some(site.open(imported.state).1.log_end()), end.map(offset));
             }
             Err(error) => assert!(
                 end.is_none() && matches!(error, ImportError::Damaged(..)),
