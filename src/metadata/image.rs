@@ -41,7 +41,7 @@ pub use load::BrokerLoad;
 pub use mirrors::MirrorsImage;
 pub use partition::{PartitionImage, RecoveryState};
 pub use quotas::QuotasImage;
-pub use recovery::{KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
+pub use recovery::{COUNTER_MARGIN, EPOCH_MARGIN, KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
 pub use topics::{TopicImage, TopicsImage, squashed_name};
 pub use users::UsersImage;
 
