@@ -3,18 +3,27 @@
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice
+from typing import Protocol
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Message, Producer, TopicPartition
 
 from lab.proof import Failed, check
-from lab.transactions.brokers import PATIENCE_S, Brokers
+from lab.transactions.brokers import PATIENCE_S
 
 #: About how long a fault and the recovery from it take. The longer one lasts, the slower the feed becomes: it must not run dry.
 FAULT_S = 4
 TICK_S = 0.02
+
+
+class Reachable(Protocol):
+    """What this module needs of a cluster."""
+
+    bootstrap: str
+
+    def partitions(self, topic: str) -> Iterable[int]: ...
 
 
 @dataclass
@@ -56,7 +65,7 @@ class Background:
 class Feed(Background):
     """Writes `count` inputs, at a pace that makes them last through all faults."""
 
-    def __init__(self, brokers: Brokers, topic: str, inputs: Iterator[Input], count: int, faults: int) -> None:
+    def __init__(self, brokers: Reachable, topic: str, inputs: Iterator[Input], count: int, faults: int) -> None:
         self.producer = Producer({"bootstrap.servers": brokers.bootstrap, "enable.idempotence": True, "log_level": 0,
                                   "queue.buffering.max.messages": count})
         self.topic, self.inputs, self.left = topic, inputs, count
@@ -105,7 +114,7 @@ class Sequences:
         self.counts[key] += 1
 
 
-def reader(brokers: Brokers, topic: str, isolation: str, group: str = "unused") -> Consumer:
+def reader(brokers: Reachable, topic: str, isolation: str, group: str = "unused") -> Consumer:
     """A consumer of all partitions from their start, which neither joins its group nor commits."""
     consumer = Consumer({"bootstrap.servers": brokers.bootstrap, "group.id": group, "enable.auto.commit": False, "log_level": 0,
                          "isolation.level": isolation, "auto.offset.reset": "error", "enable.partition.eof": True,
@@ -125,7 +134,7 @@ def is_end(message: Message) -> bool:
 class Follower(Background):
     """Reads the output with read_committed while the faults go on."""
 
-    def __init__(self, brokers: Brokers, topic: str, value: Callable[[int], bytes]) -> None:
+    def __init__(self, brokers: Reachable, topic: str, value: Callable[[int], bytes]) -> None:
         self.consumer, self.seen = reader(brokers, topic, "read_committed"), Sequences(value)
         super().__init__()
 
@@ -142,7 +151,7 @@ class Follower(Background):
         return all(self.seen.counts[key] >= count for key, count in expected.items())
 
 
-def read(brokers: Brokers, topic: str, isolation: str, ends: dict[int, int]) -> Iterator[Message]:
+def read(brokers: Reachable, topic: str, isolation: str, ends: dict[int, int]) -> Iterator[Message]:
     """All records of a topic that nobody writes to. A partition is read until it ends no earlier than in `ends`, which is updated."""
     consumer, left = reader(brokers, topic, isolation), set(brokers.partitions(topic))
     try:
@@ -159,7 +168,7 @@ def read(brokers: Brokers, topic: str, isolation: str, ends: dict[int, int]) -> 
         consumer.close()
 
 
-def check_topic(brokers: Brokers, topic: str, value: Callable[[int], bytes], expected: Counter[bytes]) -> int:
+def check_topic(brokers: Reachable, topic: str, value: Callable[[int], bytes], expected: Counter[bytes]) -> int:
     """The committed records are the expected ones, and no transaction stays open. Returns the number of aborted records."""
     ends: dict[int, int] = {}
     written = sum(1 for _ in read(brokers, topic, "read_uncommitted", ends))
@@ -171,7 +180,7 @@ def check_topic(brokers: Brokers, topic: str, value: Callable[[int], bytes], exp
     return written - expected.total()
 
 
-def check_offsets(brokers: Brokers, group: str, topic: str) -> None:
+def check_offsets(brokers: Reachable, group: str, topic: str) -> None:
     """The group has committed all of the topic: a member that began now would do nothing again."""
     following = {record.partition(): record.offset() + 1 for record in read(brokers, topic, "read_committed", {})}
     consumer = reader(brokers, topic, "read_committed", group)
