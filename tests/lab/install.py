@@ -200,6 +200,7 @@ PARTS: dict[str, Callable[[], None]] = {
     "java": java,
     "tools": tools,
     "kafka": lambda: jars(CLIENTS / "kafka/pom.xml", "kafka"),
+    "kafka-2": lambda: jars(CLIENTS / "kafka-2/pom.xml", "kafka-2"),
     "kafka-3": lambda: jars(CLIENTS / "kafka-3/pom.xml", "kafka-3"),
     "go": lambda: go_build("go/interop", "."),
     "python": python,
@@ -209,6 +210,7 @@ PARTS: dict[str, Callable[[], None]] = {
     "kcat": kcat,
     "copy-loops": copy_loops,
     "streams": streams,
+    "mirror-maker": lambda: jars(CLIENTS / "mirror-maker/pom.xml", "mirror-maker"),
     "stepwise": stepwise,
 }
 

@@ -34,7 +34,7 @@ LEAN = ["num.network.threads=1", "num.io.threads=2", "background.threads=2", "lo
 REPLICATED = ["default.replication.factor=3", "min.insync.replicas=2", "offsets.topic.replication.factor=3",
               "transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2"]
 #: For each release, the part of `lab.install` that provides it, which is also its directory in tests/.work.
-RELEASES = {"4": "kafka", "3.9": "kafka-3"}
+RELEASES = {"4": "kafka", "3.9": "kafka-3", "2.8": "kafka-2"}
 
 
 class Kafka(Server):
