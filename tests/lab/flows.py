@@ -4,7 +4,7 @@ A flow runs in the background of its driver until its `stop` file exists or it f
 
 - A *writer* is idempotent and waits for all replicas. It sends `burst` records, waits until they are acknowledged, pauses, and so on.
   Record n has the value `TAG n`, padded to `size`, and goes to partition n modulo `partitions`.
-- A *reader* is the only member of its group, and begins at the beginning.
+- A *reader* is the only member of its group, which is a new one unless it is named. Without committed offsets it starts at the beginning.
 
 Its `log` has a line of JSON for each `event`, with the time `at` which it happened:
 
@@ -57,14 +57,14 @@ class Driver:
 
 
 class Flow:
-    def __init__(self, driver: Driver, role: str, bootstrap: str, login: Login, topic: str, **more: object) -> None:
+    def __init__(self, driver: Driver, role: str, bootstrap: str, login: Login, topic: str, group: str = "", **more: object) -> None:
         self.driver, self.topic, self.tag = driver, topic, f"flow-{next(NUMBERS)}"
         self.name = f"{driver.name}'s {role} of {topic}"
         self.log = driver.directory / f"{self.tag}.jsonl"
         self.log.touch()
         self.position = 0
         self.seen: dict[str, list[Event]] = defaultdict(list)
-        driver.ask("flow", role=role, bootstrap=bootstrap, login=login, topic=topic, tag=self.tag, group=f"{topic}.{self.tag}",
+        driver.ask("flow", role=role, bootstrap=bootstrap, login=login, topic=topic, tag=self.tag, group=group or f"{topic}.{self.tag}",
                    log=str(self.log), stop=str(self.log.with_suffix(".stop")), patience_ms=PATIENCE * 1000, **more)
 
     def events(self, kind: str) -> list[Event]:
@@ -118,8 +118,8 @@ class Writer(Flow):
 
 
 class Reader(Flow):
-    def __init__(self, driver: Driver, bootstrap: str, login: Login, topic: str) -> None:
-        super().__init__(driver, "reader", bootstrap, login, topic)
+    def __init__(self, driver: Driver, bootstrap: str, login: Login, topic: str, group: str = "") -> None:
+        super().__init__(driver, "reader", bootstrap, login, topic, group)
 
     def numbers(self, writer: Writer) -> dict[tuple[int, int], int]:
         """The writer's records by partition and offset, in the order in which they were first read."""
