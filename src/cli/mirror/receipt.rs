@@ -55,8 +55,6 @@ impl Outcome<'_> {
             Action::Create | Action::Reverse => {
                 format!("{create} mirror {name} for {topics}, {rest}")
             }
-            // A dry run does not look at groups, ACLs and quotas.
-            Action::Promote if self.dry_run => format!("{promote} {topics} of mirror {name}"),
             Action::Promote => format!("{promote} {topics} of mirror {name}, with {rest}"),
             Action::Force => format!("{promote} {topics} of mirror {name} by force"),
         }
