@@ -34,7 +34,13 @@ pub(crate) async fn ask(
     asked: Asked,
 ) -> (ErrorCode, Option<Cow<'static, str>>, Vec<u8>) {
     if !authorize(cx, operation, Resource::Cluster) {
-        return (ErrorCode::ClusterAuthorizationFailed, None, Vec::new());
+        let reason =
+            format!("this needs the {operation} permission on the cluster that has the mirror");
+        return (
+            ErrorCode::ClusterAuthorizationFailed,
+            Some(reason.into()),
+            Vec::new(),
+        );
     }
     let answered = async {
         let (answer, answered) = oneshot::channel();

@@ -72,7 +72,7 @@ pub(crate) fn size(text: &str) -> Result<usize, String> {
 
 /// Bytes a second.
 pub(crate) fn rate(text: &str) -> Result<u64, String> {
-    match size(text)? {
+    match size(text.strip_suffix("/s").unwrap_or(text))? {
         0 => Err("a rate of 0 would never end".to_owned()),
         size => Ok(size as u64),
     }

@@ -23,6 +23,16 @@ pub(super) type Bounds = BTreeMap<(String, i32), RangeInclusive<i64>>;
 
 type Commits<'a> = Vec<(&'a (String, i32), i64, &'a str)>;
 
+/// Why offsets are copied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Occasion {
+    Sync,
+    /// No group may be left behind.
+    Promotion,
+    /// Like a promotion, but nothing is committed.
+    DryRun,
+}
+
 pub(super) struct Group {
     has_members: bool,
     has_had_members: bool,
@@ -140,16 +150,16 @@ impl Groups {
                 .push(format!("share groups are not copied: {names}"));
         }
         if let Some(names) = named(|it| !it.is_shared && it.offsets.is_none()) {
-            status.problems.push(format!("the source does not tell the offsets of the groups {names}: grant the mirror's user Describe on them, or choose others with --group or --no-groups"));
+            status.problems.push(format!("the source does not tell the offsets of the groups {names}: if that lasts, grant the mirror's user Describe on them, or choose others with --group or --no-groups"));
         }
     }
 
-    /// Commits these groups' offsets in this cluster, where they differ. The last copy must not leave any group behind.
+    /// Commits these groups' offsets in this cluster, where they differ.
     pub(super) async fn copy(
         &self,
         local: &Local,
         bounds: &Bounds,
-        is_last: bool,
+        occasion: Occasion,
         status: &mut SyncStatus,
     ) -> Result<()> {
         self.check(bounds, status);
@@ -159,15 +169,18 @@ impl Groups {
             (Vec::new(), Vec::new(), BTreeMap::<String, Vec<_>>::new());
         for (name, group) in self.0.iter().filter(|(_, it)| it.is_about(bounds)) {
             let own = here.0.get(name);
-            let mut is_ahead = false;
-            let is_done = match group.commits_over(own, bounds, &mut is_ahead) {
+            let mut kept = Vec::new();
+            let is_done = match group.commits_over(own, bounds, &mut kept) {
                 Ok(commits) if !commits.is_empty() && own.is_some_and(|it| it.has_members) => {
                     Ok(false)
                 }
+                Ok(_) if occasion == Occasion::DryRun => Ok(true),
                 Ok(commits) => commit(&mut client, name, &commits).await?,
                 Err(code) => Err(code),
             };
-            ahead.extend(is_ahead.then_some(name));
+            if !kept.is_empty() {
+                ahead.push(format!("{name} ({})", listed(kept)));
+            }
             match is_done {
                 Ok(true) => {}
                 Ok(false) => moved.push(name),
@@ -175,9 +188,9 @@ impl Groups {
             }
         }
         if !ahead.is_empty() {
-            status.notes.push(format!("consumers of these groups have read further in this cluster than at the source, and keep their offsets: {}; if that was only a trial, delete the groups here before the promotion", listed(ahead)));
+            status.notes.push(format!("consumers of these groups have read further in this cluster than at the source, and keep their offsets: {}; if that was only a trial, move them back with `ottla group reset-offsets`", listed(ahead)));
         }
-        if is_last && !moved.is_empty() {
+        if occasion != Occasion::Sync && !moved.is_empty() {
             status.problems.push(format!("these groups have members in this cluster, which must stop so that their offsets can be copied: {}", listed(moved)));
         } else if !moved.is_empty() {
             status.notes.push(format!(
@@ -203,12 +216,12 @@ impl Group {
             .any(|(key, _)| bounds.contains_key(key))
     }
 
-    /// What has to be committed so that the local group `own` goes on where this one is.
+    /// What has to be committed so that the local group `own` goes on where this one is. Offsets that stay ahead are added to `kept`.
     fn commits_over(
         &self,
         own: Option<&Self>,
         bounds: &Bounds,
-        is_ahead: &mut bool,
+        kept: &mut Vec<String>,
     ) -> Result<Commits<'_>, ErrorCode> {
         let own_offsets = own
             .map(|it| {
@@ -233,7 +246,12 @@ impl Group {
                 Some(Ok(Some(it)))
                     if it.leader_epoch.is_some() || own.is_some_and(|own| own.has_had_members) =>
                 {
-                    *is_ahead |= it.offset > offset;
+                    if it.offset > offset {
+                        kept.push(format!(
+                            "{}-{} at {} instead of {offset}",
+                            key.0, key.1, it.offset
+                        ));
+                    }
                     it.offset >= offset
                 }
                 Some(Ok(Some(it))) => it.offset == offset && it.metadata == *metadata,

@@ -23,6 +23,8 @@ use crate::wire::Uuid;
 const UNREPLICATED_BYTES_MAX: usize = 1 << 20;
 /// After this long, the status names the wait for the followers.
 const REPLICATION_MS_MAX: i64 = 10_000;
+/// A source answers twice a second. After this long without an answer, a lag of 0 is no longer believed.
+const SILENCE_MS_MAX: u64 = 3000;
 
 /// Where the partition is fetched.
 #[derive(Clone)]
@@ -45,6 +47,10 @@ pub(super) struct Lane {
     wait: RefCell<Option<String>>,
     /// The reason to stop, until the metadata have it.
     stop: RefCell<Option<String>>,
+    /// Why the last step could not be written.
+    disk_fault: RefCell<Option<String>>,
+    /// The last offsets that the source deleted before they were copied.
+    missed: Cell<Option<(i64, i64)>>,
     unreplicated_bytes: Cell<usize>,
     appended_at: Cell<WallMillis>,
     began_at: WallMillis,
@@ -63,6 +69,8 @@ impl Lane {
             is_watched: Cell::new(false),
             wait: RefCell::default(),
             stop: RefCell::default(),
+            disk_fault: RefCell::default(),
+            missed: Cell::default(),
             unreplicated_bytes: Cell::new(0),
             appended_at: Cell::new(now),
             began_at: now,
@@ -226,6 +234,7 @@ impl Lane {
             .mirror(self.leader_epoch.get(), log.end, step.clone())
             .await;
         let (topic, partition) = (self.replica.topic(), self.index());
+        self.disk_fault.take();
         match (&taken, step) {
             (Ok(()), Step::Append(records)) => {
                 let before = if log.high_watermark < log.end {
@@ -237,12 +246,14 @@ impl Lane {
                 self.appended_at.set(clock::wall());
             }
             (Ok(()), Step::StartAt(start)) if start > log.end && log.end > Offset::ZERO => {
+                self.missed.set(Some((log.end.get(), start.get() - 1)));
                 tracing::warn!(%topic, partition, from = %log.end, before = %start, "the source has deleted records before the mirror could copy them");
             }
             (Ok(()), Step::SetAside(from)) if from < log.end => {
                 tracing::warn!(%topic, partition, %from, before = %log.end, "the reversal has set records aside that the new source does not have");
             }
             (Err(NotTaken::Disk(cause)), _) => {
+                self.disk_fault.replace(Some(cause.clone()));
                 self.wait(format!("the local leader cannot write: {cause}"));
             }
             (Err(NotTaken::Invalid(cause)), _) => self.stop(unusable(log.end, cause)),
@@ -265,6 +276,8 @@ impl Lane {
             }),
             new_stop: self.stop.borrow().clone(),
             safe_since: self.progress.borrow().safe_since.map(WallMillis::as_millis),
+            disk_fault: self.disk_fault.borrow().clone(),
+            missed: self.missed.get(),
             producers: None,
         };
         if scope == Scope::Producers {
@@ -275,19 +288,6 @@ impl Lane {
 
     fn status(&self, log: Option<&Log>) -> PartitionStatus {
         let (now, progress) = (clock::wall(), self.progress.borrow());
-        let wait = match log {
-            None => Some("the local log is not open yet".to_owned()),
-            Some(log) if log.high_watermark < log.end && now.millis_since(self.appended_at.get()) > REPLICATION_MS_MAX => {
-                Some("the local replicas have not confirmed the last records: run `ottla cluster health`".to_owned())
-            }
-            Some(_) => self.wait.borrow().clone(),
-        };
-        let active = if wait.is_some() {
-            PartitionState::Waiting
-        } else {
-            PartitionState::Mirroring
-        };
-        let (state, reason) = self.rest().unwrap_or((active, wait));
         let lag = progress
             .source_end()
             .zip(log)
@@ -296,6 +296,20 @@ impl Lane {
             .millis_since(progress.complete_at.unwrap_or(self.began_at))
             .max(0)
             .unsigned_abs();
+        let wait = match log {
+            None => Some("the local log is not open yet".to_owned()),
+            Some(log) if log.high_watermark < log.end && now.millis_since(self.appended_at.get()) > REPLICATION_MS_MAX => {
+                Some("the local replicas have not confirmed the last records: run `ottla cluster health`".to_owned())
+            }
+            Some(_) => self.wait.borrow().clone().or_else(|| (lag == Some(0) && age > SILENCE_MS_MAX).then(|| "the source has not confirmed its end for a few seconds".to_owned())),
+        };
+        let active = if wait.is_some() {
+            PartitionState::Waiting
+        } else {
+            PartitionState::Mirroring
+        };
+        let (state, reason) = self.rest().unwrap_or((active, wait));
+
         PartitionStatus {
             partition: self.index(),
             state,

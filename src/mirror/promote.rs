@@ -7,14 +7,14 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use ottla_client::mirror::{PartitionState, Receipt, SyncStatus, TopicReceipt};
 use ottla_client::{At, RETRY_BACKOFF};
 use tokio::time::{Instant, sleep};
 
 use super::create::{REVERSING, receipt};
 use super::freeze::{Endings, NotYet, SETTLE_WITHIN, ending, settle, thaw};
-use super::groups::Bounds;
+use super::groups::{Bounds, Occasion};
 use super::local::{Local, edited, find, topics_of};
 use super::selection::is_chosen;
 use super::source::{Offsets, partitions_of};
@@ -74,7 +74,7 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
         .source
         .metadata(None)
         .await
-        .context("only --force can promote without the source")?;
+        .map_err(|error| anyhow!("{error}. Try again once it answers. If it is gone for good, --force promotes without the records that were not copied"))?;
     if !dry_run {
         // An earlier attempt may have been interrupted.
         attempt.set_phase(&Phase::Following).await?;
@@ -307,7 +307,7 @@ impl<'a> Attempt<'a> {
         self.local.update(self.mirror, &mut decide).await
     }
 
-    /// Returns once the chosen topics accept writes.
+    /// Returns once the chosen topics accept writes. The receipt of a repeated order lists what the first one has promoted.
     async fn finish(&self, chosen: &[String], status: SyncStatus) -> Result<Receipt> {
         aborts::finish(self.local, self.mirror, Duration::ZERO).await?;
         let deadline = Instant::now() + SETTLE_WITHIN;
@@ -327,7 +327,9 @@ impl<'a> Attempt<'a> {
         let image = self.local.image();
         let topics = topics_of(&image, self.mirror)
             .into_iter()
-            .filter(|(name, _)| is_chosen(chosen, name));
+            .filter(|(name, (topic, _))| {
+                self.has(topic) || (self.names.is_empty() && is_chosen(chosen, name))
+            });
         let endings = topics
             .filter_map(|(name, (_, state))| Some((name.to_owned(), state.promotion()?.clone())));
         Ok(receipt(receipts(endings.collect()), status))
@@ -394,13 +396,14 @@ async fn copy_offsets(sync: &mut Syncer<'_>, bounds: &Bounds) -> Result<()> {
             bounds,
         )
         .await?;
-    if sync.is_dry_run {
-        groups.check(bounds, &mut sync.status);
+    let occasion = if sync.is_dry_run {
+        Occasion::DryRun
     } else {
-        groups
-            .copy(sync.local, bounds, true, &mut sync.status)
-            .await?;
-    }
+        Occasion::Promotion
+    };
+    groups
+        .copy(sync.local, bounds, occasion, &mut sync.status)
+        .await?;
     let reading = groups.reading(bounds);
     if !reading.is_empty() {
         sync.status.notes.push(format!("these groups still have members at the source, and will read again here what they commit there from now on: {}", listed(reading)));

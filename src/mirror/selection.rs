@@ -81,8 +81,17 @@ fn compiled(texts: &[String]) -> Result<Vec<Pattern>> {
         "an option takes at most {PATTERNS_MAX} patterns: join some of them with `|`"
     );
     let compile = |text: &String| {
-        Pattern::new(text)
-            .map_err(|error| anyhow!("`{text}` is not a regular expression: {}", error.0))
+        Pattern::new(text).map_err(|error| {
+            anyhow!(
+                "`{text}` is not a regular expression ({}); `.*` matches any text",
+                error
+                    .0
+                    .lines()
+                    .last()
+                    .unwrap_or_default()
+                    .trim_start_matches("error: ")
+            )
+        })
     };
     texts.iter().map(compile).collect()
 }

@@ -9,6 +9,7 @@ use ottla_client::mirror::{
 use serde::{Deserialize, Serialize};
 
 use super::groups::Bounds;
+use super::listed;
 use super::local::{Local, find, topics_of};
 use super::sync::Findings;
 use crate::metadata::mirror::{MirroredTopic, OpenTransaction, Phase};
@@ -57,6 +58,9 @@ pub(crate) struct PartitionReport {
     /// A reason to stop that the metadata do not have yet.
     pub(super) new_stop: Option<String>,
     pub(super) safe_since: Option<i64>,
+    pub(super) disk_fault: Option<String>,
+    /// The first and the last offset that the source deleted before they were copied.
+    pub(super) missed: Option<(i64, i64)>,
     pub(super) producers: Option<Producers>,
 }
 
@@ -116,6 +120,42 @@ impl Gathered {
             );
             (index.get(), self.partitions.get(&key))
         })
+    }
+
+    /// Adds what the leaders have to say about the mirror as a whole.
+    pub(super) fn add_remarks(&self, status: &mut SyncStatus) {
+        let (mut faults, mut missed) = (Vec::new(), Vec::new());
+        for (
+            (_, index, _),
+            PartitionReport {
+                topic,
+                disk_fault,
+                missed: range,
+                ..
+            },
+        ) in &self.partitions
+        {
+            faults.extend(
+                disk_fault
+                    .as_ref()
+                    .map(|cause| format!("{topic}-{index} ({cause})")),
+            );
+            missed.extend(
+                range.map(|(first, last)| format!("{topic}-{index} from {first} to {last}")),
+            );
+        }
+        if !faults.is_empty() {
+            status.problems.push(format!(
+                "this cluster cannot write {}: run `ottla cluster health`",
+                listed(faults)
+            ));
+        }
+        if !missed.is_empty() {
+            status.notes.push(format!(
+                "the source deleted records before the mirror could copy them: {}",
+                listed(missed)
+            ));
+        }
     }
 
     /// Whether a broker still treats one of these sorted topics as mirrored.

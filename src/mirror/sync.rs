@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use ottla_client::mirror::{OffsetRange, SyncStatus};
-use ottla_client::{At, Metadata};
+use ottla_client::{At, Metadata, Topic};
 use tokio::time::sleep;
 
 use super::access::Here;
-use super::groups::Groups;
+use super::groups::{Groups, Occasion};
 use super::local::{Local, Refused, find, topics_of};
 use super::selection::{Selection, is_chosen};
 use super::source::{Source, explained, partitions_of};
@@ -23,7 +23,9 @@ use super::topics::{self, Comparison, is_same_topic};
 use super::{aborts, listed};
 use crate::broker::apply::topic_config;
 use crate::clock;
-use crate::metadata::mirror::{Mirror, MirrorChange, MirrorState, Phase, SourceTopic, Stop};
+use crate::metadata::mirror::{
+    EPOCH_MARGIN, Mirror, MirrorChange, MirrorState, Phase, SourceTopic, Stop,
+};
 use crate::metadata::{BrokerId, MetadataImage};
 
 /// The first pause after a round with a problem, or with offsets beyond the first copy of the records. It doubles up to the sync interval.
@@ -155,8 +157,9 @@ impl<'a> Syncer<'a> {
 
     async fn round(&mut self, late_writes: &mut BTreeMap<String, Vec<OffsetRange>>) -> Result<()> {
         let local = self.local;
-        self.store_progress(&local.gather(Some(self.name), Scope::Broker).await?)
-            .await?;
+        let gathered = local.gather(Some(self.name), Scope::Broker).await?;
+        gathered.add_remarks(&mut self.status);
+        self.store_progress(&gathered).await?;
         self.note(aborts::finish(local, self.name, ABORTS_OVERDUE).await);
         let state = find(&local.image(), self.name)?.state;
         let metadata = match self.source.metadata(None).await {
@@ -169,6 +172,7 @@ impl<'a> Syncer<'a> {
             metadata => metadata?,
         };
         self.find_late_writes(&metadata, late_writes).await;
+        self.find_late_topics(&metadata).await?;
         if state == MirrorState::Running {
             let topics = self.topics(&metadata, &[]).await;
             self.note(topics);
@@ -380,8 +384,43 @@ impl<'a> Syncer<'a> {
         tokio::select! {
             biased;
             _ = promoted => Ok(()),
-            copied = groups.copy(local, &bounds, false, &mut self.status) => copied,
+            copied = groups.copy(local, &bounds, Occasion::Sync, &mut self.status) => copied,
         }
+    }
+
+    /// Reports the records in topics that the source has created, or created anew, since the promotion.
+    async fn find_late_topics(&mut self, metadata: &Metadata) -> Result<()> {
+        let image = self.local.image();
+        let (mirror, own) = (find(&image, self.name)?, topics_of(&image, self.name));
+        let late = metadata
+            .topics
+            .iter()
+            .filter(|(name, topic)| match own.get(name.as_str()) {
+                Some((_, state)) => state.promotion().is_some_and(|it| {
+                    !is_same_topic(state, topic) && !is_reversed(topic, it.first_epoch)
+                }),
+                None => {
+                    mirror.state == MirrorState::Promoted
+                        && self.selection.has_topic(name)
+                        && mirror.promoted.binary_search(name).is_err()
+                        && !is_reversed(topic, EPOCH_MARGIN)
+                }
+            });
+        let late: Vec<_> = late.map(|(name, _)| name.clone()).collect();
+        let (ends, _) = self
+            .source
+            .offsets(&partitions_of(metadata, &late), At::Latest)
+            .await;
+        let mut written: Vec<_> = ends
+            .into_iter()
+            .filter(|(_, end)| *end > 0)
+            .map(|((name, _), _)| name)
+            .collect();
+        written.dedup();
+        if !written.is_empty() {
+            self.status.problems.push(format!("the source has records in {}, which it has created since the promotion: move the producers, and copy the records if you need them", listed(written)));
+        }
+        Ok(())
     }
 
     async fn find_late_writes(
@@ -395,11 +434,7 @@ impl<'a> Syncer<'a> {
             .into_iter()
             .filter_map(|(name, (_, state))| {
                 let (promotion, topic) = (state.promotion()?, metadata.topics.get(name)?);
-                // After a reversal the source copies this cluster's records, in a leader epoch above this cluster's.
-                let is_reversed = topic
-                    .partitions
-                    .values()
-                    .all(|it| it.leader_epoch > promotion.first_epoch);
+                let is_reversed = is_reversed(topic, promotion.first_epoch);
                 reversed.extend(is_reversed.then_some(name));
                 (is_same_topic(state, topic) && !is_reversed).then(|| (name.to_owned(), promotion))
             });
@@ -424,4 +459,12 @@ impl<'a> Syncer<'a> {
             }
         }
     }
+}
+
+/// After a reversal the source copies this cluster's records, in leader epochs that it would not reach by itself.
+fn is_reversed(topic: &Topic, first_epoch: i32) -> bool {
+    topic
+        .partitions
+        .values()
+        .all(|it| it.leader_epoch >= first_epoch)
 }

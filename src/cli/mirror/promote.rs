@@ -72,7 +72,7 @@ async fn promote<'a>(
             });
         };
         if !waiting.pause(reason).await {
-            bail!("the promotion timed out: {reason}; run the command again, or raise --within");
+            bail!("the promotion timed out: {reason}; run the command again once that has passed");
         }
     }
 }

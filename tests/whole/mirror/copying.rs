@@ -1,9 +1,12 @@
 //! What a running mirror copies, and what it refuses.
 
+use rustix::process::Signal;
+
 use super::{
     await_partition, await_records, batches, commit, committed, create, mirror_of, node, source,
     status,
 };
+use crate::lab::run::signal;
 use crate::lab::secured::AUTHORIZER;
 use crate::lab::{Lab, free_address, until, until_answer};
 
@@ -71,6 +74,10 @@ fn replicas_follow_a_mirror_across_a_pause_a_new_log_start_and_a_failover() {
     await_partition(&target, "lag", 3);
     target.run("mirror resume m", "");
     await_records(&target, "e\n");
+    until_answer(
+        || status(&target)["notes"].to_string(),
+        |it| it.contains("t-0 from 2 to 3"),
+    );
 
     let leader = target.json("topic describe t")["topics"][0]["partitions"][0]["leader"]
         .as_i64()
@@ -81,6 +88,28 @@ fn replicas_follow_a_mirror_across_a_pause_a_new_log_start_and_a_failover() {
     target.run("mirror promote m", "");
     target.run("produce t", "g\n");
     await_records(&target, "e\nf\ng\n");
+}
+
+#[test]
+fn a_trial_that_has_read_ahead_is_named_and_a_hung_source_does_not_look_caught_up() {
+    let source = source();
+    commit(&source, 1);
+    let target = mirror_of(&source);
+    until_answer(|| committed(&target), |it| *it == 1);
+    assert_eq!(target.run("consume t --group g -n 1", ""), "b\n");
+    let notes = target.json("mirror promote m --dry-run")["notes"].to_string();
+    assert!(notes.contains("g (t-0 at 2 instead of 1)"), "{notes}");
+
+    signal(source.node(1).id(), Signal::STOP);
+    let partition = await_partition(&target, "state", "waiting");
+    signal(source.node(1).id(), Signal::CONT);
+    assert!(
+        partition["reason"]
+            .to_string()
+            .contains("not confirmed its end")
+            && partition["lag_ms"] != 0,
+        "{partition}"
+    );
 }
 
 #[test]

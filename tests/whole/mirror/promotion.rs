@@ -66,14 +66,20 @@ fn after_a_promotion_neither_producers_nor_epochs_collide_with_the_sources() {
         || status(&target),
         |it| it["topics"][0]["late_writes"] == json!([{"partition": 0, "start": 3, "end": 4}]),
     );
+    source.run("produce forgotten", "late\n");
+    until_answer(
+        || status(&target)["problems"].to_string(),
+        |it| it.contains("forgotten"),
+    );
     target.run("mirror delete m --yes", "");
     target.crash_and_restart(1);
+    target.run("cluster health --wait", "");
     assert_eq!(
         produce_as_seven(&target, "here"),
         3,
         "a true repeat is still recognised"
     );
-    assert_eq!(read(&target), "a\nb\nthere\nhere\nc\n");
+    await_records(&target, "a\nb\nthere\nhere\nc\n");
 }
 
 #[test]
@@ -90,9 +96,10 @@ fn force_aborts_open_transactions_and_a_reversal_sets_the_extra_records_aside() 
         .write_all(b"open\n")
         .unwrap();
     await_partition(&target, "end_offset", 3);
-    target
-        .try_run("mirror promote m --within 1s", "")
-        .assert_failed(&["a transaction is open"]);
+    until_answer(
+        || target.try_run("mirror promote m --within 1s", "").stderr(),
+        |it| it.contains("a transaction is open"),
+    );
     target.run("mirror pause m", "");
     await_partition(&target, "state", "paused");
     source.run("produce t", "extra\n");

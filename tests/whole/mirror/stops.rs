@@ -1,6 +1,9 @@
 //! X4: a partition stops and keeps its records if copying would make it differ from the source's.
 
+use rustix::process::Signal;
+
 use super::{await_partition, await_records, mirror_of, node, read, source};
+use crate::lab::run::signal;
 use crate::lab::{Lab, copy_directory, until};
 
 #[track_caller]
@@ -17,7 +20,9 @@ fn assert_stops(lab: &Lab, words: &str) {
 fn a_source_that_has_lost_records_or_made_the_topic_anew_stops_the_copy() {
     let mut source = source();
     let target = mirror_of(&source);
+    signal(source.node(1).id(), Signal::STOP);
     copy_directory(&source.data(1), &source.path("backup"));
+    signal(source.node(1).id(), Signal::CONT);
     source.run("produce t", "lost\n");
     await_records(&target, "a\nb\nlost\n");
     source.kill(1);
