@@ -68,9 +68,9 @@ pub(crate) fn run(request: &ImportRequest, progress: Progress) -> Result<ImportR
         target.undo();
     }
     outcome.map_err(target::explain)?;
-    if !writes {
+    if request.is_dry_run {
         report
-            .warnings
+            .refused
             .extend(target.lack_of_room(report.copied_bytes));
     }
     Ok(report)

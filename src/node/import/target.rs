@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
-use ottla_cli::import::ImportRequest;
+use ottla_cli::import::{Finding, ImportRequest};
 use ottla_storage::DirectoryId;
 use ottla_storage::fs::{Fs, StdFs, replace};
 use ottla_storage::journal::{self, Journal};
@@ -85,8 +85,9 @@ impl Target {
         })
     }
 
-    /// A warning if the disks together have less room than the copies need.
-    pub(super) fn lack_of_room(&self, needed: u64) -> Option<String> {
+    /// A dry run's refusal if the disks together have less room than the copies need. An import tries anyway, because a file system may
+    /// share or compress blocks.
+    pub(super) fn lack_of_room(&self, needed: u64) -> Option<Finding> {
         let disks = self
             .dirs
             .iter()
@@ -94,7 +95,7 @@ impl Target {
             .filter(|(at, dir)| self.dirs[..*at].iter().all(|it| it.device != dir.device));
         let available: u64 = disks.map(|(_, dir)| dir.available).sum();
         (available < needed)
-            .then(|| format!("the copies need {needed} bytes, but only {available} are free."))
+            .then(|| Finding::new("the segments to copy".to_owned(), &format!("they need {needed} bytes, but only {available} are free. Free some space, or choose another --data")))
     }
 
     /// Locks and marks the directories. Each takes the id of Kafka's directory, by which the metadata places the replicas.
@@ -228,11 +229,15 @@ fn check_empty(dir: &Path) -> Result<()> {
         entries => entries.with_context(|| format!("cannot use --data {name}"))?,
     };
     ensure!(
+        LogDir::peek(&StdFs, dir).is_none() || is_marked(dir),
+        "{name} is not empty: it holds a finished import or a node's data, perhaps with records that Kafka does not have. Start the node on it, or give --data a new directory"
+    );
+    ensure!(
         is_marked(dir)
             || entries
                 .iter()
                 .all(|it| HARMLESS.contains(&it.name.as_str())),
-        "{name} is not empty, and an import never replaces data: give --data a new directory, or empty it if it holds an earlier attempt"
+        "{name} is not empty, and an import never replaces data: give --data a new directory"
     );
     Ok(())
 }
