@@ -164,7 +164,7 @@ impl Router {
             };
             match described.get(&**lane.replica.topic()) {
                 Some(Ok(settings)) => {
-                    lane.progress.borrow_mut().source_tombstones_last = tombstones_last(settings)
+                    lane.progress.borrow_mut().source_tombstones_last = tombstones_last(settings);
                 }
                 None if lane.is_active() && lane.route().is_none() => continue,
                 _ => {}

@@ -79,7 +79,7 @@ pub(super) async fn carry_out(
         Order::Delete => {
             local
                 .update(name, &mut |image| find(image, name).map(removal))
-                .await?
+                .await?;
         }
     }
     Ok(Receipt::default())

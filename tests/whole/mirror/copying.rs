@@ -10,8 +10,9 @@ use crate::lab::run::signal;
 use crate::lab::secured::AUTHORIZER;
 use crate::lab::{Lab, free_address, until, until_answer};
 
+/// X1.
 #[test]
-fn x1_only_the_mirror_changes_its_topics_and_it_copies_every_byte() {
+fn only_the_mirror_changes_its_topics_and_it_copies_every_byte() {
     let mut source = source();
     let mut target = mirror_of(&source);
     for line in [
