@@ -18,8 +18,10 @@ use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion};
 use ottla_raft::{NodeId, Peer};
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
+use ottla_wire::api::ApiKey;
 use ottla_wire::envelope::{Answer, BrokerCall, Envelope, ForwardCall};
 use ottla_wire::messages::ControllerRequest;
+use ottla_wire::reader::Reader;
 use ottla_wire::writer::{EncodeError, Writer};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -47,6 +49,8 @@ pub enum CarryClass {
     Backlog,
     /// Those of the console's users, to any broker.
     Relay,
+    /// Changes of the voters or of their leader. They last until an election is over.
+    QuorumOrder,
 }
 
 /// A carried call's answer, on its way.
@@ -224,6 +228,14 @@ impl ControllerChannel {
     }
 }
 
+fn is_quorum_order(frame: &[u8]) -> bool {
+    let api = Reader::new(frame).i16().ok().and_then(ApiKey::from_code);
+    matches!(
+        api,
+        Some(ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter | ApiKey::TransferQuorum)
+    )
+}
+
 impl Inner {
     async fn call(&self, call: &Call, within: Duration) -> Result<Answered, Unanswered> {
         let deadline = clock::mono().saturating_add(within);
@@ -252,10 +264,11 @@ impl Inner {
         let body = body.map_err(|_| Unanswered::TooLarge)?;
         let class = match call {
             Call::Broker { .. } => CarryClass::Lifecycle,
+            Call::Forward(request) if is_quorum_order(&request.frame) => CarryClass::QuorumOrder,
             Call::Forward(_) => CarryClass::Admin,
         };
         let bytes = match target.peer {
-            None if class == CarryClass::Admin => return Err(Unanswered::Mine),
+            None if class != CarryClass::Lifecycle => return Err(Unanswered::Mine),
             None => {
                 let within = deadline.since(clock::mono());
                 let answer = tokio::time::timeout(within, self.service.answer(&body)).await;
@@ -358,7 +371,7 @@ impl Inner {
                 break;
             }
         }
-        if class == CarryClass::Admin {
+        if class != CarryClass::Lifecycle {
             tokio::time::sleep(HANDOVER_GRACE).await;
         }
     }

@@ -271,22 +271,29 @@ impl Transport for Peers {
 
 /// Connections that carry a broker's calls to other nodes, one for each kind of calls.
 #[derive(Clone, Debug)]
-pub struct Carriers(Peers);
+pub struct Carriers {
+    peers: Peers,
+    /// Orders for the quorum are forwarded like other requests, but over connections of their own.
+    for_orders: Peers,
+}
 
 impl Carriers {
     /// No connection yet; these are the nodes that were named at the start.
     pub fn new(named: &[config::Peer], security: &ClientSecurity) -> Self {
-        Self(Peers::new(None, named, security))
+        Self::of_node(Peers::new(None, named, security).roster().clone(), security)
     }
 
     /// The same for a node that knows its own id, and can therefore check where the other nodes expect it.
     pub(crate) fn of_node(roster: Roster, security: &ClientSecurity) -> Self {
-        Self(Peers::of(roster, security))
+        Self {
+            peers: Peers::of(roster.clone(), security),
+            for_orders: Peers::of(roster, security),
+        }
     }
 
     /// Where this node expects the others. All of its connections must share this.
     pub(crate) fn roster(&self) -> Roster {
-        self.0.roster().clone()
+        self.peers.roster().clone()
     }
 }
 
@@ -300,12 +307,17 @@ impl Carry for Carriers {
     ) -> Carried<'a> {
         let api = match class {
             CarryClass::Lifecycle => PrivateApi::Broker,
-            CarryClass::Admin => PrivateApi::Forward,
+            CarryClass::Admin | CarryClass::QuorumOrder => PrivateApi::Forward,
             CarryClass::Backlog => PrivateApi::Backlog,
             CarryClass::Relay => PrivateApi::Relay,
         };
         Box::pin(async move {
-            let answer = self.0.call(self.0.member(peer), api, body, within);
+            let peers = if class == CarryClass::QuorumOrder {
+                &self.for_orders
+            } else {
+                &self.peers
+            };
+            let answer = peers.call(peers.member(peer), api, body, within);
             answer.await.map_err(|error| match error {
                 CallError::NotSent(_) => CarryError::NotSent(error.into()),
                 CallError::Unknown(_) => CarryError::Unknown(error.into()),
