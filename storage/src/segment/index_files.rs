@@ -186,7 +186,7 @@ impl<E: IndexEntry> EntryFile<E> {
         let Block { first, bytes } = &mut *block;
         if at < *first || (at - *first + 1) * E::SIZE > bytes.len() {
             *first = at - at % block_count;
-            bytes.resize(block_count * E::SIZE, 0);
+            bytes.resize(block_count.min(self.count - *first) * E::SIZE, 0);
             let count = self.file.read_at(bytes, (*first * E::SIZE) as u64)?;
             bytes.truncate(count);
         }
