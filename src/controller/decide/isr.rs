@@ -200,7 +200,7 @@ fn check_recovery_state(
 }
 
 /// A change that only raises the partition epoch. A partition that has used up its epochs accepts no change anyway.
-fn next_epoch(
+pub(super) fn next_epoch(
     topic: TopicId,
     index: PartitionIndex,
     partition: &PartitionImage,

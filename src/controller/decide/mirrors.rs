@@ -281,19 +281,8 @@ impl Plan<'_> {
             .max(least);
         let changes = topic.partitions().map(|(index, partition)| {
             Some(Record::PartitionChange(PartitionChange {
-                topic: topic.id().to_bytes(),
-                partition: index.get(),
-                replicas: None,
-                directories: None,
-                isr: None,
-                elr: None,
-                last_known_elr: None,
-                adding: None,
-                removing: None,
-                leader: None,
                 leader_epoch,
-                partition_epoch: partition.partition_epoch.next()?.get(),
-                recovering: None,
+                ..super::isr::next_epoch(topic.id(), index, partition)?
             }))
         });
         self.add(changes.collect::<Option<_>>().ok_or_else(exhausted)?);
