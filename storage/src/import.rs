@@ -7,6 +7,7 @@
 
 mod files;
 mod read;
+mod restored;
 
 use std::io;
 use std::ops::Range;
@@ -24,6 +25,7 @@ use crate::segment::FileKind;
 use crate::time::WallMillis;
 use files::NewLog;
 pub use read::{FileEnd, read_batches, segments};
+pub use restored::{RestoreOptions, RestoredLog};
 
 /// A log of a stopped Kafka broker, with the offsets that the broker's checkpoints have for it.
 #[derive(Clone, Debug)]
@@ -114,6 +116,18 @@ struct Replay {
 }
 
 impl Replay {
+    fn new(first: Offset, log_start: Offset, listed_epochs: Option<EpochCache>) -> Self {
+        Self {
+            log_start,
+            order: LogOrder::new(first, None),
+            listed_epochs,
+            seen_epochs: EpochCache::new(),
+            producers: ProducerStates::new(log_start),
+            aborted: AbortedIndex::default(),
+            gaps: Vec::new(),
+        }
+    }
+
     /// Continues at `offset`, if the log has not reached it.
     fn skip_to(&mut self, offset: Offset) {
         let (end, epoch) = (self.order.next_offset(), self.order.last_epoch());
@@ -166,15 +180,7 @@ impl KafkaLog {
         }
         let first = segments.first().map_or(self.log_start, |(base, _)| *base);
         let log_start = self.log_start.max(first);
-        let mut replay = Replay {
-            log_start,
-            order: LogOrder::new(first, None),
-            listed_epochs: read::epochs(&self.dir),
-            seen_epochs: EpochCache::new(),
-            producers: ProducerStates::new(log_start),
-            aborted: AbortedIndex::default(),
-            gaps: Vec::new(),
-        };
+        let mut replay = Replay::new(first, log_start, read::epochs(&self.dir));
         let mut new = options
             .to
             .map(|to| NewLog::create(to, self.id))
@@ -224,7 +230,9 @@ impl KafkaLog {
         }
         outcome.log_end = replay.order.next_offset().max(log_start);
         outcome.first_gap = replay.gaps.first().map(|(gap, _)| gap.clone());
-        outcome.state = new.map(|new| new.finish(self, replay)).transpose()?;
+        outcome.state = new
+            .map(|new| new.finish(&self.topic, self.high_watermark, replay))
+            .transpose()?;
         Ok(outcome)
     }
 }

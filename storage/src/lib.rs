@@ -37,4 +37,7 @@ pub use directory::events::{Clock, DirectoryEvent, LogEvent, LogEvents};
 pub use directory::queue::QueueFull;
 pub use recovery::OpenError;
 pub use segment::scan::ScanError;
-pub use view::{FileRange, LogReader, LogView, ReadError, ReadLimits, Scrubbed, TimestampHit};
+pub use view::{
+    Excerpt, FileRange, LogReader, LogView, ReadError, ReadLimits, Scrubbed, SegmentOutline,
+    TimestampHit,
+};

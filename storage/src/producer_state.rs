@@ -192,6 +192,34 @@ impl ProducerStates {
         snapshot::encode(&self.entries)
     }
 
+    /// A snapshot of the latest `count` producers whose batches all lie below `offset`. A replica that begins there cannot learn of them from its log.
+    pub fn encode_below(
+        mut producers: Vec<(ProducerId, ProducerEntry)>,
+        offset: Offset,
+        count: usize,
+    ) -> Vec<u8> {
+        let is_below = |entry: &ProducerEntry| {
+            entry.txn_first_offset.is_none()
+                && entry
+                    .batches
+                    .last()
+                    .is_some_and(|it| it.at.last_offset < offset)
+        };
+        producers.retain(|(_, entry)| is_below(entry));
+        producers
+            .sort_unstable_by_key(|(_, entry)| entry.batches.last().map(|it| it.at.last_offset));
+        snapshot::encode(&producers.into_iter().rev().take(count).collect())
+    }
+
+    /// Adds the producers that are not known here.
+    pub(crate) fn inherit(&mut self, earlier: Self) {
+        for (id, entry) in earlier.entries {
+            if !self.entries.contains_key(&id) {
+                self.put(id, entry);
+            }
+        }
+    }
+
     /// Whether `append` may be appended, behind what is staged. Nothing is changed.
     ///
     /// # Errors

@@ -182,6 +182,8 @@ pub(crate) struct Segment {
     max_timestamp: OnceLock<Option<MaxTimestamp>>,
     /// Whether the file holds a placeholder for lost records.
     is_hole: bool,
+    /// Whether the file holds an excerpt, whose owner has verified it.
+    pub(crate) is_excerpt: bool,
     /// Whether a check of its files has failed.
     is_suspect: AtomicBool,
     pub(crate) trust: Trust,
@@ -210,6 +212,7 @@ impl Segment {
             size: OnceLock::new(),
             max_timestamp: OnceLock::new(),
             is_hole: false,
+            is_excerpt: false,
             is_suspect: AtomicBool::new(false),
             trust: Trust::default(),
         }

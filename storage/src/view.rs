@@ -31,9 +31,11 @@ use crate::segment::{MaxTimestamp, Segment};
 use crate::time::WallMillis;
 
 mod damage;
+mod excerpt;
 mod verified;
 
 pub use damage::Scrubbed;
+pub use excerpt::{Excerpt, SegmentOutline};
 
 use verified::Start;
 

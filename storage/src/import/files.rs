@@ -1,4 +1,4 @@
-//! Writes the files of an imported log. All of them are durable once [`NewLog::finish`] has returned.
+//! Writes the files of an imported or restored log. All of them are durable once [`NewLog::finish`] has returned.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{ImportError, KafkaLog, Replay};
+use super::{ImportError, Replay};
 use crate::batch::{HEADER_SIZE, SPAN_MAX, filler};
 use crate::directory::{Fault, replace_file};
 use crate::fs::StdFs;
@@ -73,7 +73,7 @@ impl NewLog {
         &mut self,
         from: &Path,
         base: Offset,
-        mut segment: Growing,
+        segment: Growing,
         tries_link: bool,
     ) -> Result<bool, ImportError> {
         let to = self.home.path(base, FileKind::Log);
@@ -83,14 +83,29 @@ impl NewLog {
         } else {
             copy(from, &to, segment.size)
         };
+        file.map_err(Fault::Call)
+            .and_then(|file| self.seal(&file, base, segment))
+            .map_err(|fault| self.failed(fault))?;
+        Ok(is_linked)
+    }
+
+    pub(super) fn create_segment(&self, base: Offset) -> io::Result<File> {
+        File::create_new(self.home.path(base, FileKind::Log))
+    }
+
+    /// Syncs a complete segment, and writes its indexes.
+    pub(super) fn seal(
+        &mut self,
+        file: &File,
+        base: Offset,
+        mut segment: Growing,
+    ) -> Result<(), Fault> {
         // Entries of one scan rise, so closing the index cannot fail.
         let _ = segment.index.close();
-        file.and_then(|file| file.sync_all())
-            .map_err(Fault::Call)
-            .and_then(|()| write_index_files(&self.home, base, &segment.index))
-            .map_err(|fault| self.failed(fault))?;
+        file.sync_all().map_err(Fault::Call)?;
+        write_index_files(&self.home, base, &segment.index)?;
         self.segments.push((base, segment.size));
-        Ok(is_linked)
+        Ok(())
     }
 
     /// A filler has no timestamp, so retention goes by the time of its file. That is the time of the segment before the gap, or of the
@@ -114,7 +129,7 @@ impl NewLog {
         let mut start = gap.start;
         while start < gap.end {
             let end = gap.end.min(start.saturating_add(SPAN_MAX));
-            let mut file = File::create_new(self.home.path(start, FileKind::Log))?;
+            let mut file = self.create_segment(start)?;
             file.write_all(&filler(&(start..end), epoch_before(end)))?;
             file.set_modified(modified)?;
             file.sync_all()?;
@@ -129,14 +144,20 @@ impl NewLog {
     /// Writes what depends on the whole log, and returns the log's entry for the journal.
     pub(super) fn finish(
         mut self,
-        log: &KafkaLog,
+        topic: &str,
+        high_watermark: Offset,
         replay: Replay,
     ) -> Result<LogState, ImportError> {
-        self.write_rest(log, replay)
+        self.write_rest(topic, high_watermark, replay)
             .map_err(|fault| self.failed(fault))
     }
 
-    fn write_rest(&mut self, log: &KafkaLog, mut replay: Replay) -> Result<LogState, Fault> {
+    fn write_rest(
+        &mut self,
+        topic: &str,
+        high_watermark: Offset,
+        mut replay: Replay,
+    ) -> Result<LogState, Fault> {
         let (home, log_start) = (Arc::clone(&self.home), replay.log_start);
         let log_end = replay.order.next_offset().max(log_start);
         if self.segments.is_empty() || replay.order.next_offset() < log_start {
@@ -182,11 +203,11 @@ impl NewLog {
         files::write_snapshot(&home, &view, &found.producers.encode())?;
         home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)?;
         Ok(LogState {
-            topic: log.topic.as_str().into(),
+            topic: topic.into(),
             recovery_point: log_end,
             log_end,
             log_start,
-            high_watermark: log.high_watermark.clamp(log_start, log_end),
+            high_watermark: high_watermark.clamp(log_start, log_end),
             last_epoch: view.last_epoch(),
             active_base,
             active_size,

@@ -16,6 +16,7 @@ use crate::batch::{
 };
 use crate::ids::{LeaderEpoch, Offset};
 use crate::producer_state::AppendOrigin;
+use crate::producer_state::ProducerStates;
 use crate::time::WallMillis;
 
 /// Bytes written at once, so that one partition does not keep a core from the others for long.
@@ -204,6 +205,11 @@ impl PartitionLog {
         let fits = self.active.index.can_express(offsets.end);
         ((1..=GAP_MAX).contains(&gap) && fits && batch.is_crc_valid())
             .then(|| filler(&offsets, batch.header().leader_epoch()))
+    }
+
+    /// Learns of the producers whose last batches lie below the log start, from [`ProducerStates::encode_below`] on another replica.
+    pub fn inherit_producers(&mut self, earlier: ProducerStates) {
+        self.producers.inherit(earlier);
     }
 
     /// Forgets the producers of a mirror's source: those with ids below `first_id`, as far as they wrote before `first_epoch`.

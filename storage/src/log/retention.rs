@@ -66,6 +66,14 @@ impl PartitionLog {
         true
     }
 
+    /// Ends the active segment if all of it lies below the log start, so that retention removes it like any other.
+    pub fn roll_if_passed(&mut self, now: WallMillis) {
+        let is_passed = self.bounds.log_start == self.bounds.log_end && self.active.size > 0;
+        if is_passed && self.is_ready() && !self.is_swapping() && !self.is_backlogged() {
+            self.roll(now);
+        }
+    }
+
     /// Removes the segments that the settings no longer keep.
     pub fn apply_retention(&mut self, now: WallMillis, high_watermark: Offset) -> Removed {
         // While cleaned segments are put in place the names are in motion: the next pass does it.

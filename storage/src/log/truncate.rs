@@ -193,6 +193,18 @@ impl PartitionLog {
         self.begin_anew(start, start, now, false)
     }
 
+    /// Like [`PartitionLog::restart_at`], but keeps the records for a day, in files that end with `.aside`.
+    ///
+    /// # Errors
+    /// [`TruncateError`]; the log is then unchanged.
+    pub fn restart_and_set_aside(
+        &mut self,
+        start: Offset,
+        now: WallMillis,
+    ) -> Result<(), TruncateError> {
+        self.begin_anew(start, start, now, true)
+    }
+
     /// Removes everything; the log is empty and begins at `start`, in a segment that begins at `base` or above.
     pub(super) fn begin_anew(
         &mut self,

@@ -26,6 +26,9 @@ impl LogView {
         range: &FileRange,
         verifies: bool,
     ) -> Result<bool, ScanError> {
+        if expected.segment.segment.is_excerpt {
+            return Ok(true);
+        }
         if range.is_empty() && range.has_more {
             // The reader has no room for the first batch, and will come back for it.
             return Ok(true);

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_storage::fs::{Fs, StdFs};
-use ottla_storage::import::{ImportError, ImportOptions, ImportedLog, KafkaLog};
+use ottla_storage::import::{
+    ImportError, ImportOptions, ImportedLog, KafkaLog, RestoreOptions, RestoredLog,
+};
 use ottla_storage::journal::{Journal, LogState};
 use ottla_storage::log::PartitionLog;
 use ottla_storage::time::WallMillis;
@@ -224,4 +226,42 @@ fn preallocated_zeros_are_not_an_old_format() {
     let site = Site::new();
     fs::write(site.file("kafka", 10), [segment(10), vec![0; 100]].concat()).unwrap();
     assert_eq!(site.import().unwrap().torn_bytes, 100);
+}
+
+/// A backup's first chunk may begin below the log's start, and its batches may be further apart than one segment can span.
+#[test]
+fn a_restored_log_keeps_its_start_and_its_gaps_through_a_scan() {
+    const FAR: u32 = 3_000_000_000;
+    for (log_start, segment_bytes) in [(1, 1), (5, 200), (11, 1 << 20)] {
+        let site = Site::new();
+        let options = RestoreOptions {
+            topic: TOPIC.to_owned(),
+            id: key(0).log,
+            offsets: offset(log_start)..offset(FAR + 3),
+            moment: WallMillis::ZERO,
+            aborts_in: None,
+            segment_bytes,
+            segment_age: Duration::MAX,
+            producer_expiry: Duration::MAX,
+        };
+        let incomplete = RestoredLog::create(&site.root.path().join("other"), options.clone());
+        assert!(incomplete.unwrap().finish().is_err());
+
+        let mut log =
+            RestoredLog::create(&site.root.path().join("data/orders-0"), options).unwrap();
+        let mut expected = Vec::new();
+        for base in [0, 10, 20, FAR] {
+            log.append(&segment(base)).unwrap();
+            expected.extend((base.max(log_start)..base + 3).map(i64::from));
+        }
+        let (_bench, log) = site.open(Some(LogState {
+            recovery_point: offset(log_start),
+            is_dirty: true,
+            ..log.finish().unwrap()
+        }));
+        assert_eq!(
+            (log.log_start(), offsets(&log)),
+            (offset(log_start), expected)
+        );
+    }
 }

@@ -1,0 +1,206 @@
+//! Makes a closed, clean log out of the batches of a backup (decision 0040).
+//!
+//! B1: the transactions that are open at the end get abort markers. These depend only on the batches and on the caller's arguments, so
+//! every replica gets the same bytes.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Write as _};
+use std::ops::Range;
+use std::path::Path;
+use std::time::Duration;
+
+use super::Replay;
+use super::files::{GAP_MAX, NewLog};
+use crate::batch::{
+    BatchBuilder, BatchHeader, BatchView, Batches, EndTxnMarker, LogOrder, ProducerStamp, SPAN_MAX,
+};
+use crate::directory::Fault;
+use crate::ids::{LeaderEpoch, LogId, Offset};
+use crate::journal::LogState;
+use crate::log::{Growing, SegmentConfig, observe};
+use crate::producer_state::ProducerEntry;
+use crate::time::WallMillis;
+
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// A log in a backup, and the settings of its topic.
+#[derive(Clone, Debug)]
+pub struct RestoreOptions {
+    /// The topic's name.
+    pub topic: String,
+    /// The topic's id.
+    pub id: LogId,
+    /// From the log's start to the end of its last batch.
+    pub offsets: Range<Offset>,
+    /// The moment of the backup.
+    pub moment: WallMillis,
+    /// The leader epoch of the abort markers. With `None`, open transactions stay open.
+    pub aborts_in: Option<LeaderEpoch>,
+    /// `segment.bytes`.
+    pub segment_bytes: u32,
+    /// `segment.ms`.
+    pub segment_age: Duration,
+    /// `producer.id.expiration.ms`.
+    pub producer_expiry: Duration,
+}
+
+/// A log that is being written. After an error, the caller removes its directory.
+pub struct RestoredLog {
+    options: RestoreOptions,
+    new: NewLog,
+    replay: Replay,
+    active: Option<Active>,
+}
+
+struct Active {
+    base: Offset,
+    first_timestamp: WallMillis,
+    file: BufWriter<File>,
+    segment: Growing,
+}
+
+impl RestoredLog {
+    /// Creates the directory `dir`.
+    ///
+    /// # Errors
+    /// It exists, or cannot be written.
+    pub fn create(dir: &Path, options: RestoreOptions) -> io::Result<Self> {
+        let start = options.offsets.start;
+        let new = NewLog::create(dir, options.id).map_err(io::Error::other)?;
+        Ok(Self {
+            options,
+            new,
+            replay: Replay::new(start, start, None),
+            active: None,
+        })
+    }
+
+    /// Checks and appends whole batches (S2, S3, S4). Those below the log's start are left out.
+    ///
+    /// # Errors
+    /// A batch fails a check, or a write fails.
+    pub fn append(&mut self, records: &[u8]) -> io::Result<()> {
+        for batch in Batches::new(records) {
+            let batch = batch.map_err(|_| self.invalid())?;
+            if self.active.is_some() || batch.header().last_offset() >= self.options.offsets.start {
+                self.add(&batch)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the log durable, and returns its entry for the journal. Each offset beyond the backup's end is an abort marker.
+    ///
+    /// # Errors
+    /// The batches do not end where the backup says, or a write fails.
+    pub fn finish(mut self) -> io::Result<LogState> {
+        if self.replay.order.next_offset() != self.options.offsets.end {
+            return Err(self.invalid());
+        }
+        if let Some(epoch) = self.options.aborts_in {
+            self.abort_open_transactions(epoch)?;
+        }
+        if let Some(active) = self.active.take() {
+            self.seal(active)?;
+        }
+        self.new
+            .finish(&self.options.topic, Offset::MAX, self.replay)
+            .map_err(io::Error::other)
+    }
+
+    fn invalid(&self) -> io::Error {
+        let offset = self.replay.order.next_offset();
+        io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("the backup has no valid batch at offset {offset}"),
+        )
+    }
+
+    fn add(&mut self, batch: &BatchView<'_>) -> io::Result<()> {
+        let header = batch.header();
+        let mut active = match self.active.take() {
+            Some(active) if self.fits(&active, header) => active,
+            Some(full) => {
+                self.seal(full)?;
+                self.begin_segment(header)?
+            }
+            None => {
+                // The log's start may lie inside of its first batch.
+                self.replay.order =
+                    LogOrder::new(header.base_offset().min(self.options.offsets.start), None);
+                self.begin_segment(header)?
+            }
+        };
+        if !self.replay.add(batch) {
+            return Err(self.invalid());
+        }
+        observe(&mut active.segment.index, None, header, active.segment.size);
+        active.segment.size += header.size() as u64;
+        self.active.insert(active).file.write_all(batch.bytes())
+    }
+
+    fn fits(&self, active: &Active, header: &BatchHeader) -> bool {
+        active.segment.size + header.size() as u64 <= u64::from(self.options.segment_bytes)
+            && header.last_offset() <= active.base.saturating_add(SPAN_MAX)
+            && header.max_timestamp()
+                <= active
+                    .first_timestamp
+                    .saturating_add(self.options.segment_age)
+    }
+
+    /// A segment begins where the one before it ends, so only a gap that no segment can span needs fillers.
+    fn begin_segment(&mut self, header: &BatchHeader) -> io::Result<Active> {
+        match header.last_offset().since(self.replay.order.next_offset()) {
+            Some(span) if span <= SPAN_MAX => {}
+            Some(span) if span <= GAP_MAX => self.replay.skip_to(header.base_offset()),
+            _ => return Err(self.invalid()),
+        }
+        let base = self.replay.order.next_offset();
+        Ok(Active {
+            base,
+            first_timestamp: header.max_timestamp(),
+            file: BufWriter::with_capacity(BUFFER_BYTES, self.new.create_segment(base)?),
+            segment: Growing::new(base, &SegmentConfig::default()),
+        })
+    }
+
+    fn seal(&mut self, active: Active) -> io::Result<()> {
+        self.replay
+            .producers
+            .expire(self.options.moment, self.options.producer_expiry);
+        self.new
+            .seal(&active.file.into_inner()?, active.base, active.segment)
+            .map_err(Fault::into_source)
+    }
+
+    fn abort_open_transactions(&mut self, leader_epoch: LeaderEpoch) -> io::Result<()> {
+        let open: Vec<_> = self.replay.producers.open_transactions().collect();
+        for (id, epoch) in open {
+            let coordinator_epoch = self
+                .replay
+                .producers
+                .get(id)
+                .map_or(0, ProducerEntry::coordinator_epoch)
+                .max(0);
+            let (producer, marker) = (
+                ProducerStamp {
+                    id,
+                    epoch,
+                    base_sequence: None,
+                },
+                EndTxnMarker {
+                    is_commit: false,
+                    coordinator_epoch,
+                },
+            );
+            let batch =
+                BatchBuilder::end_txn(producer, marker, self.options.moment).and_then(|it| {
+                    it.base_offset(self.replay.order.next_offset())
+                        .leader_epoch(leader_epoch)
+                        .build()
+                });
+            self.append(&batch.map_err(io::Error::other)?)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,232 @@
+//! Excerpts: parts of a log that can be stored elsewhere and read without the log (docs/formats/remote-objects.md).
+//!
+//! An excerpt holds whole batches of one segment, and every aborted transaction that the log knew to overlap them. That list is
+//! complete if the batches were below the last stable offset.
+
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::{LogView, ReadError, ReadLimits};
+use crate::batch::Batches;
+use crate::epoch_cache::EpochCache;
+use crate::fs::{File, StdFs};
+use crate::ids::Offset;
+use crate::index::{AbortedIndex, AbortedTransaction};
+use crate::log::{Growing, SegmentConfig, VisibleTransactions, observe};
+use crate::segment::scan::ScanError;
+use crate::segment::{Home, Segment};
+use crate::time::WallMillis;
+
+/// The last bytes of an excerpt: the format version, and the magic.
+const ENDING: [u8; 6] = *b"\0\x01OTCK";
+
+/// Some batches of a log, ready to be stored.
+#[derive(Clone, Debug)]
+pub struct Excerpt {
+    /// The batches, followed by what is needed to read them.
+    pub bytes: Vec<u8>,
+    /// The size of the batches alone.
+    pub records_bytes: u64,
+    /// The offset after the last batch.
+    pub end: Offset,
+    /// The highest timestamp of their records.
+    pub max_timestamp: WallMillis,
+}
+
+/// A segment, or its end, as retention sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SegmentOutline {
+    /// The offset after its last batch.
+    pub end: Offset,
+    /// Its size.
+    pub bytes: u64,
+    /// Its highest timestamp, or the time of the last write if no record has one.
+    pub newest: WallMillis,
+    /// Like `newest`, but the time of the last write also replaces a timestamp in the future.
+    pub written: WallMillis,
+    /// Whether it has stopped growing.
+    pub is_sealed: bool,
+}
+
+impl Excerpt {
+    /// The batches in the bytes of an excerpt, or `None` if the bytes have another format.
+    pub fn records(bytes: &[u8]) -> Option<&[u8]> {
+        Some(split(bytes)?.0)
+    }
+}
+
+/// The batches, and the entries of their aborted transactions.
+fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (rest, length) = bytes.strip_suffix(&ENDING)?.split_last_chunk()?;
+    rest.split_at_checked(usize::try_from(u64::from_be_bytes(*length)).ok()?)
+}
+
+impl LogView {
+    /// Reads and verifies the first batches of `offsets`: at least one, and otherwise up to `bytes_max`.
+    ///
+    /// # Errors
+    /// As [`LogView::read`].
+    pub fn excerpt(&self, offsets: Range<Offset>, bytes_max: u64) -> Result<Excerpt, ReadError> {
+        let base = offsets.start;
+        let range = self.read(
+            base,
+            ReadLimits {
+                bytes_max,
+                upper_bound: offsets.end,
+                is_one_batch_due: true,
+            },
+        )?;
+        let aborted = AbortedTransaction::encode_all(self.aborted_in(base, &range)?.into_iter());
+        let trailer = [&aborted[..], &range.len.to_be_bytes(), &ENDING].concat();
+        let position = range.position;
+        let length = usize::try_from(range.len).unwrap_or_default();
+        let mut bytes = vec![0; length + trailer.len()];
+        let (records, rest) = bytes.split_at_mut(length);
+        rest.copy_from_slice(&trailer);
+        range
+            .read_at(records, 0)
+            .map_err(|source| ReadError::Segment {
+                base,
+                source: ScanError::Io { position, source },
+            })?;
+
+        let (mut end, mut max_timestamp) = (None, WallMillis::NONE);
+        for batch in Batches::new(records) {
+            // This may become the only copy, so the trust in bytes that were written lately is not enough.
+            let Some(batch) = batch.ok().filter(crate::batch::BatchView::is_crc_valid) else {
+                range.distrust();
+                end = None;
+                break;
+            };
+            end = Some(batch.header().next_offset());
+            if batch.header().record_count() > 0 {
+                max_timestamp = max_timestamp.max(batch.header().max_timestamp());
+            }
+        }
+        let end = end.ok_or(ReadError::Records { base_offset: base })?;
+        Ok(Excerpt {
+            bytes,
+            records_bytes: range.len,
+            end,
+            max_timestamp,
+        })
+    }
+
+    /// A log that consists of one excerpt and begins at `start`. `file` must hold `bytes`. Reads of the view verify nothing, so the
+    /// caller answers for the file (S9).
+    ///
+    /// # Errors
+    /// The bytes are not an excerpt.
+    pub fn of_excerpt(start: Offset, bytes: &[u8], file: Arc<dyn File>) -> io::Result<Self> {
+        let invalid = || {
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the object does not hold records in a known format",
+            )
+        };
+        let (records, entries) = split(bytes).ok_or_else(invalid)?;
+        let first = Batches::new(records)
+            .next()
+            .and_then(Result::ok)
+            .ok_or_else(invalid)?;
+        let base = first.header().base_offset().min(start);
+        let (mut growing, mut epochs, mut log_end) = (
+            Growing::new(base, &SegmentConfig::default()),
+            EpochCache::new(),
+            start,
+        );
+        for batch in Batches::new(records) {
+            let header = *batch.map_err(|_| invalid())?.header();
+            observe(&mut growing.index, None, &header, growing.size);
+            growing.size += header.size() as u64;
+            if let Some(epoch) = header.leader_epoch() {
+                epochs.assign(epoch, header.base_offset());
+            }
+            log_end = header.next_offset();
+        }
+        let mut aborted = AbortedIndex::default();
+        for entry in AbortedTransaction::decode_all(entries).ok_or_else(invalid)? {
+            aborted.push(entry);
+        }
+        let mut transactions = VisibleTransactions::default();
+        transactions.aborted = aborted.snapshot();
+        let mut segment = Segment::growing(
+            base,
+            Arc::new(Home::new(Arc::new(StdFs), PathBuf::new())),
+            Some(file),
+        );
+        segment.is_excerpt = true;
+        Ok(Self {
+            log_start: start,
+            log_end,
+            epochs: Arc::new(epochs),
+            segments: [Arc::new(segment)].into(),
+            active: growing.visible(),
+            transactions,
+            generation: 0,
+            writes: 0,
+        })
+    }
+
+    /// This view without the records below `start`.
+    #[must_use]
+    pub fn starting_at(&self, start: Offset) -> Self {
+        Self {
+            log_start: start.clamp(self.log_start, self.log_end),
+            ..self.clone()
+        }
+    }
+
+    /// The segments that hold records at or above `from`. The size of the first one counts only from there.
+    ///
+    /// # Errors
+    /// A segment cannot be read.
+    pub fn outlines(
+        &self,
+        from: Offset,
+        now: WallMillis,
+    ) -> Result<Vec<SegmentOutline>, ReadError> {
+        let (from, mut outlines) = (from.max(self.log_start), Vec::new());
+        for (at, segment) in self.segments.iter().enumerate().skip(self.segment_at(from)) {
+            let (base, end) = (segment.base(), self.end_of(at));
+            if end <= from.max(base) {
+                continue;
+            }
+            let max = self.max_timestamp_of(at)?.map(|it| it.timestamp);
+            let written = match max.filter(|max| *max <= now) {
+                Some(max) => max,
+                None => segment.modified().map_err(|source| ReadError::Segment {
+                    base,
+                    source: ScanError::Io {
+                        position: 0,
+                        source,
+                    },
+                })?,
+            };
+            let bytes = if base < from {
+                self.bytes_since(from).unwrap_or(0)
+            } else {
+                self.size_of(at)
+            };
+            outlines.push(SegmentOutline {
+                end,
+                bytes,
+                newest: max.unwrap_or(written),
+                written,
+                is_sealed: at + 1 < self.segments.len(),
+            });
+        }
+        Ok(outlines)
+    }
+
+    /// Keeps the records from `from` on readable through this view for as long as the result lives, even if their files are
+    /// deleted or compacted meanwhile.
+    pub fn pin(&self, from: Offset) -> Vec<Arc<dyn File>> {
+        let segments = self.segments.iter().skip(self.segment_at(from));
+        segments
+            .map(|segment| segment.lasting_file() as _)
+            .collect()
+    }
+}
