@@ -20,6 +20,7 @@ mod nodes;
 mod partition;
 mod quotas;
 mod recovery;
+mod remote;
 mod topics;
 mod users;
 
@@ -42,6 +43,7 @@ pub use mirrors::MirrorsImage;
 pub use partition::{PartitionImage, RecoveryState};
 pub use quotas::QuotasImage;
 pub use recovery::{COUNTER_MARGIN, EPOCH_MARGIN, KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
+pub use remote::RemoteImage;
 pub use topics::{TopicImage, TopicsImage, squashed_name};
 pub use users::UsersImage;
 
@@ -64,6 +66,7 @@ pub struct MetadataImage {
     quotas: QuotasImage,
     directory_states: DirectoryStatesImage,
     mirrors: MirrorsImage,
+    remote: RemoteImage,
     next_broker_epoch: BrokerEpoch,
     next_producer_id: i64,
     brokers_and_acls_version: Stamp,
@@ -230,6 +233,9 @@ impl MetadataImage {
         if self.mirrors.revision() != 0 {
             digest.number(self.mirrors.revision());
         }
+        if self.remote.digest != 0 {
+            digest.number(self.remote.digest);
+        }
         digest.finish()
     }
 
@@ -248,6 +254,7 @@ impl MetadataImage {
         self.configs.to_records(&mut records);
         records.extend(self.security_records(true));
         records.extend(self.mirrors.records());
+        records.extend(self.remote.records());
         records.extend(self.nodes().map(|(id, value)| Record::Node {
             node: id.get(),
             value: Some(value.clone()),

@@ -20,6 +20,7 @@ pub mod node;
 pub mod publisher;
 pub mod quota;
 pub mod record;
+pub mod remote;
 pub mod snapshot;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -17,6 +17,7 @@ use crate::credential::{Credential, ScramHash};
 use crate::mirror::{Mirror, MirroredTopic};
 use crate::node::NodeRecord;
 use crate::quota::{QuotaEntity, QuotaKey, QuotaValue};
+use crate::remote::{BackupRef, RemoteLog, RemoteStore};
 
 /// For "ottla metadata".
 const MAGIC: [u8; 4] = *b"OTME";
@@ -27,7 +28,7 @@ pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this build works with.
 pub const FEATURE_MIN: u16 = 1;
 /// The highest: the format versions of entries and snapshots are levels of this feature.
-pub const FEATURE_MAX: u16 = 10;
+pub const FEATURE_MAX: u16 = 11;
 /// The level from which on consumer groups can have configs.
 pub const GROUP_CONFIGS_SINCE: u16 = 2;
 /// The first level at which every node can send entries of many MiB when it leads the quorum.
@@ -51,6 +52,9 @@ pub const NODES_SINCE: u16 = 9;
 pub const DIRECTORY_STATES_SINCE: u16 = 9;
 /// The first level at which the cluster can mirror another one.
 pub const MIRRORS_SINCE: u16 = 10;
+
+/// The level from which topics can be tiered and backups can be made.
+pub const REMOTE_SINCE: u16 = 11;
 
 /// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -207,6 +211,19 @@ pub enum Record {
         /// Its state.
         value: Box<MirroredTopic>,
     },
+    /// The cluster's part of the object store.
+    RemoteStore(Box<RemoteStore>),
+    /// What the store holds of a tiered partition. It goes when the topic is purged or stops being tiered.
+    RemoteLog {
+        topic: [u8; 16],
+        partition: i32,
+        value: Box<RemoteLog>,
+    },
+    /// A complete backup. `None` means that it has expired.
+    Backup {
+        moment_ms: i64,
+        value: Option<Box<BackupRef>>,
+    },
 }
 
 /// A transaction marker that could not be written, because its topic was deleted.
@@ -274,6 +291,7 @@ const NO_NODES: EncodeError = EncodeError::Unknown("records of nodes");
 const NO_DIRECTORY_STATES: EncodeError = EncodeError::Unknown("full or cordoned directories");
 /// Versions below [`MIRRORS_SINCE`] cannot hold these records.
 const NO_MIRRORS: EncodeError = EncodeError::Unknown("mirrors");
+const NO_REMOTE: EncodeError = EncodeError::Unknown("tiered storage or backups");
 
 /// Refuses facts that readers of a level's format version do not know. Versions 4 and 6 to 10 only appended variants, so the others have the
 /// same bytes from version 2 on.
@@ -301,6 +319,15 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
         |it: &Record| matches!(it, Record::Mirror { .. } | Record::MirroredTopic { .. });
     if level < MIRRORS_SINCE && records.iter().any(is_mirror) {
         return Err(NO_MIRRORS);
+    }
+    let is_remote = |it: &Record| {
+        matches!(
+            it,
+            Record::RemoteStore(_) | Record::RemoteLog { .. } | Record::Backup { .. }
+        )
+    };
+    if level < REMOTE_SINCE && records.iter().any(is_remote) {
+        return Err(NO_REMOTE);
     }
     Ok(())
 }

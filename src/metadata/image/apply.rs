@@ -11,9 +11,10 @@ use crate::image::{
     ConfigResource, Deletion, DirectoryStatesImage, MetadataImage, MirrorsImage, Stamp,
 };
 use crate::record::{
-    DIRECTORY_STATES_SINCE, Entry, FEATURE, FEATURE_MAX, MIRRORS_SINCE, REPAIR_SINCE, Record,
-    Resource,
+    DIRECTORY_STATES_SINCE, Entry, FEATURE, FEATURE_MAX, MIRRORS_SINCE, REMOTE_SINCE, REPAIR_SINCE,
+    Record, Resource,
 };
+use crate::remote::TIERING;
 use crate::{ImageVersion, TopicId};
 
 /// Why a fact doesn't fit the image: a bug of the controller that wrote it.
@@ -149,6 +150,30 @@ impl MetadataImage {
                 self.mirrors.set_topic(id, Some(value));
                 Ok(())
             }
+            Record::RemoteStore(store) => {
+                self.remote.set_store(store);
+                Ok(())
+            }
+            Record::RemoteLog {
+                topic,
+                partition,
+                value,
+            } => {
+                let id = topic_id(topic)?;
+                let topic = self.existing_or_kept(id).ok_or(RecordError::UnknownTopic)?;
+                let partition = crate::PartitionIndex::from_wire(*partition)
+                    .filter(|it| topic.partition(*it).is_some());
+                self.remote.set_log(
+                    (id, partition.ok_or(RecordError::UnknownPartition)?),
+                    Some(value),
+                );
+                Ok(())
+            }
+            Record::Backup { moment_ms, value } => {
+                self.remote
+                    .set_backup(*moment_ms, value.as_deref().copied());
+                Ok(())
+            }
             Record::Topic { id, name } => self.topics.create(topic_id(id)?, name),
             Record::Partition {
                 topic,
@@ -240,6 +265,7 @@ impl MetadataImage {
     fn remove_topic(&mut self, id: TopicId) -> Result<(), RecordError> {
         self.topics.remove(id)?;
         self.mirrors.set_topic(id, None);
+        self.remote.remove_topic(id);
         self.deletions.remove(id);
         self.configs.remove(&ConfigResource::Topic(id));
         Ok(())
@@ -258,6 +284,7 @@ impl MetadataImage {
         }
         self.configs.remove(&ConfigResource::Topic(id));
         self.mirrors.set_topic(id, None);
+        self.remote.remove_topic(id);
         if let Some(purged_at) = purged_at {
             self.deletions.insert(Deletion {
                 kept_until: WallMillis::from_millis(purged_at),
@@ -285,6 +312,9 @@ impl MetadataImage {
         if name == FEATURE && level < MIRRORS_SINCE {
             self.mirrors = MirrorsImage::default();
         }
+        if name == FEATURE && level < REMOTE_SINCE {
+            self.remote = super::RemoteImage::default();
+        }
         self.features.insert(name.to_owned(), level);
         Ok(())
     }
@@ -302,6 +332,12 @@ impl MetadataImage {
             && self.deletions.kept(id).is_none()
         {
             return Err(RecordError::UnknownTopic);
+        }
+        if let ConfigResource::Topic(id) = resource
+            && key == TIERING
+            && value != Some("true")
+        {
+            self.remote.remove_topic(id);
         }
         self.configs.set(resource, key, value);
         Ok(())

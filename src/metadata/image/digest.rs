@@ -8,6 +8,18 @@
 pub(super) struct Digest(u64);
 
 impl Digest {
+    /// The digest of a set of facts after one of them was replaced, added or removed.
+    pub(super) fn replace_in(sum: u64, old_and_new: [Option<crate::record::Record>; 2]) -> u64 {
+        let [old, new] = old_and_new.map(|record| {
+            record.map_or(0, |record| {
+                let mut digest = Self::new(30);
+                digest.bytes(&record.archived());
+                digest.finish()
+            })
+        });
+        sum.wrapping_sub(old).wrapping_add(new)
+    }
+
     /// Starts an item of the kind `tag`.
     pub(super) const fn new(tag: u64) -> Self {
         Self(0x6f74_746c_6121_0000 ^ tag)

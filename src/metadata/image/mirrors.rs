@@ -70,14 +70,7 @@ impl MirrorsImage {
     }
 
     fn replace(&mut self, old_and_new: [Option<Record>; 2]) {
-        let [old, new] = old_and_new.map(|record| {
-            record.map_or(0, |record| {
-                let mut digest = Digest::new(30);
-                digest.bytes(&record.archived());
-                digest.finish()
-            })
-        });
-        self.digest = self.digest.wrapping_sub(old).wrapping_add(new);
+        self.digest = Digest::replace_in(self.digest, old_and_new);
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {

@@ -17,6 +17,7 @@ use crate::image::{
 };
 use crate::node::Seat;
 use crate::record::{FEATURE, NODES_SINCE, PartitionState, Record, Resource};
+use crate::remote::GENERATION_MARGIN;
 use crate::{BrokerEpoch, BrokerId, PartitionIndex, TopicId, is_internal};
 
 /// Leader and partition epochs jump by more than this, to a multiple of it.
@@ -206,6 +207,11 @@ impl QuorumRecovery {
             } if *node == self.node.get() => {
                 value.seat = Seat::Automatic;
                 value.is_controller = true;
+            }
+            // The lost history may have uploaded records and deleted their local copies.
+            Record::RemoteStore(store) => {
+                store.is_held = true;
+                store.generation += GENERATION_MARGIN * u64::from(self.generation.max(1));
             }
             _ => {}
         }

@@ -16,6 +16,7 @@ const GOLDEN_V7: &[u8] = include_bytes!("golden-v7.bin");
 const GOLDEN_V8: &[u8] = include_bytes!("golden-v8.bin");
 const GOLDEN_V9: &[u8] = include_bytes!("golden-v9.bin");
 const GOLDEN_V10: &[u8] = include_bytes!("golden-v10.bin");
+const GOLDEN_V11: &[u8] = include_bytes!("golden-v11.bin");
 
 #[test]
 fn version_4_has_users_acls_and_quotas_and_no_older_one_takes_them() {
@@ -247,6 +248,84 @@ fn version_10_has_mirrors_whose_secrets_are_not_shown() {
     assert_eq!(entry.clone().encode(10).unwrap(), GOLDEN_V10);
     assert_eq!(Entry::decode(GOLDEN_V10).unwrap(), entry);
     assert_eq!(entry.encode(9), Err(NO_MIRRORS));
+}
+
+#[test]
+fn version_11_has_remote_logs_and_backups() {
+    use crate::remote::{Extent, ObjectRef, Origin};
+    let object = ObjectRef {
+        number: 1,
+        generation: 2,
+        nonce: 3,
+        size: 4,
+        checksum: 5,
+    };
+    let origin = Some(Origin {
+        url: "s3://b/p".to_owned(),
+        first_own_generation: 6,
+    });
+    let log = RemoteLog {
+        start: 10,
+        end: 11,
+        last_epoch: 12,
+        leader_epoch: 13,
+        manifest: Some(object),
+        lineage: 14,
+        bytes: 15,
+        inherited_bytes: 16,
+        max_timestamp: 17,
+        newest_ms: 18,
+        oldest: Extent {
+            end: 19,
+            bytes: 20,
+            newest_ms: 21,
+        },
+    };
+    let records = vec![
+        Record::Topic {
+            id: [7; 16],
+            name: "t".to_owned(),
+        },
+        Record::Partition {
+            topic: [7; 16],
+            partition: 0,
+            state: PartitionState {
+                replicas: vec![0],
+                isr: vec![0],
+                ..PartitionState::default()
+            },
+        },
+        Record::of_store(RemoteStore {
+            id: Some("id".to_owned()),
+            generation: 8,
+            fence: 7,
+            swept_at_ms: 9,
+            is_held: true,
+            origin,
+        }),
+        Record::RemoteLog {
+            topic: [7; 16],
+            partition: 0,
+            value: Box::new(log),
+        },
+        Record::of_backup(BackupRef {
+            object,
+            bytes: 22,
+            lacks_secrets: true,
+        }),
+    ];
+    let (mut image, mut loaded) = <(crate::MetadataImage, crate::MetadataImage)>::default();
+    image.apply_records(&records).unwrap();
+    loaded.apply_records(&image.to_records()).unwrap();
+    assert_eq!(loaded.remote(), image.remote());
+    let entry = Entry {
+        decided_on: 3,
+        records,
+    };
+    assert_eq!(image.digest(), 0, "stored snapshots have this digest");
+    assert_eq!(entry.clone().encode(11).unwrap(), GOLDEN_V11);
+    assert_eq!(Entry::decode(GOLDEN_V11).unwrap(), entry);
+    assert_eq!(entry.encode(10), Err(NO_REMOTE));
 }
 
 /// A3: `ottla log` prints facts as `Debug` has them.

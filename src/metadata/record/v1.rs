@@ -144,6 +144,9 @@ impl TryFrom<Newest> for Record {
             | Newest::Quota { .. } => return Err(super::NO_SECURITY),
             Newest::DirectoryStates { .. } => return Err(super::NO_DIRECTORY_STATES),
             Newest::Mirror { .. } | Newest::MirroredTopic { .. } => return Err(super::NO_MIRRORS),
+            Newest::RemoteStore(_) | Newest::RemoteLog { .. } | Newest::Backup { .. } => {
+                return Err(super::NO_REMOTE);
+            }
             Newest::UncleanElection { .. } => return Err(super::NO_UNCLEAN_ELECTIONS),
             Newest::TopicDeletion { .. }
             | Newest::TopicRestoration { .. }

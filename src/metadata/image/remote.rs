@@ -1,0 +1,168 @@
+//! The cluster's directory in the object store, the remote logs of its partitions, and its backups.
+
+use std::sync::Arc;
+
+use super::MetadataImage;
+use super::cow_map::CowMap;
+use super::digest::Digest;
+use crate::record::Record;
+use crate::remote::{BackupRef, RemoteLog, RemoteStore, TIERING};
+use crate::{PartitionIndex, TopicId};
+
+/// Everything that the metadata know of the object store.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RemoteImage {
+    store: Option<Arc<RemoteStore>>,
+    logs: CowMap<(TopicId, PartitionIndex), Arc<RemoteLog>>,
+    backups: CowMap<i64, BackupRef>,
+    bytes: u64,
+    inherited_bytes: u64,
+    pub(super) digest: u64,
+}
+
+impl MetadataImage {
+    /// What the metadata know of the object store.
+    pub const fn remote(&self) -> &RemoteImage {
+        &self.remote
+    }
+
+    /// Whether the topic has `remote.storage.enable=true`.
+    pub fn is_tiered(&self, topic: TopicId) -> bool {
+        self.topic_overrides(topic)
+            .and_then(|it| it.get(TIERING))
+            .is_some_and(|it| it == "true")
+    }
+
+    /// Whether the quorum was recovered, and no leader has compared the partition's remote log with the store since then.
+    pub fn may_have_forgotten_uploads(&self, topic: TopicId, index: PartitionIndex) -> bool {
+        let partition = self
+            .existing_or_kept(topic)
+            .and_then(|it| it.partition(index));
+        let recorded = self
+            .remote
+            .log(topic, index)
+            .map_or(0, |it| it.leader_epoch);
+        self.remote.store().is_some_and(|it| it.is_held)
+            && partition.is_some_and(|it| {
+                recorded / super::EPOCH_MARGIN < it.leader_epoch.get() / super::EPOCH_MARGIN
+            })
+    }
+}
+
+impl RemoteImage {
+    pub fn store(&self) -> Option<&RemoteStore> {
+        self.store.as_deref()
+    }
+
+    /// The remote log of a tiered partition. A partition has none before its first upload or deletion.
+    pub fn log(&self, topic: TopicId, partition: PartitionIndex) -> Option<&RemoteLog> {
+        self.logs.find(&(topic, partition)).map(AsRef::as_ref)
+    }
+
+    /// All remote logs, including those of kept topics.
+    pub fn logs(&self) -> impl Iterator<Item = ((TopicId, PartitionIndex), &RemoteLog)> {
+        self.logs.iter().map(|(key, log)| (*key, &**log))
+    }
+
+    /// The backups, oldest first.
+    pub fn backups(&self) -> impl Iterator<Item = &BackupRef> {
+        self.backups.iter().map(|(_, backup)| backup)
+    }
+
+    /// Whether any record names an object.
+    pub const fn is_in_use(&self) -> bool {
+        self.bytes > 0 || self.backups.len() > 0
+    }
+
+    /// The size of all remote logs.
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// The part of them that lies under the prefix from which the cluster was restored.
+    pub const fn inherited_bytes(&self) -> u64 {
+        self.inherited_bytes
+    }
+
+    pub(super) fn set_store(&mut self, store: &RemoteStore) {
+        let old = self.store.replace(Arc::new(store.clone()));
+        self.digest = Digest::replace_in(
+            self.digest,
+            [old.as_deref(), Some(store)].map(|it| it.cloned().map(Record::of_store)),
+        );
+    }
+
+    pub(super) fn set_log(&mut self, key: (TopicId, PartitionIndex), log: Option<&RemoteLog>) {
+        let old = match log {
+            Some(log) => self.logs.insert(key, Arc::new(*log)),
+            None => self.logs.remove(&key),
+        };
+        let both = [old.as_deref(), log];
+        self.digest = Digest::replace_in(
+            self.digest,
+            both.map(|it| Some(Record::of_remote_log(key, *it?))),
+        );
+        let [old, new] = both.map(|it| it.copied().unwrap_or_default());
+        self.bytes = self.bytes.wrapping_sub(old.bytes).wrapping_add(new.bytes);
+        self.inherited_bytes = self
+            .inherited_bytes
+            .wrapping_sub(old.inherited_bytes)
+            .wrapping_add(new.inherited_bytes);
+    }
+
+    pub(super) fn remove_topic(&mut self, topic: TopicId) {
+        let first = (topic, PartitionIndex::default());
+        let keys: Vec<_> = self
+            .logs
+            .iter_from(&first)
+            .map(|(key, _)| *key)
+            .take_while(|key| key.0 == topic)
+            .collect();
+        for key in keys {
+            self.set_log(key, None);
+        }
+    }
+
+    pub(super) fn set_backup(&mut self, moment_ms: i64, backup: Option<BackupRef>) {
+        let old = match backup {
+            Some(backup) => self.backups.insert(moment_ms, backup),
+            None => self.backups.remove(&moment_ms),
+        };
+        self.digest = Digest::replace_in(
+            self.digest,
+            [old, backup].map(|it| it.map(Record::of_backup)),
+        );
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = Record> {
+        let store = self.store().cloned().map(Record::of_store);
+        let logs = self
+            .logs()
+            .map(|(key, log)| Record::of_remote_log(key, *log));
+        store
+            .into_iter()
+            .chain(logs)
+            .chain(self.backups().copied().map(Record::of_backup))
+    }
+}
+
+impl Record {
+    pub fn of_store(store: RemoteStore) -> Self {
+        Self::RemoteStore(Box::new(store))
+    }
+
+    pub fn of_remote_log((topic, partition): (TopicId, PartitionIndex), log: RemoteLog) -> Self {
+        Self::RemoteLog {
+            topic: topic.to_bytes(),
+            partition: partition.get(),
+            value: Box::new(log),
+        }
+    }
+
+    pub fn of_backup(backup: BackupRef) -> Self {
+        Self::Backup {
+            moment_ms: backup.object.number,
+            value: Some(Box::new(backup)),
+        }
+    }
+}
