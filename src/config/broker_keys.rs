@@ -11,13 +11,15 @@
 use ottla_metadata::image::{ASSIGNMENTS, Assignments};
 
 use crate::key::{ConfigKey, Effect, Kind, Update, Valid};
-use crate::{security_keys, unused_keys};
+use crate::{remote_keys, security_keys, unused_keys};
 
 /// The broker key called `name`, used or not.
 pub fn find(name: &str) -> Option<ConfigKey> {
     match BROKER_KEYS.binary_search_by(|key| key.name.cmp(name)) {
         Ok(at) => BROKER_KEYS.get(at).copied(),
-        Err(_) => security_keys::find(name).or_else(|| unused_keys::find(name)),
+        Err(_) => security_keys::find(name)
+            .or_else(|| remote_keys::find(name))
+            .or_else(|| unused_keys::find(name)),
     }
 }
 
@@ -30,12 +32,13 @@ pub fn find_given(name: &str) -> Option<ConfigKey> {
 pub fn all() -> Vec<ConfigKey> {
     let mut keys: Vec<ConfigKey> = BROKER_KEYS.to_vec();
     keys.extend(security_keys::SECURITY_KEYS);
+    keys.extend(remote_keys::REMOTE_KEYS);
     keys.extend(unused_keys::all());
     keys.sort_by_key(|key| key.name);
     keys
 }
 
-/// The broker keys that ottla acts on, by name, apart from those in [`security_keys`].
+/// The broker keys that ottla acts on, by name, apart from those in [`security_keys`] and [`remote_keys`].
 pub static BROKER_KEYS: &[ConfigKey] = &[
     ConfigKey {
         name: "advertised.listeners",
@@ -1349,6 +1352,7 @@ mod tests {
     #[test]
     fn the_table_is_sorted_and_its_defaults_are_legal() {
         assert!(BROKER_KEYS.is_sorted_by(|a, b| a.name < b.name));
+        assert!(remote_keys::REMOTE_KEYS.is_sorted_by(|a, b| a.name < b.name));
         let keys = all();
         assert!(
             keys.is_sorted_by(|a, b| a.name < b.name),

@@ -4,6 +4,7 @@
 
 use crate::key::{ConfigKey, Effect, Kind};
 use crate::layers::Found;
+use crate::remote::{REMOTE_STORAGE_URL, SYSTEM_ENABLE};
 use crate::{
     ConfigSource, Layers, Overrides, broker_keys, group_keys, subscription, tls, topic, topic_keys,
 };
@@ -200,6 +201,7 @@ fn derived(layers: &Layers<'_>, name: &str, replication_factor: usize) -> Option
                 .of(replication_factor)
                 .to_string(),
         ),
+        SYSTEM_ENABLE => given(REMOTE_STORAGE_URL).map(|url| (!url.is_empty()).to_string()),
         "broker.id" => given("node.id").filter(|_| given("broker.id").as_deref() == Some("-1")),
         _ => None,
     }

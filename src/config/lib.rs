@@ -27,12 +27,15 @@ mod membership;
 mod node;
 pub mod pattern;
 pub mod providers;
+mod remote;
+mod remote_keys;
 pub mod sasl;
 pub mod security;
 mod security_keys;
 mod source;
 pub mod subscription;
 mod suggest;
+mod tiering;
 pub mod tls;
 mod topic;
 pub mod topic_keys;
@@ -51,8 +54,10 @@ pub use node::{
     BrokerConfig, ControllerConfig, NetworkConfig, NodeConfig, QuotaWindows, ReplicaConfig,
     StorageConfig,
 };
+pub use remote::{BackupConfig, LiveRemoteConfig, REMOTE_STORAGE_URL, RemoteConfig};
 pub use security::{Secret, SecurityConfig};
 pub use source::{ConfigError, Origin, Sources, StaticConfig, StaticValue};
+pub use tiering::Tiering;
 pub use topic::min_insync_replicas;
 pub use topic::{
     Cleanup, Compression, MinInsyncReplicas, TimestampType, TopicConfig, TopicConfigError,

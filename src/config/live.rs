@@ -9,7 +9,7 @@ use ottla_storage::compact::CleanerConfig;
 
 use crate::listener::conflict;
 use crate::node::Typed;
-use crate::{ConfigError, ConfigSource, Layers, broker_keys};
+use crate::{ConfigError, ConfigSource, Layers, LiveRemoteConfig, broker_keys};
 
 /// The room for the keys of one round of the log cleaner.
 const CLEANER_MEMORY: &str = "log.cleaner.dedupe.buffer.size";
@@ -54,6 +54,8 @@ pub struct LiveConfig {
     pub deleted_topic_retention: Duration,
     /// Kept topics are purged early when less than this percentage of a disk is free.
     pub kept_topics_free_percent: u64,
+    /// Transfers to and from the object store.
+    pub remote: LiveRemoteConfig,
 }
 
 impl LiveConfig {
@@ -87,6 +89,7 @@ impl LiveConfig {
             kept_topics_free_percent: typed
                 .number("delete.topic.retention.free.percent")
                 .unwrap_or(0),
+            remote: LiveRemoteConfig::resolve(&typed),
             assignment_interval: typed.millis("group.consumer.assignment.interval.ms"),
         }
     }
@@ -123,7 +126,7 @@ fn host_count(item: &str) -> Option<(String, u32)> {
 }
 
 /// Bytes a second; the largest number is no limit.
-fn rate(typed: &Typed<'_>, key: &str) -> Option<u64> {
+pub(super) fn rate(typed: &Typed<'_>, key: &str) -> Option<u64> {
     let rate: Option<u64> = typed.number(key);
     rate.filter(|rate| *rate < i64::MAX.unsigned_abs())
 }
@@ -188,6 +191,12 @@ mod tests {
         "max.connections.per.ip",
         "replica.alter.log.dirs.io.max.bytes.per.second",
         "request.slow.ms",
+        "follower.fetch.last.tiered.offset.enable",
+        "remote.list.offsets.request.timeout.ms",
+        "remote.log.manager.copier.thread.pool.size",
+        "remote.log.manager.copy.max.bytes.per.second",
+        "remote.log.manager.fetch.max.bytes.per.second",
+        "remote.log.reader.threads",
     ];
 
     fn load(flags: &[(&str, &str)]) -> Result<LiveConfig, ConfigError> {

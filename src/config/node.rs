@@ -17,8 +17,8 @@ use crate::security::{ListenerSecurity, Listeners};
 use crate::suggest;
 use crate::transaction::TransactionConfig;
 use crate::{
-    ConfigError, Endpoint, HttpConfig, Layers, Listener, LiveConfig, Origin, Peer, SecurityConfig,
-    SecurityProtocol, Sources, StaticConfig, broker_keys, topic_keys,
+    ConfigError, Endpoint, HttpConfig, Layers, Listener, LiveConfig, Origin, Peer, RemoteConfig,
+    SecurityConfig, SecurityProtocol, Sources, StaticConfig, broker_keys, topic_keys,
 };
 
 /// The name of the quorum's listener, unless `controller.listener.names` gives another.
@@ -55,6 +55,8 @@ pub struct NodeConfig {
     pub network: NetworkConfig,
     /// Directories, flushing, retention.
     pub storage: StorageConfig,
+    /// The object store for tiered topics and backups.
+    pub remote: RemoteConfig,
     /// Replication.
     pub replica: ReplicaConfig,
     /// Answers to clients.
@@ -271,6 +273,7 @@ impl NodeConfig {
             },
             snapshot_interval: typed.millis("metadata.log.max.snapshot.interval.ms"),
             network: typed.network(),
+            remote: RemoteConfig::resolve(&typed)?,
             replica: typed.replica(),
             broker: typed.broker(),
             controller: typed.controller(),

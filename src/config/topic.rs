@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::key::{Effect, ValueError};
-use crate::{Layers, Overrides, broker_keys, suggest, topic_keys};
+use crate::{Layers, Overrides, Tiering, broker_keys, suggest, topic_keys};
 
 /// What happens to old segments. Neither keeps everything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,6 +96,8 @@ pub struct TopicConfig {
     pub retention: Option<Duration>,
     /// `retention.bytes`.
     pub retention_size: Option<u64>,
+    /// `None` unless `remote.storage.enable` is true.
+    pub tiering: Option<Tiering>,
     /// `flush.messages`.
     pub flush_messages: Option<u64>,
     /// `flush.ms`.
@@ -160,11 +162,38 @@ pub enum TopicConfigError {
         /// `max.compaction.lag.ms`.
         max: u64,
     },
-    /// Tiered storage was asked for.
+    /// Tiered storage was asked for, and the cluster has no object store.
     #[error(
         "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage."
     )]
     RemoteStorage,
+    /// Some nodes may be too old for tiered storage.
+    #[error(
+        "Tiered storage needs level {needed} of ottla.version, and the cluster works at {level}: run `ottla cluster upgrade` once \
+         every node has this release."
+    )]
+    TieringLevel { needed: u16, level: u16 },
+    /// Coordinators read their topics from the local disk.
+    #[error("Internal topics cannot be configured with remote log storage.")]
+    TieredInternalTopic,
+    /// Uploaded records cannot be compacted.
+    #[error(
+        "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list."
+    )]
+    TieredAndCompacted,
+    /// A local limit cannot be kept without uploads.
+    #[error(
+        "When `remote.log.copy.disable` is set to true, the `local.retention.{unit}` and `retention.{unit}` must be set to the \
+         identical value because there will be no more logs copied to the remote storage."
+    )]
+    LocalRetentionWithoutCopying { unit: &'static str },
+    /// Turning tiering off deletes records, so it needs a second setting.
+    #[error(
+        "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data and turn to read \
+         only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable remote storage and delete \
+         all remote data, please set `remote.storage.enable=false,remote.log.delete.on.disable=true`."
+    )]
+    TieringTurnedOff,
 }
 
 /// `min.insync.replicas`: what was given stands exactly; else 2 of three or more replicas, else 1.
@@ -195,6 +224,10 @@ impl TopicConfig {
     /// The effective configuration of a topic.
     pub fn resolve(layers: &Layers<'_>) -> Self {
         let typed = Typed(layers);
+        let tiering = Tiering::resolve(layers);
+        let mut cleanup = typed.cleanup();
+        // A broker's default can change to compaction after the topic was tiered.
+        cleanup.compact &= tiering.is_none();
         Self {
             origin: TopicOrigin::Clients,
             segment_size: typed.number("segment.bytes"),
@@ -210,7 +243,8 @@ impl TopicConfig {
             flush_interval: typed.limit("flush.ms").map(Duration::from_millis),
             flush_on_ack: typed.flag("flush.on.ack"),
             is_delete_protected: typed.flag("delete.protection"),
-            cleanup: typed.cleanup(),
+            cleanup,
+            tiering,
             delete_retention: typed.millis("delete.retention.ms"),
             compaction_lag_min: typed.millis("min.compaction.lag.ms"),
             compaction_lag_max: typed.millis("max.compaction.lag.ms"),
@@ -242,11 +276,24 @@ impl TopicConfig {
         }
     }
 
+    /// Like [`Self::normalise`], for a topic that cannot be tiered.
+    ///
+    /// # Errors
+    /// The overrides are not legal, or they turn tiering on.
+    pub fn check(overrides: &Overrides) -> Result<Overrides, TopicConfigError> {
+        let checked = Self::normalise(overrides)?;
+        if Tiering::is_enabled(&checked) {
+            return Err(TopicConfigError::RemoteStorage);
+        }
+        Ok(checked)
+    }
+
     /// The canonical form of a topic's overrides, checked one by one and together.
+    /// The rules of tiered storage depend on the defaults too, and are left to [`Tiering::check`].
     ///
     /// # Errors
     /// A name is unknown, a value isn't legal, or two contradict each other.
-    pub fn check(overrides: &Overrides) -> Result<Overrides, TopicConfigError> {
+    pub fn normalise(overrides: &Overrides) -> Result<Overrides, TopicConfigError> {
         let mut checked = Overrides::new();
         for (name, value) in overrides {
             let Some(entry) = topic_keys::find(name) else {
@@ -268,12 +315,6 @@ impl TopicConfig {
         let max = number("max.compaction.lag.ms", u64::MAX);
         if min > max {
             return Err(TopicConfigError::CompactionLag { min, max });
-        }
-        if checked
-            .get("remote.storage.enable")
-            .is_some_and(|value| value == "true")
-        {
-            return Err(TopicConfigError::RemoteStorage);
         }
         Ok(checked)
     }
@@ -301,7 +342,7 @@ pub fn min_insync_replicas(layers: &Layers<'_>) -> MinInsyncReplicas {
 
 /// Typed access by name. Stored texts went through the registry; one that doesn't parse (written
 /// by another version) reads as the key's default, never as a panic.
-struct Typed<'a>(&'a Layers<'a>);
+pub(super) struct Typed<'a>(pub(super) &'a Layers<'a>);
 
 impl Typed<'_> {
     fn text(&self, name: &str) -> String {
@@ -310,7 +351,7 @@ impl Typed<'_> {
             .unwrap_or_default()
     }
 
-    fn long(&self, name: &str) -> i64 {
+    pub(super) fn long(&self, name: &str) -> i64 {
         let default = || {
             let default = topic_keys::find(name).and_then(|entry| entry.key.default);
             default.and_then(|text| text.parse().ok()).unwrap_or(0)
@@ -336,11 +377,11 @@ impl Typed<'_> {
         }
     }
 
-    fn flag(&self, name: &str) -> bool {
+    pub(super) fn flag(&self, name: &str) -> bool {
         self.text(name) == "true"
     }
 
-    fn cleanup(&self) -> Cleanup {
+    pub(super) fn cleanup(&self) -> Cleanup {
         let text = self.text("cleanup.policy");
         let words = super::key::list_items(&text);
         Cleanup {

@@ -1,0 +1,213 @@
+//! A node's settings for the object store: where it is, how it is used, and whether backups go there.
+
+use std::time::Duration;
+
+use crate::listener::conflict;
+use crate::live::rate;
+use crate::node::Typed;
+use crate::{ConfigError, Secret};
+
+/// The key that names the object store.
+pub const REMOTE_STORAGE_URL: &str = "remote.storage.url";
+
+/// Kafka's switch for tiered storage. In ottla it follows from the URL.
+pub(super) const SYSTEM_ENABLE: &str = "remote.log.storage.system.enable";
+
+const ENDPOINT: &str = "remote.storage.endpoint";
+
+/// The object store behind tiered storage and backups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemoteConfig {
+    /// `remote.storage.url`. It contains no credentials, so it may be shown.
+    pub url: Option<String>,
+    /// The address of a store other than the cloud's own.
+    pub endpoint: Option<String>,
+    pub region: Option<String>,
+    /// The key id for S3, or the account for Azure.
+    pub access_key: Option<Secret>,
+    /// The secret for S3, the key for Azure, or the JSON of a service account for Google.
+    pub secret_key: Option<Secret>,
+    /// The deadline of one request to the store.
+    pub request_timeout: Duration,
+    /// The disk space for downloaded records.
+    pub cache_bytes: u64,
+    /// How often objects that are no longer needed are deleted.
+    pub sweep_interval: Duration,
+    /// How often a leader uploads segments and applies retention.
+    pub round_interval: Duration,
+    pub backup: BackupConfig,
+}
+
+/// The schedule of backups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackupConfig {
+    pub is_enabled: bool,
+    pub interval: Duration,
+    /// How long a backup is kept; `None` is for ever.
+    pub retention: Option<Duration>,
+    /// Encrypts the secrets in a backup. Without it, they are left out.
+    pub passphrase: Option<Secret>,
+}
+
+/// The settings for the object store that can change at run time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LiveRemoteConfig {
+    /// The most concurrent uploads; at least 1.
+    pub uploads: usize,
+    /// The most concurrent downloads; at least 1.
+    pub downloads: usize,
+    /// In bytes per second; `None` is no limit.
+    pub upload_rate: Option<u64>,
+    /// In bytes per second; `None` is no limit.
+    pub download_rate: Option<u64>,
+    /// Whether a new replica also skips the leader's local records that are already uploaded.
+    pub follows_from_uploaded: bool,
+    /// The deadline of a lookup by time, unless the request has its own.
+    pub lookup_timeout: Duration,
+}
+
+impl RemoteConfig {
+    pub(super) fn resolve(typed: &Typed<'_>) -> Result<Self, ConfigError> {
+        // Templates and containers give an empty value for a setting that they leave unset.
+        let text = |key| typed.text(key).filter(|text| !text.is_empty());
+        let config = Self {
+            url: text(REMOTE_STORAGE_URL),
+            endpoint: text(ENDPOINT),
+            region: text("remote.storage.region"),
+            access_key: text("remote.storage.access.key").map(Secret::from),
+            secret_key: text("remote.storage.secret.key").map(Secret::from),
+            request_timeout: typed.millis("remote.storage.request.timeout.ms"),
+            cache_bytes: typed.number("remote.storage.cache.bytes").unwrap_or(0),
+            sweep_interval: typed.millis("remote.storage.sweep.interval.ms"),
+            round_interval: typed.millis("remote.log.manager.task.interval.ms"),
+            backup: BackupConfig {
+                is_enabled: typed.flag("backup.enable"),
+                interval: typed.millis("backup.interval.ms"),
+                retention: typed
+                    .number("backup.retention.ms")
+                    .map(Duration::from_millis),
+                passphrase: text("backup.passphrase").map(Secret::from),
+            },
+        };
+        config
+            .check(typed.0.fixed.text(SYSTEM_ENABLE))
+            .map_err(|(key, reason)| conflict(key, reason.to_owned()))?;
+        Ok(config)
+    }
+
+    /// The reasons never quote a value, because a malformed address may contain a password.
+    fn check(&self, switch: Option<&str>) -> Result<(), (&'static str, &'static str)> {
+        const NO_STORE: &str = "this needs an object store: set remote.storage.url to s3://BUCKET, gs://BUCKET, az://CONTAINER or file:///PATH";
+        if let Some(endpoint) = &self.endpoint {
+            check_endpoint(endpoint).map_err(|reason| (ENDPOINT, reason))?;
+        }
+        match (&self.url, switch) {
+            (Some(_), Some("false")) => Err((
+                SYSTEM_ENABLE,
+                "it is false although remote.storage.url is set: remove one of the two",
+            )),
+            (Some(url), _) => check_url(url).map_err(|reason| (REMOTE_STORAGE_URL, reason)),
+            (None, Some("true")) => Err((SYSTEM_ENABLE, NO_STORE)),
+            (None, _) if self.backup.is_enabled => Err(("backup.enable", NO_STORE)),
+            (None, _) => Ok(()),
+        }
+    }
+}
+
+impl LiveRemoteConfig {
+    /// Earlier releases stored these keys without checking their ranges, so a 0 may be in the metadata.
+    pub(super) fn resolve(typed: &Typed<'_>) -> Self {
+        let count = |key| typed.number::<usize>(key).unwrap_or(1).max(1);
+        let limit = |key| rate(typed, key).filter(|rate| *rate > 0);
+        Self {
+            uploads: count("remote.log.manager.copier.thread.pool.size"),
+            downloads: count("remote.log.reader.threads"),
+            upload_rate: limit("remote.log.manager.copy.max.bytes.per.second"),
+            download_rate: limit("remote.log.manager.fetch.max.bytes.per.second"),
+            follows_from_uploaded: typed.flag("follower.fetch.last.tiered.offset.enable"),
+            lookup_timeout: typed.millis("remote.list.offsets.request.timeout.ms"),
+        }
+    }
+}
+
+fn check_url(url: &str) -> Result<(), &'static str> {
+    match url.split_once("://") {
+        Some(("file", path)) if path.starts_with('/') && !path.contains(['?', '#']) => Ok(()),
+        Some(("file", _)) => {
+            Err("a directory needs an absolute path without ? or #, as in file:///mnt/archive")
+        }
+        Some(("s3" | "gs" | "az", rest)) => check_location(rest),
+        _ => Err(
+            "it must begin with s3://, gs://, az:// or file://. The address of an S3-compatible server belongs in remote.storage.endpoint",
+        ),
+    }
+}
+
+fn check_endpoint(endpoint: &str) -> Result<(), &'static str> {
+    match endpoint.split_once("://") {
+        Some(("http" | "https", rest)) => check_location(rest),
+        _ => Err("it must begin with http:// or https://"),
+    }
+}
+
+/// Checks the part of an address that follows the scheme.
+fn check_location(location: &str) -> Result<(), &'static str> {
+    if location.is_empty() || location.starts_with('/') {
+        return Err("a name must follow the two slashes");
+    }
+    if location.contains(['@', '?', '#']) {
+        return Err(
+            "it must not contain a user, a password or a query: use remote.storage.access.key, remote.storage.secret.key and \
+             remote.storage.region",
+        );
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{NodeConfig, Sources};
+
+    fn load(settings: &str) -> Result<NodeConfig, ConfigError> {
+        let pairs = settings.split(' ').filter_map(|it| it.split_once('='));
+        NodeConfig::load(&Sources {
+            flags: pairs.map(|(k, v)| (k.to_owned(), v.to_owned())).collect(),
+            ..Sources::default()
+        })
+    }
+
+    #[test]
+    fn a_url_is_enough_and_an_empty_one_is_none() {
+        let config =
+            load("remote.storage.url=file:///a backup.enable=true backup.retention.ms=-1").unwrap();
+        assert_eq!(config.remote.url.as_deref(), Some("file:///a"));
+        assert_eq!(config.remote.cache_bytes, 1 << 30);
+        assert_eq!(config.remote.backup.retention, None);
+        assert_eq!(config.live.remote.upload_rate, None);
+        assert_eq!(load("remote.storage.url=").unwrap().remote.url, None);
+    }
+
+    #[test]
+    fn a_refusal_names_the_key_and_no_password() {
+        for settings in [
+            "remote.storage.url=s3://me:hunter2@bucket",
+            "remote.storage.url=az://container?sig=hunter2",
+            "remote.storage.url=s3://",
+            "remote.storage.url=file://relative",
+            "remote.storage.url=/archive",
+            "remote.storage.endpoint=127.0.0.1:9000",
+            "remote.storage.endpoint=http://me:hunter2@127.0.0.1",
+            "remote.storage.cache.bytes=1MiB",
+            "backup.enable=true",
+            "remote.log.storage.system.enable=false remote.storage.url=file:///a",
+        ] {
+            let refusal = load(settings).unwrap_err().to_string();
+            let (key, _) = settings.split_once('=').unwrap();
+            assert!(
+                refusal.contains(key) && !refusal.contains("hunter2"),
+                "{refusal}"
+            );
+        }
+    }
+}
