@@ -11,6 +11,7 @@ mod mirrors;
 mod nodes;
 mod reassignments;
 mod recovery;
+mod remote;
 mod replication;
 mod security;
 
@@ -38,6 +39,7 @@ pub use mirrors::{MirrorError, Mirrored, UpdateMirror};
 pub use nodes::{AlterNodes, NodeError};
 pub use reassignments::{AlterReassignments, LogSizes, ReassignError, Reassignment};
 pub use recovery::{ElectReplica, ElectReplicaError, LogReport, PartitionLogs, RecoverPartitions};
+pub use remote::RemoteError;
 pub use replication::{
     AlterPartition, AlterPartitionError, AlterPartitionOne, AlteredPartition, AlteredPartitions,
     Heartbeat, HeartbeatAnswer,
@@ -85,6 +87,8 @@ pub enum Command {
     AlterNodes(AlterNodes),
     /// Change a mirror and its topics.
     UpdateMirror(UpdateMirror),
+    /// Record an upload, a backup or a sweep.
+    UpdateRemote(ottla_metadata::remote::RemoteChange),
     /// Add ACLs.
     CreateAcls(Vec<Acl>),
     /// Remove the ACLs that match one of the filters.
@@ -120,6 +124,7 @@ impl Command {
             | Self::AllocateProducerIds { .. } => true,
             Self::CreateTopics(_)
             | Self::UpdateMirror(_)
+            | Self::UpdateRemote(_)
             | Self::DeleteTopics(_)
             | Self::DeleteAndKeepTopics(..)
             | Self::AlterKeptTopics(_)
@@ -177,6 +182,8 @@ pub enum Outcome {
     AlterNodes(Result<Option<BrokerId>, NodeError>),
     /// Of [`Command::UpdateMirror`].
     UpdateMirror(Result<(), MirrorError>),
+    /// Of [`Command::UpdateRemote`].
+    UpdateRemote(Result<(), RemoteError>),
     /// Of [`Command::CreateAcls`].
     CreateAcls(Result<(), SecurityError>),
     /// Of [`Command::DeleteAcls`]: what each filter matched.

@@ -21,6 +21,7 @@ mod placement;
 mod producer_ids;
 mod reassignments;
 pub(crate) mod recovery;
+mod remote;
 mod security;
 mod spread;
 mod topics;
@@ -200,6 +201,7 @@ pub fn decide(
         Command::UpdateMirror(command) => {
             mirrors::update(settings, image, command, draw).map(Outcome::UpdateMirror)
         }
+        Command::UpdateRemote(change) => remote::update(image, change).map(Outcome::UpdateRemote),
         Command::CreateAcls(acls) => security::create_acls(image, acls).map(Outcome::CreateAcls),
         Command::DeleteAcls(filters) => {
             security::delete_acls(image, filters).map(Outcome::DeleteAcls)

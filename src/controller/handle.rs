@@ -13,7 +13,8 @@ use crate::command::{
     CreateTopicError, CreateTopics, CreatedTopic, DeleteTopicError, DeleteTopics, DeletedTopic,
     ElectLeaders, ElectReplica, ElectReplicaError, FeatureError, Heartbeat, HeartbeatAnswer,
     KeptTopicError, MirrorError, NodeError, ProducerIdBlock, ReassignError, RegisterBroker,
-    RegisterError, ReportDirectories, SecurityError, TopicElections, UpdateFeatures, UpdateMirror,
+    RegisterError, RemoteError, ReportDirectories, SecurityError, TopicElections, UpdateFeatures,
+    UpdateMirror,
 };
 use crate::{Command, Outcome};
 
@@ -181,6 +182,10 @@ typed! {
 typed! {
     /// Changes a mirror and its topics.
     update_mirror, UpdateMirror(UpdateMirror) -> Result<(), MirrorError>
+}
+typed! {
+    /// Records an upload, a backup or a sweep.
+    update_remote, UpdateRemote(ottla_metadata::remote::RemoteChange) -> Result<(), RemoteError>
 }
 typed! {
     /// Creates topics.

@@ -116,7 +116,7 @@ pub enum FeatureErrorKind {
     },
     /// A release that works at the lower level does not know incarnations.
     #[error(
-        "The quorum was recovered or imported from Kafka, and an older release would not refuse nodes that have other metadata."
+        "The quorum was recovered, restored or imported from Kafka, and an older release would not refuse nodes that have other metadata."
     )]
     Recovered,
     /// Transactions were used, and a release that works at the lower level takes their records for plain ones.
@@ -137,6 +137,11 @@ pub enum FeatureErrorKind {
         "The cluster has a mirror or a mirrored topic: remove it with `ottla mirror delete` or `ottla topic delete` first."
     )]
     HasMirrors,
+    /// The lower level knows no object store.
+    #[error(
+        "The cluster has a tiered topic or a backup: switch tiered storage and backups off, and let the backups expire first."
+    )]
+    HasRemote,
     /// At the lower level, the controller would place replicas on cordoned brokers.
     #[error("Broker {broker} has cordoned log directories: remove its cordoned.log.dirs first.")]
     Cordoned {

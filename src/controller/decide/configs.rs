@@ -12,8 +12,8 @@ use ottla_config::key::{Effect, Kind, list_items};
 use ottla_config::subscription::SubscriptionError;
 use ottla_config::topic_keys::{self, TopicKey};
 use ottla_config::{
-    DELETED_TOPIC_RETENTION, Layers, LiveConfig, TopicConfig, broker_keys, group_keys,
-    subscription, tls,
+    DELETED_TOPIC_RETENTION, Layers, LiveConfig, REMOTE_STORAGE_URL, Tiering, TopicConfig,
+    TopicConfigError, broker_keys, group_keys, subscription, tls,
 };
 use ottla_metadata::image::{
     ASSIGNMENTS, Assignments, BrokerImage, CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS,
@@ -21,9 +21,12 @@ use ottla_metadata::image::{
 use ottla_metadata::mirror::follows_source;
 use ottla_metadata::node::Seat;
 use ottla_metadata::record::{
-    CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE, Record,
+    CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE,
+    REMOTE_SINCE, Record,
 };
-use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, Overrides, PartitionImage};
+use ottla_metadata::{
+    BrokerId, ConfigResource, MetadataImage, Overrides, PartitionImage, is_internal,
+};
 
 use crate::command::{
     AlterConfigs, AlterConfigsError, AlterResource, ConfigChange, ConfigOp, LOGGERS, Mirrored,
@@ -138,7 +141,10 @@ fn alter_one(
         }
     }
     new = match &resource {
-        ConfigResource::Topic(_) => TopicConfig::check(&new)?,
+        ConfigResource::Topic(id) => {
+            let name = image.topics().by_id(*id).map_or("", |topic| topic.name());
+            check_topic_values(settings, image, name, &old, &new)?
+        }
         ConfigResource::Broker(_) | ConfigResource::Cluster => {
             // They are no settings, and nobody can change them.
             for key in [CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS] {
@@ -371,6 +377,39 @@ fn current_list(
             .cloned()
             .unwrap_or_else(|| inherited.unwrap_or_default())
     })
+}
+
+/// The canonical form of the overrides that replace the `old` ones of the topic `name`.
+pub(super) fn check_topic_values(
+    settings: &Settings,
+    image: &MetadataImage,
+    name: &str,
+    old: &Overrides,
+    new: &Overrides,
+) -> Result<Overrides, TopicConfigError> {
+    let new = TopicConfig::normalise(new)?;
+    let was_tiered = Tiering::is_enabled(old);
+    if Tiering::is_enabled(&new) && !was_tiered {
+        // A separate controller needs no URL of its own once a broker has registered the store.
+        let url = settings.fixed.text(REMOTE_STORAGE_URL);
+        if url.is_none_or(str::is_empty) && image.remote().store().is_none() {
+            return Err(TopicConfigError::RemoteStorage);
+        }
+        let (level, needed) = (image.feature_level(), REMOTE_SINCE);
+        if level < needed {
+            return Err(TopicConfigError::TieringLevel { needed, level });
+        }
+        if is_internal(name) {
+            return Err(TopicConfigError::TieredInternalTopic);
+        }
+    }
+    let layers = Layers {
+        topic: Some(&new),
+        cluster: image.cluster_overrides(),
+        ..Layers::of_static(&settings.fixed)
+    };
+    Tiering::check(&layers, was_tiered)?;
+    Ok(new)
 }
 
 fn check_broker_values(

@@ -11,7 +11,7 @@ use ottla_metadata::image::{Assignments, FeatureRange};
 use ottla_metadata::record::{
     CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, FEATURE, FEATURE_MAX, FEATURE_MIN,
     GROUP_CONFIGS_SINCE, KEPT_TOPICS_SINCE, MIRRORS_SINCE, NODES_SINCE, REASSIGNMENTS_SINCE,
-    Record, SECURITY_SINCE, TRANSACTIONS_SINCE,
+    REMOTE_SINCE, Record, SECURITY_SINCE, TRANSACTIONS_SINCE,
 };
 use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, TRANSACTION_TOPIC};
 
@@ -102,6 +102,9 @@ fn update_one(
         _ if wanted < MIRRORS_SINCE && has_mirrors(image) => {
             return Err(FeatureErrorKind::HasMirrors);
         }
+        _ if wanted < REMOTE_SINCE && uses_store(image) => {
+            return Err(FeatureErrorKind::HasRemote);
+        }
         change => {
             let has_transactions = image.topics().by_name(TRANSACTION_TOPIC).is_some();
             if has_transactions
@@ -169,6 +172,12 @@ fn has_mirrors(image: &MetadataImage) -> bool {
             .topics()
             .iter()
             .any(|it| mirrors.writer_of(it.id()).is_some())
+}
+
+fn uses_store(image: &MetadataImage) -> bool {
+    let kept = image.deletions().iter().map(|it| it.id);
+    let mut topics = image.topics().iter().map(|it| it.id()).chain(kept);
+    image.remote().backups().next().is_some() || topics.any(|id| image.is_tiered(id))
 }
 
 /// The levels that each node supports.

@@ -185,6 +185,9 @@ impl Plan<'_> {
             .clone();
         let (id, epoch) = (topic.id(), epoch_above(source)?);
         match (&source.first_state, self.image.mirrors().writer_of(id)) {
+            (Some(_), None) if self.image.is_tiered(id) => {
+                return Err(MirrorError::Topic { topic: source.name.clone(), reason: "it uses tiered storage, whose records a reversal cannot take back: delete the local topic to copy it again".to_owned() });
+            }
             (Some(state), None) => {
                 self.add(vec![Record::of_mirrored_topic(id, state)]);
                 let leader_epoch = self.begin_epoch(&topic, epoch)?;

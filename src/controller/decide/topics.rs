@@ -3,7 +3,7 @@
 //! The topics of one request are decided in its order, each over what the ones before it made, so a
 //! request can't create two topics that collide. A topic and all its partitions are in one entry.
 
-use ottla_config::{Overrides, TopicConfig};
+use ottla_config::Overrides;
 use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
 use ottla_metadata::image::{Assignments, ConfigResource, TopicImage, Vacancy};
 use ottla_metadata::record::{PartitionState, Record};
@@ -17,7 +17,7 @@ use crate::command::{
     MorePartitions, NameError, NewTopic, OperationTooLarge, PlacementError, TopicRef, occurrences,
 };
 use crate::decide::placement::Placer;
-use crate::decide::{Decision, Draw, Settings, kept};
+use crate::decide::{Decision, Draw, Settings, configs, kept};
 
 const NAME_LENGTH_MAX: usize = 249;
 /// The topic that Kafka shows its quorum's log as.
@@ -75,7 +75,9 @@ pub(super) fn create_one(
     draw: &mut Draw,
 ) -> Result<(CreatedTopic, Vec<Record>), CreateTopicError> {
     check_new_name(image, &topic.name)?;
-    let overrides = checked_configs(&topic.configs)?;
+    let given = given_configs(&topic.configs)?;
+    let overrides =
+        configs::check_topic_values(settings, image, &topic.name, &Overrides::new(), &given)?;
     let replicas = if topic.assignments.is_empty() {
         place(settings, image, topic, budget, draw)?
     } else {
@@ -151,7 +153,7 @@ pub fn check_name(name: &str) -> Result<(), NameError> {
     }
 }
 
-fn checked_configs(configs: &[(String, Option<String>)]) -> Result<Overrides, CreateTopicError> {
+fn given_configs(configs: &[(String, Option<String>)]) -> Result<Overrides, CreateTopicError> {
     let null = configs.iter().filter(|(_, value)| value.is_none());
     let keys: Vec<String> = null.map(|(key, _)| key.clone()).collect();
     if !keys.is_empty() {
@@ -160,7 +162,7 @@ fn checked_configs(configs: &[(String, Option<String>)]) -> Result<Overrides, Cr
     let given = configs
         .iter()
         .filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
-    Ok(TopicConfig::check(&given.collect())?)
+    Ok(given.collect())
 }
 
 fn place(

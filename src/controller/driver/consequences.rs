@@ -366,6 +366,7 @@ impl<Q, P> Driver<Q, P> {
             | Command::UpdateFeatures(_)
             | Command::AlterNodes(_)
             | Command::UpdateMirror(_)
+            | Command::UpdateRemote(_)
             | Command::AllocateProducerIds { .. } => Why::Operator,
         }
     }

@@ -106,7 +106,11 @@ pub(super) fn estimated_size(record: &Record) -> usize {
             .as_ref()
             .map_or(0, |dirs| dirs.len() * 16),
         Record::DirectoryStates { full, cordoned, .. } => (full.len() + cordoned.len()) * 16,
-        Record::Mirror { .. } | Record::MirroredTopic { .. } => record.archived().len(),
+        Record::Mirror { .. }
+        | Record::MirroredTopic { .. }
+        | Record::RemoteStore(_)
+        | Record::RemoteLog { .. }
+        | Record::Backup { .. } => record.archived().len(),
         Record::Partition { state, .. } => state_size(state),
         Record::PartitionChange(change) => change_size(change),
         Record::Config {

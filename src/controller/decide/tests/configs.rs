@@ -1,5 +1,7 @@
 //! Configs: one row per rule.
 
+use ottla_config::TopicConfigError;
+
 use super::*;
 
 fn alter(
@@ -402,4 +404,57 @@ fn the_retention_of_deleted_topics_is_the_clusters_and_survives_a_replacement() 
     );
     assert_eq!(outcome, vec![Ok(())]);
     assert_eq!(world.image.cluster_overrides().unwrap()[key], "0");
+}
+
+fn world_with_store() -> World {
+    let mut world = world();
+    let sources = Sources {
+        flags: vec![("remote.storage.url".to_owned(), "file:///a".to_owned())],
+        ..Sources::default()
+    };
+    world.settings.fixed = StaticConfig::read(&sources).unwrap();
+    world
+}
+
+#[test]
+fn tiering_needs_a_store_its_level_and_an_ordinary_topic() {
+    let enable = |mut world| on_topic(&mut world, vec![set("remote.storage.enable", "true")]);
+    assert_eq!(enable(world()), Err(TopicConfigError::RemoteStorage.into()));
+    assert!(matches!(
+        enable(world_with_store().before_repair()),
+        Err(AlterConfigsError::Topic(
+            TopicConfigError::TieringLevel { .. }
+        ))
+    ));
+    let internal = NewTopic {
+        configs: vec![("remote.storage.enable".to_owned(), Some("true".to_owned()))],
+        ..topic("__consumer_offsets")
+    };
+    assert_eq!(
+        world_with_store().create_one(internal).unwrap_err(),
+        TopicConfigError::TieredInternalTopic.into()
+    );
+}
+
+#[test]
+fn every_way_to_turn_tiering_off_needs_permission_to_delete() {
+    const KEY: &str = "remote.storage.enable";
+    let mut world = world_with_store();
+    on_topic(&mut world, vec![set(KEY, "TRUE")]).unwrap();
+    for change in [
+        ConfigChange::Incremental(vec![set(KEY, "false")]),
+        ConfigChange::Incremental(vec![(KEY.to_owned(), ConfigOp::Delete)]),
+        ConfigChange::Replace(Vec::new()),
+    ] {
+        let outcome = alter(
+            &mut world,
+            vec![(NamedResource::Topic("t".to_owned()), change)],
+        );
+        assert_eq!(outcome, [Err(TopicConfigError::TieringTurnedOff.into())]);
+    }
+    let permitted = vec![
+        set(KEY, "false"),
+        set("remote.log.delete.on.disable", "true"),
+    ];
+    on_topic(&mut world, permitted).unwrap();
 }

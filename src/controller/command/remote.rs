@@ -1,0 +1,25 @@
+//! Why the controller refuses a change that concerns the object store.
+
+/// Why nothing was recorded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RemoteError {
+    #[error(
+        "tiered storage and backups need a higher feature level: upgrade all nodes, and then run `ottla cluster upgrade`"
+    )]
+    Level,
+    /// The broker can decide again on a newer image.
+    #[error(
+        "the partition's leader, its remote log or the store's generation has changed meanwhile"
+    )]
+    Outdated,
+    #[error("the change contradicts itself")]
+    Invalid,
+    #[error(
+        "sweeps are held since the quorum was recovered: check `ottla remote sweep --dry-run`, and then run `ottla remote sweep`"
+    )]
+    Held,
+    #[error(
+        "the leader of {0} has not yet looked for uploads that the recovered metadata have forgotten: see `ottla remote status`"
+    )]
+    NotAdopted(String),
+}

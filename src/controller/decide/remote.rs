@@ -1,0 +1,150 @@
+//! Records uploads, backups and sweeps (decisions 0039 and 0040).
+//!
+//! - T1: only a partition's current leader changes its remote log, and only on top of the manifest that is recorded.
+//! - T3: nothing begins to name an object that a sweep may delete.
+
+use ottla_metadata::record::{REMOTE_SINCE, Record};
+use ottla_metadata::remote::{LogChange, RemoteChange, RemoteLog, RemoteStore};
+use ottla_metadata::{MetadataImage, PartitionIndex, TopicId};
+
+use crate::command::RemoteError;
+use crate::decide::Decision;
+
+pub(super) fn update(
+    image: &MetadataImage,
+    change: &RemoteChange,
+) -> Decision<Result<(), RemoteError>> {
+    match facts(image, change) {
+        Ok(records) => Decision::last(records, Ok(())),
+        Err(error) => Decision::last(Vec::new(), Err(error)),
+    }
+}
+
+fn facts(image: &MetadataImage, change: &RemoteChange) -> Result<Vec<Record>, RemoteError> {
+    if image.feature_level() < REMOTE_SINCE {
+        return Err(RemoteError::Level);
+    }
+    let mut store = image.remote().store().cloned().unwrap_or_default();
+    let mut records = Vec::new();
+    match change {
+        RemoteChange::Claim { id, now_ms } => {
+            if id.is_empty() || !id.bytes().all(|it| it.is_ascii_alphanumeric()) {
+                return Err(RemoteError::Invalid);
+            }
+            if store.id.is_none() {
+                (store.id, store.swept_at_ms) = (Some(id.clone()), *now_ms);
+            }
+            records.push(Record::of_store(store));
+        }
+        RemoteChange::Disown(id) => {
+            if store.id.take().as_ref() != Some(id) || store.is_held || image.remote().is_in_use() {
+                return Err(RemoteError::Outdated);
+            }
+            // Uploads to the old directory may be under way.
+            store.generation += 1;
+            store.fence = store.generation;
+            records.push(Record::of_store(store));
+        }
+        RemoteChange::Log {
+            topic,
+            partition,
+            leader_epoch,
+            change,
+        } => {
+            let key = TopicId::from_wire(*topic)
+                .zip(PartitionIndex::from_wire(*partition))
+                .ok_or(RemoteError::Invalid)?;
+            records.push(Record::of_remote_log(
+                key,
+                changed_log(image, &store, key, *leader_epoch, change)?,
+            ));
+        }
+        RemoteChange::AddBackup(backup) => {
+            // A backup also names older objects, which any sweep since its beginning may have found unused.
+            if backup.object.generation != store.generation {
+                return Err(RemoteError::Outdated);
+            }
+            records.push(Record::of_backup(*backup));
+        }
+        RemoteChange::BeginSweep {
+            now_ms,
+            backups_from_ms,
+            is_thorough,
+            ends_hold,
+        } => {
+            if std::mem::take(&mut store.is_held) {
+                ends_hold.then_some(()).ok_or(RemoteError::Held)?;
+                check_adopted(image)?;
+            }
+            store.fence = store.generation + u64::from(*is_thorough);
+            store.generation += 1;
+            store.swept_at_ms = *now_ms;
+            records.push(Record::of_store(store));
+            let expired = image
+                .remote()
+                .backups()
+                .map(|it| it.object.number)
+                .take_while(|moment| moment < backups_from_ms);
+            records.extend(expired.map(|moment_ms| Record::Backup {
+                moment_ms,
+                value: None,
+            }));
+        }
+    }
+    Ok(records)
+}
+
+fn changed_log(
+    image: &MetadataImage,
+    store: &RemoteStore,
+    (topic, index): (TopicId, PartitionIndex),
+    leader_epoch: i32,
+    change: &LogChange,
+) -> Result<RemoteLog, RemoteError> {
+    let partition = image
+        .topics()
+        .by_id(topic)
+        .and_then(|it| it.partition(index));
+    if !image.is_tiered(topic) || partition.is_none_or(|it| it.leader_epoch.get() != leader_epoch) {
+        return Err(RemoteError::Outdated);
+    }
+    let current = image
+        .remote()
+        .log(topic, index)
+        .copied()
+        .unwrap_or_else(|| RemoteLog::empty_at(0));
+    match change {
+        LogChange::StartAt(start) => Ok(current.starting_at(*start)),
+        LogChange::Replace {
+            base,
+            generation,
+            log,
+        } => {
+            if *base != current.manifest || !(store.fence..=store.generation).contains(generation) {
+                return Err(RemoteError::Outdated);
+            }
+            // Records may have been deleted while the upload was under way.
+            let log = RemoteLog {
+                leader_epoch,
+                ..**log
+            }
+            .starting_at(current.start);
+            if log.end < current.end || log.manifest.is_some() != (log.start < log.end) {
+                return Err(RemoteError::Invalid);
+            }
+            Ok(log)
+        }
+    }
+}
+
+fn check_adopted(image: &MetadataImage) -> Result<(), RemoteError> {
+    for topic in image.topics().iter().filter(|it| image.is_tiered(it.id())) {
+        if let Some((index, _)) = topic
+            .partitions()
+            .find(|(index, _)| image.may_have_forgotten_uploads(topic.id(), *index))
+        {
+            return Err(RemoteError::NotAdopted(format!("{}-{index}", topic.name())));
+        }
+    }
+    Ok(())
+}
