@@ -1,1 +1,33 @@
-//! The object store behind tiered storage and backups.
+//! The object store behind tiered storage and backups (decisions 0039 and 0040).
+//!
+//! - T2: an object counts only after it was read back, and every read compares it with the checksum in the record that names it.
+//! - Only `cloud` and `transport` use the network, files or clocks. The procedures in `tier`, `copy` and `sweep` reach the outside
+//!   through traits, so the simulator runs them unchanged.
+//!
+//! The public items of this crate exist for ottla's own parts and tests.
+
+#![expect(
+    clippy::missing_errors_doc,
+    reason = "every operation can fail in all the ways of `Error`"
+)]
+
+mod adopt;
+pub mod backup;
+mod bucket;
+mod cloud;
+pub mod copy;
+mod frame;
+pub mod manifest;
+pub mod name;
+pub mod plan;
+mod seal;
+mod store;
+pub mod sweep;
+pub mod tier;
+mod transport;
+pub mod upload;
+
+pub use async_trait::async_trait;
+pub use bucket::{Bucket, Limits};
+pub use cloud::{Cloud, Traffic};
+pub use store::{Error, Listed, Listing, Result, Store};

@@ -1,0 +1,154 @@
+//! Finds the uploads that the metadata have forgotten in a recovery of the quorum.
+//!
+//! A manifest is written only after its chunks were verified, so any whose end agrees with the local log names the right records. But the
+//! lost history has also swept: expired chunks, the manifest that the metadata still name, and parts of uploads that were never recorded.
+//! A manifest therefore counts only above its last missing object.
+
+use std::collections::BTreeSet;
+
+use ottla_metadata::remote::RemoteLog;
+
+use crate::manifest::{Manifest, Span, above};
+use crate::name::{Directory, Kind, Name};
+use crate::plan::Survey;
+use crate::tier::Leader;
+use crate::{Bucket, Error, Result};
+
+/// The remote log that reaches the local one, and goes back furthest.
+pub(crate) async fn adopt(
+    bucket: &Bucket,
+    leader: &dyn Leader,
+    survey: &Survey,
+) -> Result<RemoteLog> {
+    let joint = survey.local_start.max(survey.log.end);
+    // Without the hold, a sweep could be deleting what is found here.
+    if survey.may_have_forgotten
+        && let Some(log) = search(bucket, leader, survey, joint).await?
+    {
+        return bucket.measured(leader.directory(), log).await;
+    }
+    let first = if survey.has_gap() {
+        survey.log.end
+    } else {
+        survey.log.start
+    };
+    Err(Error::Local(format!(
+        "no remote log has the offsets {first} to {}, because they have expired or the metadata have lost track of them; deleting the records before offset {joint} lets the partition go on",
+        joint - 1
+    )))
+}
+
+async fn search(
+    bucket: &Bucket,
+    leader: &dyn Leader,
+    survey: &Survey,
+    joint: i64,
+) -> Result<Option<RemoteLog>> {
+    let directory = leader.directory();
+    let mut names = bucket.list(directory, Kind::Manifest).await?;
+    // It is not in the listing if it is inherited.
+    names.extend(
+        survey
+            .log
+            .manifest
+            .map(|it| directory.name(Kind::Manifest, &it)),
+    );
+    let chunks = bucket
+        .list(directory, Kind::Chunk)
+        .await?
+        .iter()
+        .map(|it| it.nonce)
+        .collect();
+    let (remains, lowest) = (
+        Remains {
+            bucket,
+            directory,
+            chunks,
+        },
+        if survey.is_recorded {
+            survey.log.start
+        } else {
+            0
+        },
+    );
+
+    let mut best = Some(survey.log).filter(|it| it.start == joint);
+    for name in names.iter().filter(|it| it.number >= joint) {
+        let Some(named) = remains.log_of(name).await? else {
+            continue;
+        };
+        if named.end > survey.local_start && leader.epoch_at(named.end - 1) != named.last_epoch {
+            continue;
+        }
+        let named = named.starting_at(lowest);
+        let start = remains.whole_from(&named).await?;
+        // A later start would delete local records.
+        if start <= joint && best.is_none_or(|it| start < it.start) {
+            best = Some(named.starting_at(start));
+        }
+        if start == named.start && best.is_some() {
+            break;
+        }
+    }
+    Ok(best)
+}
+
+/// What the sweeps have left of a directory.
+struct Remains<'a> {
+    bucket: &'a Bucket,
+    directory: Directory,
+    /// The nonces of the listed chunks.
+    chunks: BTreeSet<u64>,
+}
+
+impl Remains<'_> {
+    /// `None` if the manifest was swept, or is what a failed upload has left.
+    async fn log_of(&self, name: &Name) -> Result<Option<RemoteLog>> {
+        let bytes = match self.bucket.get_listed(name).await {
+            Err(Error::Damaged(_) | Error::Missing(_)) => return Ok(None),
+            bytes => bytes?,
+        };
+        let manifest = Manifest::decode(name, &bytes)?;
+        Ok(Some(RemoteLog {
+            end: manifest.end(),
+            last_epoch: manifest.last_epoch,
+            manifest: Some(name.holding(&bytes)),
+            lineage: name.nonce,
+            ..RemoteLog::empty_at(manifest.start)
+        }))
+    }
+
+    /// The offset from which on the store has all objects of the log.
+    async fn whole_from(&self, log: &RemoteLog) -> Result<i64> {
+        let manifest = self.bucket.manifest(self.directory, log).await?;
+        let mut gap = self.last_gap(above(&manifest.chunks, log.start)).await?;
+        let mut pages = above(&manifest.pages, log.start).iter();
+        while gap.is_none()
+            && let Some(page) = pages.next_back()
+        {
+            gap = match self.bucket.page(self.directory, page).await {
+                Err(Error::Missing(_)) => Some(page.extent.end),
+                page => self.last_gap(above(&page?.chunks, log.start)).await?,
+            };
+        }
+        Ok(gap.unwrap_or(log.start))
+    }
+
+    /// The end of the last chunk that is missing. Records are given up only if a read confirms the listing.
+    async fn last_gap(&self, chunks: &[Span]) -> Result<Option<i64>> {
+        let is_unlisted = |it: &&Span| {
+            !self.bucket.is_inherited(it.generation) && !self.chunks.contains(&it.object.nonce)
+        };
+        for chunk in chunks.iter().rev().filter(is_unlisted) {
+            match self
+                .bucket
+                .get(self.directory, Kind::Chunk, &chunk.object)
+                .await
+            {
+                Err(Error::Missing(_)) => return Ok(Some(chunk.extent.end)),
+                bytes => drop(bytes?),
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,290 @@
+//! The object that describes one backup: the cluster's metadata, and where the records of each partition are (decision 0040).
+
+use ottla_config::{Secret, broker_keys, key};
+use ottla_metadata::mirror::SourceSecret;
+use ottla_metadata::record::{Entry, Record, Resource};
+use ottla_metadata::remote::{BackupRef, GENERATION_MARGIN, Origin, RemoteLog, RemoteStore};
+use ottla_metadata::{MetadataImage, PartitionIndex, TRANSACTION_TOPIC, TopicId};
+use rkyv::{Archive, Deserialize, Serialize, rancor};
+
+use crate::name::{Directory, Kind, Name};
+use crate::{Bucket, Error, Result, frame, seal};
+
+/// One partition in a backup.
+#[derive(
+    Clone,
+    Debug,
+    PartialEq,
+    Eq,
+    Archive,
+    Serialize,
+    Deserialize,
+    serde::Serialize,
+    serde::Deserialize,
+)]
+pub struct LogBackup {
+    pub topic: [u8; 16],
+    pub partition: i32,
+    /// The epoch of the leader that has made the cut.
+    pub leader_epoch: i32,
+    /// The remote log at the cut, if the partition had one. All of its transactions had ended.
+    pub tier: Option<RemoteLog>,
+    /// The records from the end of `tier`, or from the log's start, up to the high watermark at the cut.
+    pub copy: RemoteLog,
+}
+
+impl LogBackup {
+    pub fn key(&self) -> (TopicId, PartitionIndex) {
+        (
+            TopicId::new(uuid::Uuid::from_bytes(self.topic)),
+            PartitionIndex::from_wire(self.partition).unwrap_or_default(),
+        )
+    }
+
+    /// Its remote logs, with their directories.
+    pub fn logs(&self) -> impl Iterator<Item = (Directory, RemoteLog)> {
+        let (topic, partition) = self.key();
+        let tier = self
+            .tier
+            .map(|log| (Directory::Tier(topic, partition), log));
+        tier.into_iter()
+            .chain([(Directory::Copies(topic, partition), self.copy)])
+    }
+}
+
+/// A cluster at one moment.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct Backup {
+    pub moment_ms: i64,
+    /// The cluster's id, as `meta.properties` has it.
+    pub cluster_id: String,
+    pub next_producer_id: i64,
+    pub logs: Vec<LogBackup>,
+    /// Whether the cluster had secrets, and no passphrase to encrypt them with.
+    pub lacks_secrets: bool,
+    /// An entry with the facts that are not secret.
+    facts: Vec<u8>,
+    /// An encrypted entry with the other facts, which apply after those.
+    secrets: Option<Vec<u8>>,
+}
+
+impl Backup {
+    /// Deriving the key from the passphrase takes a noticeable time.
+    pub fn new(
+        moment_ms: i64,
+        cluster_id: String,
+        image: &MetadataImage,
+        logs: Vec<LogBackup>,
+        passphrase: Option<&Secret>,
+    ) -> Result<Self> {
+        let (facts, secrets) = sorted_facts(image)?;
+        let encode = |records| {
+            Entry {
+                decided_on: 0,
+                records,
+            }
+            .encode(image.feature_level())
+            .map_err(|error| Error::Local(error.to_string()))
+        };
+        let lacks_secrets = !secrets.is_empty() && passphrase.is_none();
+        let secrets = match passphrase.filter(|_| !secrets.is_empty()) {
+            Some(passphrase) => Some(
+                seal::seal(passphrase.expose(), encode(secrets)?)
+                    .ok_or_else(|| Error::Local("the secrets cannot be encrypted".to_owned()))?,
+            ),
+            None => None,
+        };
+        Ok(Self {
+            moment_ms,
+            cluster_id,
+            next_producer_id: image.next_producer_id(),
+            logs,
+            lacks_secrets,
+            facts: encode(facts)?,
+            secrets,
+        })
+    }
+
+    /// The features, topics, partitions, settings, ACLs, quotas and mirrors.
+    pub fn facts(&self) -> Result<Vec<Record>> {
+        decode_facts(&self.facts)
+    }
+
+    pub const fn has_secrets(&self) -> bool {
+        self.secrets.is_some()
+    }
+
+    /// The users, the settings that are passwords, and the mirrors with their secrets.
+    pub fn secrets(&self, passphrase: &Secret) -> Result<Vec<Record>> {
+        let Some(sealed) = &self.secrets else {
+            return Ok(Vec::new());
+        };
+        let wrong = || {
+            Error::Local(
+                "backup.passphrase is not the passphrase with which this backup was made"
+                    .to_owned(),
+            )
+        };
+        decode_facts(&seal::open(passphrase.expose(), sealed).ok_or_else(wrong)?)
+    }
+
+    /// The records that give a restored `image` its remote logs. The backup's object lies below `url`, and has `generation`.
+    ///
+    /// B2: the remote logs stay where they are, and the generation tells their objects from those that the new cluster writes.
+    pub fn inheritance(&self, image: &MetadataImage, url: &str, generation: u64) -> Vec<Record> {
+        let tiered = self.logs.iter().filter(|it| image.is_tiered(it.key().0));
+        let logs = tiered.filter_map(|it| Some((it.key(), it.tier?)));
+        let generation = generation.saturating_add(GENERATION_MARGIN);
+        let origin = logs
+            .clone()
+            .any(|(_, log)| log.manifest.is_some())
+            .then(|| Origin {
+                url: url.to_owned(),
+                first_own_generation: generation,
+            });
+        let mut records = vec![Record::of_store(RemoteStore {
+            generation,
+            fence: generation,
+            origin,
+            ..RemoteStore::default()
+        })];
+        records.extend(logs.map(|(key, log)| {
+            Record::of_remote_log(
+                key,
+                RemoteLog {
+                    inherited_bytes: log.bytes,
+                    ..log
+                },
+            )
+        }));
+        records
+    }
+
+    fn decode(name: &Name, bytes: &[u8]) -> Result<Self> {
+        let backup = rkyv::from_bytes::<Self, rancor::Error>(frame::unwrap(name, bytes)?).ok();
+        backup
+            .filter(|it| it.moment_ms == name.number)
+            .ok_or_else(|| Error::Damaged(name.to_string()))
+    }
+}
+
+fn decode_facts(bytes: &[u8]) -> Result<Vec<Record>> {
+    Entry::decode(bytes)
+        .map(|entry| entry.records)
+        .map_err(|error| Error::Local(error.to_string()))
+}
+
+/// A3: the facts that a backup holds in the clear, and those that it must not.
+fn sorted_facts(image: &MetadataImage) -> Result<(Vec<Record>, Vec<Record>)> {
+    let purges = image.deletions().iter().map(|it| Record::TopicPurge {
+        id: it.id.to_bytes(),
+        purged_at: None,
+    });
+    let transactions = image
+        .topics()
+        .by_name(TRANSACTION_TOPIC)
+        .map(|it| Record::TopicRemoval {
+            id: it.id().to_bytes(),
+        });
+    let mut reduced = image.clone();
+    reduced
+        .apply_records(&purges.chain(transactions).collect::<Vec<_>>())
+        .map_err(|error| Error::Local(error.to_string()))?;
+
+    let (mut facts, mut secrets) = (Vec::new(), Vec::new());
+    for record in reduced.to_records() {
+        match &record {
+            Record::Config {
+                resource: Resource::Cluster,
+                key,
+                ..
+            } if is_secret(key) => secrets.push(record),
+            Record::Credential { .. } => secrets.push(record),
+            Record::Mirror {
+                name,
+                value: Some(mirror),
+            } if mirror.secret != SourceSecret::default() => {
+                let mut open = mirror.clone();
+                open.secret = SourceSecret::default();
+                facts.push(Record::of_mirror(name, &open));
+                secrets.push(record);
+            }
+            // These belong to the old nodes or to the old prefix, or do not occur in an image without deleted topics.
+            Record::Config {
+                resource: Resource::Broker(_),
+                ..
+            }
+            | Record::BrokerRegistration(_)
+            | Record::BrokerChange(_)
+            | Record::BrokerRemoval { .. }
+            | Record::Node { .. }
+            | Record::DirectoryStates { .. }
+            | Record::UncleanElection { .. }
+            | Record::RemoteStore(_)
+            | Record::RemoteLog { .. }
+            | Record::Backup { .. }
+            | Record::PartitionChange(_)
+            | Record::ProducerIds { .. }
+            | Record::TopicRemoval { .. }
+            | Record::TopicDeletion { .. }
+            | Record::TopicRestoration { .. }
+            | Record::TopicPurge { .. }
+            | Record::DeferredMarker { .. } => {}
+            Record::FeatureLevel { .. }
+            | Record::Topic { .. }
+            | Record::Partition { .. }
+            | Record::Config { .. }
+            | Record::Administrator { .. }
+            | Record::Acl { .. }
+            | Record::Quota { .. }
+            | Record::Mirror { .. }
+            | Record::MirroredTopic { .. } => facts.push(record),
+        }
+    }
+    Ok((facts, secrets))
+}
+
+/// As in Kafka, a setting that nobody knows counts as a secret. The marks that ottla itself stores among the settings do not.
+fn is_secret(name: &str) -> bool {
+    use ottla_metadata::image::{CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS};
+    ![CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS].contains(&name)
+        && broker_keys::find(name).is_none_or(|it| it.kind == key::Kind::Password)
+}
+
+impl Bucket {
+    /// Stores a backup that was begun in `generation`.
+    pub async fn put_backup(&self, generation: u64, backup: &Backup) -> Result<BackupRef> {
+        let object = self
+            .put(
+                (Directory::Backups, generation),
+                Kind::Backup,
+                backup.moment_ms,
+                frame::wrap(rkyv::to_bytes(backup))?,
+            )
+            .await?;
+        let bytes = backup
+            .logs
+            .iter()
+            .flat_map(LogBackup::logs)
+            .map(|(_, log)| log.bytes)
+            .sum();
+        Ok(BackupRef {
+            object,
+            bytes,
+            lacks_secrets: backup.lacks_secrets,
+        })
+    }
+
+    /// Reads a backup that the metadata name.
+    pub async fn backup(&self, BackupRef { object, .. }: &BackupRef) -> Result<Backup> {
+        Backup::decode(
+            &Directory::Backups.name(Kind::Backup, object),
+            &self.get(Directory::Backups, Kind::Backup, object).await?,
+        )
+    }
+
+    /// Reads a backup that a listing has shown. Several objects can have the same moment, because each attempt has its own name.
+    pub async fn listed_backup(&self, name: &Name) -> Result<Backup> {
+        Backup::decode(name, &self.get_listed(name).await?)
+    }
+}

@@ -1,0 +1,86 @@
+//! Checks that a store works, and that it is the one that holds the cluster's directory.
+
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+
+use super::Cloud;
+use crate::bucket::{Attempts, put_and_compare};
+use crate::{Error, Result, Store};
+
+/// The object that marks a cluster's directory. Only its existence counts, and its text is for people.
+const OWNER: &str = "owner";
+
+const PROBES: &str = "probes";
+
+impl Cloud {
+    /// Creates the directory of a `file://` URL. Only a node's first use of the URL may do that, because a directory that is
+    /// missing later is more likely a volume that is not mounted.
+    pub fn create_directory(url: &str) -> Result<()> {
+        let Some(path) = url
+            .strip_prefix("file:///")
+            .and_then(|it| object_store::path::Path::from_url_path(it).ok())
+        else {
+            return Ok(());
+        };
+        let created = ottla_storage::fs::Fs::create_dir(
+            &ottla_storage::fs::StdFs,
+            format!("/{path}").as_ref(),
+        );
+        created.map_err(|error| Error::Store(format!("cannot create {url}: {error}")))
+    }
+
+    /// Writes, reads, lists and deletes an object.
+    pub async fn probe(&self) -> Result<()> {
+        let (mut attempts, mut names) = (Attempts::default(), Vec::new());
+        while let Err(error) = self.probe_once(&mut names).await {
+            attempts.failed(self, error).await?;
+        }
+        Ok(())
+    }
+
+    async fn probe_once(&self, names: &mut Vec<String>) -> Result<()> {
+        let name = format!("{PROBES}/{:016x}", self.nonce());
+        names.push(name.clone());
+        put_and_compare(
+            self,
+            &name,
+            &Bytes::from_static(b"ottla checks that it can use this store.\n"),
+        )
+        .await?;
+        let is_listed = self
+            .list(PROBES)
+            .try_any(|it| std::future::ready(it.name == name))
+            .await?;
+        self.delete(names.clone()).await?;
+        is_listed.then_some(()).ok_or_else(|| {
+            Error::Store(format!(
+                "{} does not list an object that was just written",
+                self.url
+            ))
+        })
+    }
+
+    /// Marks this prefix as the directory of a cluster.
+    pub async fn mark(&self, cluster_id: &str) -> Result<()> {
+        let text = format!(
+            "This directory belongs to the ottla cluster {cluster_id}. `ottla cluster restore --list` shows its backups.\n"
+        );
+        put_and_compare(self, OWNER, &text.into()).await
+    }
+
+    /// Removes the mark of a directory that the cluster has not taken.
+    pub async fn unmark(&self) -> Result<()> {
+        self.delete(vec![OWNER.to_owned()]).await
+    }
+
+    /// Fails unless this node sees the mark. Otherwise it would upload records to a place where no other node finds them.
+    pub async fn check_mark(&self) -> Result<()> {
+        let mut attempts = Attempts::default();
+        loop {
+            match self.get(OWNER, &mut |_| true).await {
+                result @ (Ok(()) | Err(Error::Missing(_))) => return result,
+                Err(error) => attempts.failed(self, error).await?,
+            }
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! The frame of manifests, pages and backups. It lets a reader check an object that it has found in a listing. Pure.
+
+use bytes::Bytes;
+
+use crate::name::Name;
+use crate::{Error, Result};
+
+const MAGIC: &[u8] = b"OTRM";
+const VERSION: u16 = 1;
+
+pub(crate) fn wrap(payload: Result<rkyv::util::AlignedVec, rkyv::rancor::Error>) -> Result<Bytes> {
+    let payload =
+        payload.map_err(|error| Error::Local(format!("an object cannot be encoded: {error}")))?;
+    let mut bytes = [MAGIC, &VERSION.to_le_bytes(), &payload].concat();
+    bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+    Ok(bytes.into())
+}
+
+pub(crate) fn unwrap<'b>(name: &Name, bytes: &'b [u8]) -> Result<&'b [u8]> {
+    let checked = bytes
+        .split_last_chunk()
+        .filter(|(rest, checksum)| crc32fast::hash(rest).to_le_bytes() == **checksum);
+    match checked.and_then(|(rest, _)| rest.strip_prefix(MAGIC)?.split_first_chunk()) {
+        Some((version, payload)) if u16::from_le_bytes(*version) == VERSION => Ok(payload),
+        Some(_) => Err(Error::Newer(name.to_string())),
+        None => Err(Error::Damaged(name.to_string())),
+    }
+}

@@ -1,0 +1,44 @@
+//! Encrypts the secrets in a backup with AES-256-GCM, under a key that PBKDF2 derives from the operator's passphrase.
+
+use std::num::NonZeroU32;
+
+use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
+use aws_lc_rs::{pbkdf2, rand};
+
+const SALT_BYTES: usize = 16;
+const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
+
+fn key(passphrase: &str, salt: &[u8]) -> Option<RandomizedNonceKey> {
+    let mut key = [0; 32];
+    pbkdf2::derive(
+        pbkdf2::PBKDF2_HMAC_SHA256,
+        ITERATIONS,
+        salt,
+        passphrase.as_bytes(),
+        &mut key,
+    );
+    RandomizedNonceKey::new(&AES_256_GCM, &key).ok()
+}
+
+/// The salt, the nonce, and the ciphertext with its tag.
+pub(crate) fn seal(passphrase: &str, mut bytes: Vec<u8>) -> Option<Vec<u8>> {
+    let mut salt = [0; SALT_BYTES];
+    rand::fill(&mut salt).ok()?;
+    let nonce = key(passphrase, &salt)?
+        .seal_in_place_append_tag(Aad::empty(), &mut bytes)
+        .ok()?;
+    Some([&salt[..], nonce.as_ref(), &bytes].concat())
+}
+
+/// `None` if the passphrase is wrong.
+pub(crate) fn open(passphrase: &str, sealed: &[u8]) -> Option<Vec<u8>> {
+    let (salt, rest) = sealed.split_at_checked(SALT_BYTES)?;
+    let (nonce, rest) = rest.split_first_chunk::<NONCE_LEN>()?;
+    let mut bytes = rest.to_vec();
+    Some(
+        key(passphrase, salt)?
+            .open_in_place(Nonce::from(nonce), Aad::empty(), &mut bytes)
+            .ok()?
+            .to_vec(),
+    )
+}

@@ -1,0 +1,104 @@
+//! The work of a tiered partition's leader. [`trim`] needs no store, so it can run while [`advance`] waits for one.
+//!
+//! T1: the local log's start moves only up to the end of the remote log that the metadata have recorded.
+
+use async_trait::async_trait;
+use ottla_metadata::remote::LogChange;
+
+use crate::adopt::adopt;
+use crate::name::Directory;
+use crate::plan::Survey;
+use crate::upload::Source;
+use crate::{Bucket, Result};
+
+/// A tiered partition in one leader epoch. Its methods fail with [`crate::Error::Outdated`] once that epoch is known to be over.
+#[async_trait(?Send)]
+pub trait Leader: Source {
+    fn directory(&self) -> Directory;
+
+    async fn survey(&self) -> Result<Survey>;
+
+    /// Has the controller record a change. After a success, the next survey shows it. After a failure, it may still take effect.
+    async fn record(&self, change: LogChange) -> Result<()>;
+
+    /// Moves the start of the local log. The followers then move theirs.
+    fn start_locally_at(&self, offset: i64);
+}
+
+/// Deletes what can be deleted without asking the store, and returns the survey on which the last decision was made.
+pub async fn trim(leader: &dyn Leader) -> Result<Survey> {
+    let mut survey = leader.survey().await?;
+    if survey.may_have_forgotten || survey.has_gap() {
+        return Ok(survey);
+    }
+    let start = survey.start_due_without_store();
+    if start > survey.log.start {
+        leader.record(LogChange::StartAt(start)).await?;
+        survey = leader.survey().await?;
+    }
+    let local_start = survey.local_start_due();
+    if local_start > survey.local_start {
+        leader.start_locally_at(local_start);
+    }
+    Ok(survey)
+}
+
+/// Takes one step that needs the store, and returns whether there was one to take. The stable records below `forced_end` are
+/// uploaded even if they are not due.
+pub async fn advance(bucket: &Bucket, leader: &dyn Leader, forced_end: i64) -> Result<bool> {
+    let survey = trim(leader).await?;
+    let (directory, generation) = (leader.directory(), survey.generation);
+    let mut log = survey.log;
+    if survey.may_have_forgotten || survey.has_gap() {
+        log = adopt(bucket, leader, &survey).await?;
+    } else {
+        if survey.has_expired_chunk() {
+            let extents: Vec<_> = bucket
+                .front(directory, &log)
+                .await?
+                .iter()
+                .map(|it| it.extent)
+                .collect();
+            log = bucket
+                .measured(directory, log.starting_at(survey.start_due(&extents)))
+                .await?;
+        }
+        let forced_end = if survey.tiering.is_copying {
+            forced_end.min(survey.stable_end)
+        } else {
+            0
+        };
+        let end = survey
+            .due()
+            .last()
+            .map_or(0, |it| it.end.get())
+            .max(forced_end);
+        let longer = if end > log.end {
+            bucket
+                .extend((directory, generation), &log, leader, end)
+                .await
+        } else if log.inherited_bytes > 0 {
+            bucket
+                .copy_inherited((directory, generation), &log, leader)
+                .await
+        } else if log == survey.log {
+            return Ok(false);
+        } else {
+            Ok(log)
+        };
+        match longer {
+            Ok(longer) => log = longer,
+            // A store that is full takes no uploads until expired records have left it.
+            Err(_) if log != survey.log => {}
+            Err(error) => return Err(error),
+        }
+    }
+    leader
+        .record(LogChange::Replace {
+            base: survey.log.manifest,
+            generation,
+            log: Box::new(log),
+        })
+        .await?;
+    Ok(true)
+}

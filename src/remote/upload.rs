@@ -1,0 +1,143 @@
+//! Adds chunks to a remote log. Nothing here is recorded, so a failure leaves only orphans behind.
+
+use std::ops::Range;
+
+use async_trait::async_trait;
+use futures_util::future::try_join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_metadata::remote::{Extent, RemoteLog};
+use ottla_storage::Excerpt;
+use ottla_storage::time::WallMillis;
+
+use crate::manifest::{Span, above};
+use crate::name::{Directory, Kind};
+use crate::{Bucket, Error, Result};
+
+/// After this time, the chunks so far are recorded. A slow store or a throttle then still lets local segments go.
+const STEP_MILLIS_MAX: i64 = 10_000;
+
+/// A local log whose records can be uploaded.
+#[async_trait(?Send)]
+pub trait Source {
+    /// The first batches of `offsets`, as many as make one chunk.
+    async fn excerpt(&self, offsets: Range<i64>) -> Result<Excerpt>;
+
+    /// The leader epoch of the record at `offset`, or -1.
+    fn epoch_at(&self, offset: i64) -> i32;
+
+    /// Waits until the throttle lets this many bytes pass.
+    async fn pace(&self, bytes: u64);
+
+    fn now(&self) -> WallMillis;
+}
+
+impl Bucket {
+    /// Uploads the next chunks below `end`, and returns the longer log. It may end earlier than that.
+    pub(crate) async fn extend(
+        &self,
+        place: (Directory, u64),
+        log: &RemoteLog,
+        source: &dyn Source,
+        end: i64,
+    ) -> Result<RemoteLog> {
+        let mut manifest = self.manifest(place.0, log).await?.starting_at(log.start);
+        let began = source.now();
+        let uploads = stream::try_unfold(log.end, async |start| {
+            if start >= end
+                || (start > log.end && source.now().millis_since(began) > STEP_MILLIS_MAX)
+            {
+                return Ok(None);
+            }
+            let permit = self.uploads.acquire().await;
+            let Excerpt {
+                bytes,
+                records_bytes,
+                end,
+                max_timestamp,
+            } = source.excerpt(start..end).await?;
+            let (end, max_timestamp) = (end.get(), max_timestamp.as_millis());
+            source.pace(records_bytes).await;
+            let newest_ms = if max_timestamp < 0 {
+                source.now().as_millis()
+            } else {
+                max_timestamp
+            };
+            let upload = async move {
+                let object = self.put(place, Kind::Chunk, start, bytes.into()).await?;
+                drop(permit);
+                Ok::<_, Error>(Span {
+                    object,
+                    extent: Extent {
+                        end,
+                        bytes: records_bytes,
+                        newest_ms,
+                    },
+                    max_timestamp,
+                    generation: place.1,
+                })
+            };
+            Ok::<_, Error>(Some((upload, end)))
+        });
+        // An error keeps its place in the order, so the chunks before it are not lost.
+        let uploads = uploads
+            .into_stream()
+            .take(self.limits.step_chunks)
+            .map(async |upload| upload?.await);
+        let mut uploaded = Box::pin(uploads.buffered(self.limits.step_chunks));
+        while let Some(chunk) = uploaded.next().await {
+            match chunk {
+                Ok(chunk) => manifest.chunks.push(chunk),
+                Err(error) if manifest.end() == log.end => return Err(error),
+                Err(_) => break,
+            }
+        }
+        drop(uploaded);
+        manifest.last_epoch = source.epoch_at(manifest.end() - 1);
+        self.write_manifest(place, log, manifest).await
+    }
+
+    /// Copies some of the chunks that lie under the prefix from which the cluster was restored, and returns the log that names the copies.
+    pub(crate) async fn copy_inherited(
+        &self,
+        place: (Directory, u64),
+        log: &RemoteLog,
+        source: &dyn Source,
+    ) -> Result<RemoteLog> {
+        let mut manifest = self.manifest(place.0, log).await?.starting_at(log.start);
+        if let Some(page) = manifest
+            .pages
+            .iter_mut()
+            .find(|it| self.is_inherited(it.generation))
+        {
+            let mut chunks = above(&self.page(place.0, page).await?.chunks, log.start).to_vec();
+            self.copy_chunks(place, &mut chunks, source).await?;
+            *page = self.write_page(place, chunks).await?;
+        } else {
+            self.copy_chunks(place, &mut manifest.chunks, source)
+                .await?;
+        }
+        self.write_manifest(place, log, manifest).await
+    }
+
+    async fn copy_chunks(
+        &self,
+        place: (Directory, u64),
+        chunks: &mut [Span],
+        source: &dyn Source,
+    ) -> Result<()> {
+        let inherited = chunks
+            .iter_mut()
+            .filter(|it| self.is_inherited(it.generation));
+        let copies = inherited.take(self.limits.step_chunks).map(async |chunk| {
+            let _permit = self.uploads.acquire().await;
+            source.pace(chunk.extent.bytes).await;
+            let bytes = self.get(place.0, Kind::Chunk, &chunk.object).await?;
+            chunk.object = self
+                .put(place, Kind::Chunk, chunk.object.number, bytes)
+                .await?;
+            chunk.generation = place.1;
+            Ok(())
+        });
+        try_join_all(copies).await.map(drop)
+    }
+}
