@@ -39,6 +39,7 @@ mod log;
 mod mirror;
 mod publish;
 mod repair;
+mod tiered;
 mod waiting;
 
 use append::ToAppend;
@@ -75,6 +76,8 @@ pub(crate) enum Event {
     FromLeader(Box<FromLeader>),
     /// A mirror changes the log.
     Mirror(Box<super::mirrored::Asked>),
+    /// Tiered storage has something for the log.
+    Tiered(Box<super::tiered::Told>),
     /// The controller has answered the proposal made at this epoch.
     IsrAnswered(PartitionEpoch, IsrAnswer),
     /// The metadata lets this follower be in sync no more.
@@ -158,6 +161,7 @@ pub(crate) struct Driver {
     damage: repair::Damage,
     /// Whether the state of the producers may have entries from a mirror's source.
     may_have_foreign_producers: bool,
+    tiered: Option<Box<tiered::Tiered>>,
     entries: Entries,
     last_fetches: Arc<LastFetches>,
 }
@@ -189,6 +193,7 @@ impl combining::Writer<Event> for Driver {
             self.take_in(now, event);
         }
         self.append_group(now);
+        self.tend_tier(now);
         self.tend(now);
         self.publish();
         self.answer();
@@ -230,6 +235,7 @@ impl Driver {
             shown_stable: Offset::ZERO,
             damage: repair::Damage::default(),
             may_have_foreign_producers: true,
+            tiered: None,
             entries,
             last_fetches,
         }
@@ -281,6 +287,7 @@ impl Driver {
             }
             Event::FromLeader(answer) => self.hear_leader(now, *answer),
             Event::Mirror(asked) => self.mirror(now, *asked),
+            Event::Tiered(told) => self.hear_of_tier(now, *told),
             Event::IsrAnswered(partition_epoch, answer) => self.decide(
                 now,
                 effect::Event::IsrAnswered {
@@ -467,8 +474,12 @@ impl Driver {
                 let wall = self.clock.wall();
                 // Consumers below `to` are cut off now; the files go as soon as they may.
                 let high_watermark = self.core.high_watermark().unwrap_or(to);
+                let is_tiered = self.config.is_tiered;
                 self.with_log(|log| {
                     log.advance_log_start(to);
+                    if is_tiered {
+                        log.roll_if_passed(wall);
+                    }
                     log.apply_retention(wall, high_watermark);
                 });
                 self.moved(now);
@@ -526,6 +537,11 @@ impl Driver {
     fn play(&mut self, now: MonoMillis, part: Part, bounds: LogBounds) {
         self.turn.is_changed = true;
         self.damage.is_stale = true;
+        let Some(bounds) = self.reach_floor(now, &part, bounds) else {
+            self.part = Some(part);
+            return;
+        };
+        self.part = None;
         if let Part::Follow(following) = &part {
             self.carry_alignment(following);
         }
@@ -548,6 +564,9 @@ impl Driver {
     fn configure(&mut self, now: MonoMillis, config: Arc<PartitionConfig>) {
         let settings = config.settings;
         self.with_log(|log| log.set_config(config.log.clone()));
+        if !config.is_tiered {
+            self.tiered = None;
+        }
         self.config = config;
         self.decide(now, effect::Event::Configure(settings));
     }

@@ -24,6 +24,7 @@ pub mod request;
 mod settings;
 pub mod stats;
 pub mod throttle;
+pub mod tiered;
 pub mod view;
 pub mod worker;
 

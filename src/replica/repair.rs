@@ -232,7 +232,8 @@ impl Replica {
     }
 }
 
-fn lend_from(log: &LogView, offsets: &Range<Offset>, bytes_max: u64) -> Option<Lent> {
+/// What `log` has of `offsets`, or `None` if it cannot be read.
+pub fn lend_from(log: &LogView, offsets: &Range<Offset>, bytes_max: u64) -> Option<Lent> {
     if offsets.start < log.log_start() {
         return Some(Lent::Deleted {
             log_start: log.log_start(),

@@ -30,6 +30,8 @@ pub(crate) struct PartitionConfig {
     pub(crate) policy: Policy,
     /// Who may write.
     pub(crate) origin: TopicOrigin,
+    /// Whether the leader moves the local start after its uploads, in place of retention.
+    pub(crate) is_tiered: bool,
 }
 
 impl PartitionConfig {
@@ -45,6 +47,7 @@ impl PartitionConfig {
             log: Arc::new(log_config(topic, storage, jitter)),
             policy: policy(topic),
             origin: topic.origin,
+            is_tiered: topic.tiering.is_some(),
         }
     }
 }
@@ -124,8 +127,10 @@ fn log_config(topic: &TopicConfig, storage: &StorageConfig, jitter: u64) -> LogC
             index_interval_bytes: topic.index_interval,
         },
         retention: RetentionConfig {
-            // A mirrored log follows the start of the source's log instead.
-            is_enabled: topic.cleanup.delete && topic.origin != TopicOrigin::Mirror,
+            // A mirrored log follows the start of the source's log instead, and a tiered one waits for its uploads.
+            is_enabled: topic.cleanup.delete
+                && topic.origin != TopicOrigin::Mirror
+                && topic.tiering.is_none(),
             bytes: topic.retention_size,
             age: topic.retention,
             file_delete_delay: topic.file_delete_delay,

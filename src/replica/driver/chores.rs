@@ -59,7 +59,9 @@ impl Driver {
     /// Lists the replica for whatever the turn has made necessary.
     pub(super) fn plan_chores(&mut self) {
         if !self.entries.is_in_next_round(Chore::CheckIsr)
-            && (self.core.depends_on_time() || self.damage.trouble.is_damage())
+            && (self.core.depends_on_time()
+                || self.awaits_floor()
+                || self.damage.trouble.is_damage())
         {
             self.entries.set(Chore::CheckIsr, NEXT_ROUND);
         }

@@ -208,7 +208,7 @@ impl Driver {
     }
 
     /// What passes left the log as it was: the next fetch brings the same answer.
-    fn not_truncated(&mut self, now: MonoMillis, error: &TruncateError) {
+    pub(super) fn not_truncated(&mut self, now: MonoMillis, error: &TruncateError) {
         let is_salvaged_first = matches!(&self.log, Log::Open(log) if log.view().is_suspect());
         if is_salvaged_first || matches!(error, TruncateError::Truncating | TruncateError::Shortage)
         {

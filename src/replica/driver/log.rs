@@ -155,7 +155,7 @@ impl Driver {
         self.damage.is_stale = true;
     }
 
-    fn bounds(&self) -> LogBounds {
+    pub(super) fn bounds(&self) -> LogBounds {
         match &self.log {
             Log::Open(log) => bounds(log),
             _ => LogBounds::default(),
@@ -199,7 +199,7 @@ impl Driver {
     }
 
     /// Plays the part that waited for the log.
-    fn play_waiting(&mut self, now: MonoMillis, bounds: LogBounds) {
+    pub(super) fn play_waiting(&mut self, now: MonoMillis, bounds: LogBounds) {
         if let Some(part) = self.part.take() {
             self.play(now, part, bounds);
         }
