@@ -11,6 +11,7 @@ mod exchange;
 mod leader;
 mod partitions;
 mod session;
+mod tiered;
 
 pub use answer::said;
 pub use partitions::{Limit, Partitions};
@@ -35,6 +36,8 @@ use crate::throttle::Throttle;
 /// What every fetch needs.
 struct Settings {
     me: BrokerId,
+    /// The settings that the node was started with.
+    fixed: crate::config::StaticConfig,
     /// The listener over which brokers replicate.
     listener: String,
     security: ClientSecurity,
@@ -83,6 +86,7 @@ impl Fetchers {
             + (1 << 20);
         let settings = Settings {
             me: config.node_id,
+            fixed: config.values.clone(),
             listener: config.inter_broker_listener.clone(),
             security,
             metadata,

@@ -237,7 +237,7 @@ fn create_and_lead(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage)
         }
     }
     if !changes.is_empty() {
-        here.replicas.apply(changes);
+        here.replicas.apply_with_tiers(changes, image.remote());
     }
 }
 

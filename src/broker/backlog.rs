@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_replica::Replica;
+use ottla_replica::ReplicaKey;
 use ottla_replica::view::View;
 use ottla_storage::{LogView, Offset};
 use ottla_telemetry::clock;
 use ottla_wire::backlog::{self, Backlog, Position};
 
 use super::Broker;
+use crate::remote::Call;
 
 /// Concurrent lookups, and so the most threads that a hung disk can block.
 pub(super) const LOOKUPS_MAX: usize = 2;
@@ -41,12 +43,50 @@ pub async fn look_up(broker: Arc<Broker>, positions: Vec<Position>) -> Option<Ve
     let all = move || {
         let _permit = permit;
         open_unread(&broker, &positions);
-        positions
+        let backlogs: Vec<_> = positions
             .iter()
             .map(|position| at(&broker, position).unwrap_or_default())
-            .collect()
+            .collect();
+        (broker, positions, backlogs)
     };
-    tokio::task::spawn_blocking(all).await.ok()
+    let (broker, positions, mut backlogs) = tokio::task::spawn_blocking(all).await.ok()?;
+    let deadline = clock::mono().saturating_add(OPEN_WITHIN);
+    for (position, backlog) in positions.iter().zip(&mut backlogs) {
+        if backlog.records.is_some()
+            && let Some(key) = tiered_partition(&broker, position)
+        {
+            backlog.age_ms =
+                tiered_age_ms(&broker, key, position.offset, deadline.since(clock::mono())).await;
+        }
+    }
+    Some(backlogs)
+}
+
+/// The position's partition, if only the object store has its first unread record.
+fn tiered_partition(broker: &Broker, position: &Position) -> Option<ReplicaKey> {
+    let replica = replica(broker, position)?;
+    let first = broker.remote.log(replica.key())?.start.max(position.offset);
+    let View::Led(led) = &**replica.view() else {
+        return None;
+    };
+    (first < led.log.log_start().get()).then(|| replica.key())
+}
+
+/// The age of the newest record in the offset's chunk. The manifest knows it, so no records are downloaded.
+async fn tiered_age_ms(
+    broker: &Broker,
+    key: ReplicaKey,
+    offset: i64,
+    within: Duration,
+) -> Option<u64> {
+    if within.is_zero() {
+        return None;
+    }
+    let located = broker
+        .remote
+        .ask(|answer| Call::Locate(key, (offset, 0), answer));
+    let (_, written) = tokio::time::timeout(within, located).await.ok()?.ok()??;
+    Some(u64::try_from(clock::wall().as_millis() - written).unwrap_or(0))
 }
 
 fn replica(broker: &Broker, position: &Position) -> Option<Arc<Replica>> {

@@ -14,7 +14,7 @@ use bytes::{Bytes, BytesMut};
 use ottla_config::SecurityProtocol;
 use ottla_config::security::ListenerSecurity;
 use ottla_metadata::quota::QuotaKey;
-use ottla_metadata::record::{KEPT_TOPICS_SINCE, MIRRORS_SINCE, NODES_SINCE};
+use ottla_metadata::record::{KEPT_TOPICS_SINCE, MIRRORS_SINCE, NODES_SINCE, REMOTE_SINCE};
 use ottla_security::principal;
 use ottla_telemetry::callers::CallerTraffic;
 use ottla_wire::api::ApiKey;
@@ -291,6 +291,7 @@ pub fn is_for_controller(api: ApiKey) -> bool {
             | ApiKey::TransferQuorum
             | ApiKey::DescribeNodes
             | ApiKey::UpdateMirror
+            | ApiKey::UpdateRemote
             | ApiKey::UpdateFeatures
             | ApiKey::UnregisterBroker
             | ApiKey::CreateAcls
@@ -358,6 +359,7 @@ fn is_answered_here(cx: &Context, body: &Body) -> bool {
         | ApiKey::TransferQuorum
         | ApiKey::DescribeNodes => cx.broker.metadata.load().feature_level() < NODES_SINCE,
         ApiKey::UpdateMirror => cx.broker.metadata.load().feature_level() < MIRRORS_SINCE,
+        ApiKey::UpdateRemote => cx.broker.metadata.load().feature_level() < REMOTE_SINCE,
         ApiKey::CreateAcls
         | ApiKey::DeleteAcls
         | ApiKey::AlterClientQuotas
@@ -484,6 +486,11 @@ fn dispatch(cx: Context, body: Body) -> Reply {
         ApiKey::DescribeMirrors => handle!(cx, body, describe_mirrors::DescribeMirrorsRequest),
         ApiKey::ManageMirror => handle!(cx, body, manage_mirror::ManageMirrorRequest),
         ApiKey::UpdateMirror => handle!(cx, body, update_mirror::UpdateMirrorRequest),
+        ApiKey::DescribeRemote => handle!(cx, body, describe_remote::DescribeRemoteRequest),
+        ApiKey::ManageRemote => handle!(cx, body, manage_remote::ManageRemoteRequest),
+        ApiKey::UpdateRemote => handle!(cx, body, update_remote::UpdateRemoteRequest),
+        ApiKey::CoordinateRemote => handle!(cx, body, coordinate_remote::CoordinateRemoteRequest),
+        ApiKey::ReadProducers => handle!(cx, body, read_producers::ReadProducersRequest),
         ApiKey::DescribeCluster => handle!(cx, body, describe_cluster::DescribeClusterRequest),
         ApiKey::UpdateFeatures => handle!(cx, body, update_features::UpdateFeaturesRequest),
         ApiKey::UnregisterBroker => {

@@ -40,6 +40,7 @@ pub mod purgatory;
 pub mod quota;
 mod recently_live;
 pub mod relay;
+pub mod remote;
 pub mod repair;
 pub mod scrub;
 mod timer;
@@ -124,6 +125,9 @@ pub struct Broker {
     pub activity: OnceLock<Weak<dyn Activity>>,
     /// Where requests about mirrors go, once the node runs them.
     pub mirrors: OnceLock<tokio::sync::mpsc::Sender<mirrors::Call>>,
+    /// The way to the records that only the object store has.
+    pub remote: Arc<remote::Remote>,
+    marker_holds: OnceLock<tokio::sync::mpsc::Sender<transactions::Hold>>,
     /// The version of the metadata that this broker's replicas have taken in.
     pub applied: watch::Sender<ImageVersion>,
     /// The registration of this process, once it has one.
@@ -171,6 +175,8 @@ impl Broker {
         Self {
             leader_throttle: throttle(config.live.leader_rate),
             follower_throttle: throttle(config.live.follower_rate),
+            remote: Arc::new(remote::Remote::new(metadata.clone())),
+            marker_holds: OnceLock::new(),
             id: config.node_id,
             security,
             quotas: Quotas::new(config.quota),

@@ -148,6 +148,18 @@ pub(crate) async fn find_led(
     partition: i32,
     current_epoch: i32,
 ) -> Result<Led, ErrorCode> {
+    Ok(find_led_replica(cx, named, partition, current_epoch)
+        .await?
+        .1)
+}
+
+/// Like [`find_led`], together with the replica.
+pub(crate) async fn find_led_replica(
+    cx: &Context,
+    named: Named<'_>,
+    partition: i32,
+    current_epoch: i32,
+) -> Result<(Arc<Replica>, Led), ErrorCode> {
     let replica = find_leader_now(&cx.broker, named, partition).await;
     let image = cx.broker.metadata.image();
     let known = find_topic(&image, named).and_then(|topic| find_partition(topic, partition));
@@ -156,9 +168,10 @@ pub(crate) async fn find_led(
     if replica.is_err() && known.has_replica(cx.broker.id) {
         check_epoch(known.leader_epoch, current_epoch)?;
     }
-    let led = open_view(cx, &replica?, known.leader_epoch).await?;
+    let replica = replica?;
+    let led = open_view(cx, &replica, known.leader_epoch).await?;
     check_epoch(led.state.leader_epoch, current_epoch)?;
-    Ok(led)
+    Ok((replica, led))
 }
 
 /// One moment of a partition that this broker follows; waits until its log is open. `None` if the broker is not a follower.
@@ -167,7 +180,7 @@ pub(crate) async fn find_followed(
     named: Named<'_>,
     partition: i32,
     current_epoch: i32,
-) -> Result<Option<Followed>, ErrorCode> {
+) -> Result<Option<(Arc<Replica>, Followed)>, ErrorCode> {
     let image = cx.broker.metadata.image();
     let topic = find_topic(&image, named).map_err(|missing| missing.error_code())?;
     let Some(replica) = find_follower(&cx.broker, topic, partition) else {
@@ -181,7 +194,7 @@ pub(crate) async fn find_followed(
     };
     let followed = await_view(cx, &replica, pick).await?;
     check_epoch(followed.leader_epoch, current_epoch)?;
-    Ok(Some(followed))
+    Ok(Some((replica, followed)))
 }
 
 /// The replica that leads a partition, once this broker has caught up with what clients may know.

@@ -103,7 +103,11 @@ impl Broker {
     /// The offsets that no other replica has. If there is no other replica, that is all of them.
     fn lost(&self, key: ReplicaKey) -> Vec<Range<Offset>> {
         if donors(&self.metadata.load(), key, self.id).is_some_and(|all| all.is_empty()) {
-            return std::iter::once(Offset::ZERO..Offset::MAX).collect();
+            let uploaded = self
+                .remote
+                .log(key)
+                .and_then(|it| Offset::from_wire(it.end));
+            return std::iter::once(uploaded.unwrap_or_default()..Offset::MAX).collect();
         }
         self.losses.lock().get(&key).cloned().unwrap_or_default()
     }

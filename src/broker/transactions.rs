@@ -1,11 +1,14 @@
 //! A broker's part in transactions: the way to its coordinators, verification before a first write, and markers.
 
 mod deferred;
+mod hold;
 mod markers;
 mod sender;
 mod verify;
 
 pub(crate) use deferred::write_deferred;
+pub use hold::HeldMarkers;
+pub(crate) use hold::Hold;
 pub(crate) use markers::write_markers;
 pub use sender::send_markers;
 pub(crate) use verify::{Claim, Unverified, begin_verification, confirm};

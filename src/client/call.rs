@@ -54,6 +54,7 @@ use ottla_wire::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse,
 };
 use ottla_wire::messages::describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
+use ottla_wire::messages::describe_remote::{DescribeRemoteRequest, DescribeRemoteResponse};
 use ottla_wire::messages::describe_topic_partitions::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
 };
@@ -83,6 +84,7 @@ use ottla_wire::messages::list_partition_reassignments::{
 };
 use ottla_wire::messages::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
 use ottla_wire::messages::manage_mirror::{ManageMirrorRequest, ManageMirrorResponse};
+use ottla_wire::messages::manage_remote::{ManageRemoteRequest, ManageRemoteResponse};
 use ottla_wire::messages::metadata::{MetadataRequest, MetadataResponse};
 use ottla_wire::messages::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use ottla_wire::messages::offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
@@ -96,6 +98,7 @@ use ottla_wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeRe
 use ottla_wire::messages::transfer_quorum::{TransferQuorumRequest, TransferQuorumResponse};
 use ottla_wire::messages::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use ottla_wire::messages::update_mirror::{UpdateMirrorRequest, UpdateMirrorResponse};
+use ottla_wire::messages::update_remote::{UpdateRemoteRequest, UpdateRemoteResponse};
 use ottla_wire::messages::write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use ottla_wire::reader::{DecodeError, Reader};
 use ottla_wire::writer::Writer;
@@ -240,6 +243,9 @@ calls! {
     DescribeMirrors DescribeMirrorsRequest<'_> => DescribeMirrorsResponse<'a>;
     ManageMirror ManageMirrorRequest<'_> => ManageMirrorResponse<'a>;
     UpdateMirror UpdateMirrorRequest<'_> => UpdateMirrorResponse<'a>;
+    DescribeRemote DescribeRemoteRequest => DescribeRemoteResponse<'a>;
+    ManageRemote ManageRemoteRequest<'_> => ManageRemoteResponse<'a>;
+    UpdateRemote UpdateRemoteRequest<'_> => UpdateRemoteResponse<'a>;
     PurgeTopic PurgeTopicRequest<'_> => PurgeTopicResponse<'a>;
 }
 

@@ -24,6 +24,7 @@ mod metadata;
 pub mod mirror;
 mod offsets;
 mod relay;
+pub mod remote;
 mod security;
 mod versions;
 

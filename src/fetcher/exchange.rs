@@ -27,7 +27,7 @@ use crate::wire::reader::{DecodeError, Reader};
 const CLIENT_ID: &str = "ottla-follower";
 const BRIEF_WAIT: Duration = Duration::from_millis(10);
 const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
+const EARLIEST_LOCAL: i64 = -4;
 
 /// Why a leader gave no answer that is one.
 #[derive(Debug, thiserror::Error)]
@@ -84,7 +84,7 @@ pub(super) async fn fetch(
 }
 
 /// Both ends are ottla: the newest version that this one serves.
-fn header(api: ApiKey, correlation_id: i32) -> RequestHeader<'static> {
+pub(super) fn header(api: ApiKey, correlation_id: i32) -> RequestHeader<'static> {
     RequestHeader {
         api,
         version: api.served().max,
@@ -162,7 +162,7 @@ pub(super) async fn bounds(
     position: Position,
 ) -> Result<Option<(Offset, Offset)>, ExchangeError> {
     let mut offsets = [None; 2];
-    for (found, timestamp) in offsets.iter_mut().zip([EARLIEST, LATEST]) {
+    for (found, timestamp) in offsets.iter_mut().zip([EARLIEST_LOCAL, LATEST]) {
         let partition = ListOffsetsPartition {
             partition_index: key.partition.get(),
             current_leader_epoch: position.leader_epoch.get(),

@@ -13,6 +13,7 @@ use super::answer::said;
 use super::exchange::{self, ExchangeError};
 use super::partitions::{Limit, Partitions};
 use super::session::Ask;
+use super::tiered;
 use crate::clock;
 use crate::metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionIndex, TopicId};
 use crate::net::peer::PeerConnection;
@@ -263,19 +264,29 @@ impl Leader {
         key: ReplicaKey,
         data: &PartitionData<'_>,
     ) -> Result<Option<Answer>, ExchangeError> {
-        if !data.error_code.is_error() {
-            return Ok(Some(said(frame, data)));
-        }
         let (replica, asked) = (self.partitions.replica(key), self.partitions.asked(key));
         let Some((replica, asked)) = replica.zip(asked) else {
             return Ok(None);
         };
-        if data.error_code != ErrorCode::OffsetOutOfRange {
+        if let Some(start) = tiered::shortcut(&self.settings, key, asked) {
+            return tiered::skip_to(&self.settings, connection, replica, asked, start).await;
+        }
+        if !data.error_code.is_error() {
+            return Ok(Some(said(frame, data)));
+        }
+        let is_moved = data.error_code == ErrorCode::OffsetMovedToTieredStorage;
+        if !is_moved && data.error_code != ErrorCode::OffsetOutOfRange {
             let code = data.error_code;
             tracing::debug!(topic = %replica.topic(), partition = %key.partition, ?code, "not fetched");
             return Ok(None);
         }
         let bounds = exchange::bounds(&self.settings, connection, replica, key, asked).await?;
+        if let Some((start, _)) = bounds
+            && start > asked.offset
+            && (is_moved || replica.is_tiered())
+        {
+            return tiered::skip_to(&self.settings, connection, replica, asked, start).await;
+        }
         Ok(bounds.map(|(start, end)| Answer::OutOfRange { start, end }))
     }
 }

@@ -162,6 +162,11 @@ apis! {
         ManageMirror 31012 0..=0 flexible 0,
         DescribeMirrors 31013 0..=0 flexible 0,
         UpdateMirror 31014 0..=0 flexible 0,
+        DescribeRemote 31015 0..=0 flexible 0,
+        ManageRemote 31016 0..=0 flexible 0,
+        UpdateRemote 31017 0..=0 flexible 0,
+        CoordinateRemote 31018 0..=0 flexible 0,
+        ReadProducers 31019 0..=0 flexible 0,
     }
 }
 

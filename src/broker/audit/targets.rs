@@ -411,6 +411,15 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                 vec![target(name, asked.action.to_string(), told.error_code)]
             }
         ),
+        ApiKey::ManageRemote => read!(
+            manage_remote::ManageRemoteRequest,
+            ManageRemoteResponse,
+            |asked, told| vec![target(
+                "ObjectStore".to_owned(),
+                asked.action.to_string(),
+                told.error_code
+            )]
+        ),
         ApiKey::UpdateMirror => read!(
             update_mirror::UpdateMirrorRequest,
             UpdateMirrorResponse,

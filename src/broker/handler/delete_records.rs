@@ -8,6 +8,7 @@ use ottla_metadata::is_internal;
 use ottla_replica::Replica;
 use ottla_replica::request::{DeleteRecords, Request, Submission};
 use ottla_storage::Offset;
+use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::delete_records::{
@@ -20,6 +21,7 @@ use crate::apply::topic_config;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 use crate::partitions::{self, Named};
+use crate::remote::Call;
 use crate::wait::{Wait, outcome_or_timeout};
 
 /// The offset that means "all that can be read".
@@ -34,7 +36,7 @@ pub(crate) async fn handle<'r>(
     let mut parts = Vec::new();
     for topic in &request.topics {
         for asked in &topic.partitions {
-            parts.push(find(cx, &topic.name, asked).await);
+            parts.push(find(cx, &topic.name, asked, deadline).await);
         }
     }
     let wait = Wait::new(parts.len());
@@ -58,8 +60,13 @@ pub(crate) async fn handle<'r>(
         .iter()
         .map(|found| match (found, outcomes.next().flatten()) {
             (Err(code), _) => Err(*code),
-            (Ok(_), outcome) => outcome_or_timeout(outcome)
-                .map(|done| done.log_start.get())
+            (Ok((replica, _)), outcome) => outcome_or_timeout(outcome)
+                .map(|done| {
+                    cx.broker
+                        .remote
+                        .log(replica.key())
+                        .map_or_else(|| done.log_start.get(), |it| it.start)
+                })
                 .map_err(|error| error.code()),
         });
     let mut result = |partition_index| match results.next() {
@@ -97,6 +104,7 @@ async fn find(
     cx: &Context,
     topic: &str,
     asked: &DeleteRecordsPartition,
+    deadline: MonoMillis,
 ) -> Result<(Arc<Replica>, Option<Offset>), ErrorCode> {
     if !authorize(cx, Operation::Delete, Resource::Topic(topic)) {
         return Err(ErrorCode::TopicAuthorizationFailed);
@@ -117,5 +125,27 @@ async fn find(
         HIGH_WATERMARK => None,
         offset => Some(Offset::from_wire(offset).ok_or(ErrorCode::OffsetOutOfRange)?),
     };
-    Ok((replica, before))
+    if !image.is_tiered(replica.key().topic) {
+        return Ok((replica, before));
+    }
+    // The start of both tiers is recorded first. The local start then follows as in any other topic.
+    let led = partitions::find_led(cx, named, asked.partition_index, -1).await?;
+    let (key, before) = (
+        replica.key(),
+        before.unwrap_or_else(|| led.high_watermark()),
+    );
+    if before > led.high_watermark() {
+        return Err(ErrorCode::OffsetOutOfRange);
+    }
+    if before > cx.broker.remote.log_start(key, &led.log) {
+        let recorded = cx
+            .broker
+            .remote
+            .ask(|answer| Call::StartAt(key, led.state.leader_epoch, before, answer));
+        let recorded = tokio::time::timeout(deadline.since(clock::mono()), recorded).await;
+        recorded
+            .map_err(|_| ErrorCode::RequestTimedOut)?
+            .map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+    }
+    Ok((replica, Some(before)))
 }

@@ -2,7 +2,7 @@
 //!
 //! The handler reads no log and never waits. If a log has to be opened first, the client asks again.
 
-use ottla_metadata::{BrokerEpoch, MetadataImage};
+use ottla_metadata::{BrokerEpoch, MetadataImage, PartitionIndex, TopicId};
 use ottla_replica::repair::Condition;
 use ottla_replica::{Replica, Replicas};
 use ottla_storage::log_dir::LogStatus;
@@ -61,8 +61,13 @@ pub(crate) async fn handle(
         let partitions = partitions.into_iter().map(|partition_index| {
             let described = find_replica(broker, &image, topic_id, partition_index)
                 .and_then(|replica| describe(broker, &image, &replica, request.open));
+            let remote = PartitionIndex::from_wire(partition_index)
+                .and_then(|index| image.remote().log(TopicId::new(topic_id), index));
             DescribedLog {
                 partition_index,
+                remote_start_offset: remote.map_or(-1, |log| log.start),
+                remote_end_offset: remote.map_or(-1, |log| log.end),
+                remote_bytes: remote.map_or(-1, |log| wide(log.bytes)),
                 ..described.unwrap_or_else(|error_code| DescribedLog {
                     error_code,
                     ..DescribedLog::default()

@@ -91,6 +91,8 @@ struct Admitted {
     resting_count: usize,
     /// The metadata by which the targets were found.
     judged_by: ImageVersion,
+    /// The way to tiered records, if the cluster has an object store.
+    remote: Option<Arc<crate::remote::Remote>>,
 }
 
 pub(crate) fn start(cx: Context, body: Body) -> Reply {
@@ -134,6 +136,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
         targets: Vec::new(),
         resting_count: 0,
         judged_by: ImageVersion::default(),
+        remote: None,
     };
     let is_behind = admitted.begin(&cx);
     if !is_behind || *cx.broker.applied.borrow() >= admitted.judged_by {

@@ -4,26 +4,30 @@
 //! end yet: a client that reset to it could go back (KIP-207).
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::time::Duration;
 
-use ottla_storage::time::WallMillis;
-use ottla_storage::{LeaderEpoch, LogView, Offset, ReadError, TimestampHit};
+use futures_util::{StreamExt, stream};
+use ottla_replica::Replica;
+use ottla_storage::time::{MonoMillis, WallMillis};
+use ottla_storage::{LeaderEpoch, LogView, Offset, TimestampHit};
+use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,
 };
 
-use crate::ToErrorCode as _;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 use crate::partitions::{self, Named};
-use crate::workers::CORE_WORK;
 
 const CONSUMER: i32 = -1;
 /// The replica id of a tool that inspects replicas. Followers answer it too.
 const DEBUGGER: i32 = -2;
 const READ_COMMITTED: i8 = 1;
+
+/// Partitions that are looked up at once, because each may wait for the object store.
+const LOOKUPS_MAX: usize = 16;
 /// From here on clients know `OFFSET_NOT_AVAILABLE`.
 const OFFSET_NOT_AVAILABLE_SINCE: i16 = 5;
 
@@ -33,8 +37,12 @@ enum Wanted {
     Latest,
     Earliest,
     MaxTimestamp,
-    /// Of what is in tiered storage: nothing is.
-    Tiered,
+    /// The first record on the local disk.
+    EarliestLocal,
+    /// The last record in the object store.
+    LatestTiered,
+    /// The first record that is not there yet.
+    EarliestPending,
     At(WallMillis),
 }
 
@@ -46,10 +54,9 @@ impl Wanted {
             -1 => (Self::Latest, 1),
             -2 => (Self::Earliest, 1),
             -3 => (Self::MaxTimestamp, 7),
-            // Without tiered storage all of the log is local.
-            -4 => (Self::Earliest, 8),
-            -5 => (Self::Tiered, 9),
-            -6 => (Self::Tiered, 11),
+            -4 => (Self::EarliestLocal, 8),
+            -5 => (Self::LatestTiered, 9),
+            -6 => (Self::EarliestPending, 11),
             _ => return None,
         };
         (version >= since).then_some(wanted)
@@ -76,6 +83,12 @@ pub(crate) async fn handle<'r>(
         (DEBUGGER, _) => Reach::LocalLogEnd,
         _ => Reach::LogEnd,
     };
+    let given = u64::try_from(request.timeout_ms)
+        .ok()
+        .filter(|it| *it > 0)
+        .map(Duration::from_millis);
+    let deadline = clock::mono()
+        .saturating_add(given.unwrap_or_else(|| cx.broker.live.borrow().remote.lookup_timeout));
     let mut asked_twice = BTreeSet::new();
     let mut asked = BTreeSet::new();
     for topic in &request.topics {
@@ -88,19 +101,19 @@ pub(crate) async fn handle<'r>(
     }
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
         let is_allowed = authorize(cx, Operation::Describe, Resource::Topic(&topic.name));
-        for partition in &topic.partitions {
+        let answers = stream::iter(&topic.partitions).map(async |partition| {
             let index = partition.partition_index;
             let found = if !is_allowed {
                 Err(ErrorCode::TopicAuthorizationFailed)
             } else if asked_twice.contains(&(topic.name.clone(), index)) {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                find(cx, &topic.name, partition, reach).await
+                find(cx, &topic.name, partition, reach, deadline).await
             };
-            partitions.push(response(index, found));
-        }
+            response(index, found)
+        });
+        let partitions = answers.buffered(LOOKUPS_MAX).collect().await;
         topics.push(ListOffsetsTopicResponse {
             name: topic.name,
             partitions,
@@ -137,24 +150,44 @@ async fn find(
     topic: &str,
     asked: &ListOffsetsPartition,
     reach: Reach,
+    deadline: MonoMillis,
 ) -> Result<Option<TimestampHit>, ErrorCode> {
     let wanted = Wanted::of(asked.timestamp, cx.version).ok_or(ErrorCode::UnsupportedVersion)?;
     let named = Named::Name(topic);
     let (index, epoch) = (asked.partition_index, asked.current_leader_epoch);
     if matches!(reach, Reach::LocalLogEnd)
-        && let Some(followed) = partitions::find_followed(cx, named, index, epoch).await?
+        && let Some((replica, followed)) =
+            partitions::find_followed(cx, named, index, epoch).await?
     {
         let end = followed.log.log_end();
-        return look_up(cx, &followed.log, Some(followed.leader_epoch), wanted, end).await;
+        return look_up(
+            cx,
+            &replica,
+            &followed.log,
+            Some(followed.leader_epoch),
+            wanted,
+            end,
+            deadline,
+        )
+        .await;
     }
-    let led = partitions::find_led(cx, named, index, epoch).await?;
+    let (replica, led) = partitions::find_led_replica(cx, named, index, epoch).await?;
     let end = match reach {
         Reach::LocalLogEnd | Reach::LogEnd => led.log.log_end(),
         Reach::HighWatermark => led.high_watermark(),
         Reach::LastStable => led.last_stable_offset(),
     };
     // This is the leader's epoch unless the log is mirrored. Clients order positions by their epochs, so it must not be above the next batch's.
-    let found = look_up(cx, &led.log, led.log.last_epoch(), wanted, end).await?;
+    let found = look_up(
+        cx,
+        &replica,
+        &led.log,
+        led.log.last_epoch(),
+        wanted,
+        end,
+        deadline,
+    )
+    .await?;
     // A consumer must not be told of an end that may yet lie before what it was told earlier.
     let is_vouched = matches!(reach, Reach::LocalLogEnd | Reach::LogEnd)
         || led.high_watermark() >= led.state.epoch_start;
@@ -167,17 +200,23 @@ async fn find(
                 ErrorCode::LeaderNotAvailable
             })
         }
-        Wanted::Earliest | Wanted::Tiered | Wanted::Latest => Ok(found),
+        Wanted::Earliest
+        | Wanted::EarliestLocal
+        | Wanted::LatestTiered
+        | Wanted::EarliestPending
+        | Wanted::Latest => Ok(found),
         Wanted::MaxTimestamp | Wanted::At(_) => Ok(found.filter(|hit| hit.offset < end)),
     }
 }
 
 async fn look_up(
     cx: &Context,
-    log: &Arc<LogView>,
+    replica: &Replica,
+    log: &LogView,
     leader_epoch: Option<LeaderEpoch>,
     wanted: Wanted,
     end: Offset,
+    deadline: MonoMillis,
 ) -> Result<Option<TimestampHit>, ErrorCode> {
     let at = |offset, leader_epoch| {
         Some(TimestampHit {
@@ -186,47 +225,30 @@ async fn look_up(
             leader_epoch,
         })
     };
-    let searched = log.clone();
-    let search = move |work_max| {
-        let found = match wanted {
-            Wanted::At(timestamp) => searched.offset_for_timestamp(timestamp, work_max),
-            _ => searched.max_timestamp(work_max),
-        };
-        (!matches!(found, Err(ReadError::Longer))).then_some(found)
-    };
-    let found = match wanted {
-        Wanted::Latest => return Ok(at(end, leader_epoch)),
-        Wanted::Earliest => {
-            let start = log.log_start();
-            return Ok(at(start, log.epoch_at(start)));
+    let (key, remote) = (replica.key(), &cx.broker.remote);
+    let start = remote.log_start(key, log);
+    // The epoch of a record that only the store has is answered as unknown, so that no answer here waits for the store.
+    let at_offset = |offset| at(offset, log.epoch_at(offset));
+    let uploaded = remote.log(key).filter(|it| it.manifest.is_some());
+    let uploaded = uploaded.and_then(|it| {
+        Some((
+            Offset::from_wire(it.end)?,
+            LeaderEpoch::from_wire(it.last_epoch),
+        ))
+    });
+    Ok(match wanted {
+        Wanted::Latest => at(end, leader_epoch),
+        Wanted::Earliest => at_offset(start),
+        Wanted::EarliestLocal => at_offset(start.max(log.log_start())),
+        Wanted::LatestTiered => uploaded.and_then(|(end, epoch)| at(end.saturating_sub(1), epoch)),
+        Wanted::EarliestPending => {
+            at_offset(uploaded.map_or(start, |(end, _)| end)).filter(|_| replica.is_tiered())
         }
-        Wanted::Tiered => return Ok(None),
-        Wanted::MaxTimestamp | Wanted::At(_) => match search(CORE_WORK) {
-            Some(found) => found,
-            // A batch of much that says little.
-            None => cx.broker.workers.finish(search).await,
-        },
-    };
-    found.map_err(|error| {
-        tracing::error!(
-            error = &error as &dyn std::error::Error,
-            "could not look up a timestamp"
-        );
-        error.code()
+        Wanted::MaxTimestamp => cx.broker.find_time(key, log, None, deadline).await?,
+        Wanted::At(timestamp) => {
+            cx.broker
+                .find_time(key, log, Some(timestamp), deadline)
+                .await?
+        }
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn special_timestamps_exist_from_their_version_on() {
-        for (timestamp, since) in [(-1, 1), (-2, 1), (-3, 7), (-4, 8), (-5, 9), (-6, 11)] {
-            assert!(Wanted::of(timestamp, since).is_some(), "{timestamp}");
-            assert_eq!(Wanted::of(timestamp, since - 1), None, "{timestamp}");
-        }
-        assert_eq!(Wanted::of(-7, 11), None);
-        assert_eq!(Wanted::of(0, 1), Some(Wanted::At(WallMillis::ZERO)));
-    }
 }

@@ -443,8 +443,13 @@ fn answer(cx: &Context, plan: &Plan, wait: &Wait) -> Reply {
     for (part, outcome) in plan.parts.iter().zip(outcomes) {
         let mut response = match (&part.target, outcome) {
             (Err(code), _) => refused(part.partition, *code),
-            (Ok(_), outcome) => match outcome_or_timeout(outcome) {
-                Ok(done) => accepted(part.partition, &done),
+            (Ok(replica), outcome) => match outcome_or_timeout(outcome) {
+                Ok(done) => {
+                    let remote = image
+                        .remote()
+                        .log(replica.key().topic, replica.key().partition);
+                    accepted(part.partition, &done, remote.map(|it| it.start))
+                }
                 Err(error) => failed(part.partition, &error),
             },
         };
@@ -473,12 +478,16 @@ fn topic_response(topic: &Topic) -> TopicProduceResponse<'_> {
     }
 }
 
-fn accepted(index: i32, done: &Done) -> PartitionProduceResponse<'static> {
+fn accepted(
+    index: i32,
+    done: &Done,
+    remote_start: Option<i64>,
+) -> PartitionProduceResponse<'static> {
     PartitionProduceResponse {
         index,
         base_offset: done.base_offset.get(),
         log_append_time_ms: done.log_append_time.unwrap_or(WallMillis::NONE).as_millis(),
-        log_start_offset: done.log_start.get(),
+        log_start_offset: remote_start.unwrap_or_else(|| done.log_start.get()),
         ..Default::default()
     }
 }

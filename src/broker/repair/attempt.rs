@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use ottla_metadata::BrokerId;
 use ottla_replica::Replica;
-use ottla_replica::repair::{Lent, Need};
+use ottla_replica::repair::{Lent, Need, lend_from};
 use ottla_storage::Offset;
 
 use super::lending::{self, PIECE_BYTES_MAX};
@@ -72,8 +72,13 @@ impl Attempt<'_> {
                     }));
                 }
                 Step::Deleted(donor, offsets) => self.drop_deleted(donor, need(offsets)).await,
-                Step::Lost(offsets) => self.lost.push(offsets),
-                Step::Unanswered(..) => {}
+                Step::Lost(offsets) => {
+                    let rest = self.download(need(offsets)).await;
+                    self.lost.extend(Some(rest).filter(|it| !it.is_empty()));
+                }
+                Step::Unanswered(_, offsets) => {
+                    self.download(need(offsets)).await;
+                }
             }
         }
     }
@@ -101,6 +106,32 @@ impl Attempt<'_> {
             "repaired a damaged range from another replica"
         );
         Ok(Answer::Supplied { end })
+    }
+
+    /// Fills what it can from the partition's remote log, and returns the offsets that lie beyond that log.
+    async fn download(&mut self, mut need: Need) -> Range<Offset> {
+        let (key, remote) = (self.replica.key(), &self.broker.remote);
+        let uploaded = remote
+            .log(key)
+            .and_then(|it| Offset::from_wire(it.end))
+            .unwrap_or_default();
+        let beyond = uploaded.max(need.offsets.start)..need.offsets.end;
+        while need.offsets.start < uploaded.min(need.offsets.end)
+            && let Ok(Some(chunk)) = tokio::time::timeout(
+                self.broker.config.remote.request_timeout,
+                remote.load(key, need.offsets.start),
+            )
+            .await
+            && let Some(lent @ Lent::Records { end, .. }) =
+                lend_from(&chunk, &need.offsets, u64::MAX)
+            && self.replica.patch(need.clone(), lent).await == Ok(true)
+        {
+            self.has_repaired = true;
+            let offsets = ranges::shown(&(need.offsets.start..end));
+            tracing::info!(topic = &**self.replica.topic(), partition = key.partition.get(), %offsets, "repaired a damaged range from the object store");
+            need.offsets.start = end;
+        }
+        beyond
     }
 
     async fn drop_deleted(&mut self, donor: BrokerId, need: Need) {

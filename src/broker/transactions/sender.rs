@@ -39,12 +39,24 @@ pub async fn send_markers(broker: Arc<Broker>) {
     let Some(mut jobs) = broker.transactions.take_jobs() else {
         return;
     };
-    while let Some(job) = jobs.recv().await {
-        tokio::task::spawn_local(complete(broker.clone(), job));
+    let (sender, mut holds) = tokio::sync::mpsc::channel(1);
+    broker.marker_holds.get_or_init(|| sender);
+    let mut running = JoinSet::new();
+    loop {
+        tokio::select! {
+            biased;
+            Some(_) = running.join_next() => {}
+            Some(hold) = holds.recv() => super::hold::serve(&broker, hold, &mut jobs, &mut running).await,
+            job = jobs.recv() => {
+                let Some(job) = job else { return };
+                running.spawn_local(complete(broker.clone(), job));
+            }
+        }
     }
 }
 
-async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachine>) {
+/// Returns whether all markers were written. Otherwise the next coordinator writes the rest.
+pub(super) async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachine>) -> bool {
     let marker = MarkerAppend {
         id: ProducerId::from_wire(job.work.producer.id).unwrap_or_default(),
         epoch: ProducerEpoch::from_wire(job.work.producer.epoch).unwrap_or_default(),
@@ -67,7 +79,8 @@ async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachine>) {
             failures = deferred::defer(&broker, &before, &marker, &all).await;
         }
         let Some((of, reason)) = failures.first() else {
-            return job.done();
+            job.done();
+            return true;
         };
         if clock::mono().since(warned) >= WARN_EVERY {
             warned = clock::mono();
@@ -82,6 +95,7 @@ async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachine>) {
         tokio::time::sleep(pause).await;
         pause = PAUSE_MAX.min(pause * 2);
     }
+    false
 }
 
 /// Who leads a partition: `None` if it does not exist, `Some(None)` if nobody does.

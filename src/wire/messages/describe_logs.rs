@@ -215,6 +215,9 @@ pub struct DescribedLog {
     pub hole_count: i32,
     pub holes: Vec<LogHole>,
     pub epochs: Vec<EpochStart>,
+    pub remote_start_offset: i64,
+    pub remote_end_offset: i64,
+    pub remote_bytes: i64,
 }
 
 impl Default for DescribedLog {
@@ -234,6 +237,9 @@ impl Default for DescribedLog {
             hole_count: 0,
             holes: Vec::new(),
             epochs: Vec::new(),
+            remote_start_offset: -1,
+            remote_end_offset: -1,
+            remote_bytes: -1,
         }
     }
 }
@@ -255,7 +261,15 @@ impl DescribedLog {
         m.hole_count = r.i32()?;
         m.holes = r.array(|r| LogHole::decode(r, v))?;
         m.epochs = r.array(|r| EpochStart::decode(r, v))?;
-        r.skip_tags()?;
+        r.tags(|r, tag| {
+            match tag {
+                0 => m.remote_start_offset = r.i64()?,
+                1 => m.remote_end_offset = r.i64()?,
+                2 => m.remote_bytes = r.i64()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(m)
     }
 
@@ -274,7 +288,19 @@ impl DescribedLog {
         w.i32(self.hole_count);
         w.array(&self.holes, |w, e| e.encode(w, v));
         w.array(&self.epochs, |w, e| e.encode(w, v));
-        w.no_tags();
+        let has_remote_start_offset = self.remote_start_offset != -1;
+        let has_remote_end_offset = self.remote_end_offset != -1;
+        let has_remote_bytes = self.remote_bytes != -1;
+        w.tag_count(&[has_remote_start_offset, has_remote_end_offset, has_remote_bytes]);
+        if has_remote_start_offset {
+            w.tag(0, |w| w.i64(self.remote_start_offset));
+        }
+        if has_remote_end_offset {
+            w.tag(1, |w| w.i64(self.remote_end_offset));
+        }
+        if has_remote_bytes {
+            w.tag(2, |w| w.i64(self.remote_bytes));
+        }
     }
 }
 

@@ -172,6 +172,16 @@ pub mod update_features;
 #[rustfmt::skip]
 pub mod update_mirror;
 #[rustfmt::skip]
+pub mod describe_remote;
+#[rustfmt::skip]
+pub mod manage_remote;
+#[rustfmt::skip]
+pub mod update_remote;
+#[rustfmt::skip]
+pub mod coordinate_remote;
+#[rustfmt::skip]
+pub mod read_producers;
+#[rustfmt::skip]
 pub mod write_txn_markers;
 
 /// A request together with its API and its response, for clients.

@@ -41,6 +41,7 @@ const fn is_administrative(api: ApiKey) -> bool {
         | A::PurgeTopic
         | A::ManageMirror
         | A::UpdateMirror
+        | A::ManageRemote
         | A::DeferTxnMarker
         | A::WriteTxnMarkers => true,
         // These read, or change only a client's own records, offsets, memberships and transactions.
@@ -75,6 +76,10 @@ const fn is_administrative(api: ApiKey) -> bool {
         | A::DescribeQuorum
         | A::DescribeNodes
         | A::DescribeMirrors
+        | A::DescribeRemote
+        | A::UpdateRemote
+        | A::CoordinateRemote
+        | A::ReadProducers
         | A::DescribeCluster
         | A::DescribeProducers
         | A::DescribeTransactions

@@ -54,6 +54,12 @@ pub(super) async fn wait(
             Some(Poll::Ready(())) => task.waker().wake_by_ref(),
             Some(Poll::Pending) => {}
         }
+        if reading
+            .missed_at
+            .is_some_and(|seen| cx.broker.remote.poll_arrival(seen, task.waker()).is_ready())
+        {
+            task.waker().wake_by_ref();
+        }
         let next = if reading.is_opening {
             // A log that could not be opened wakes no reader, so look again after a while.
             now.saturating_add(OPEN_PAUSE).min(until)

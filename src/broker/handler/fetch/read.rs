@@ -1,5 +1,7 @@
 //! One look at a fetch's partitions: what each has for this reader, from one view each.
 
+mod tiered;
+
 use ottla_metadata::{BrokerId, ImageVersion};
 use ottla_replica::request::FollowerFetch;
 use ottla_replica::view::{Followed, Led, View};
@@ -91,6 +93,8 @@ pub(super) struct Reading {
     pub(super) is_urgent: bool,
     /// Some partition's log is not open yet.
     pub(super) is_opening: bool,
+    /// Some partition waits for the object store. The number counts the downloads that had ended before the first miss.
+    pub(super) missed_at: Option<u64>,
 }
 
 impl Reading {
@@ -191,9 +195,10 @@ fn look_at(admitted: &Admitted, look: Look) -> Reading {
         awaited_count: admitted.resting_count,
         is_urgent: false,
         is_opening: false,
+        missed_at: None,
     };
     for target in &admitted.targets {
-        let found = read_target(target, &admitted.fetch, &mut reading, look);
+        let found = read_target(target, admitted, &mut reading, look);
         if !target.is_unknown {
             reading.awaited_count += 1;
             reading.bytes += found.range.as_ref().map_or(0, FileRange::len);
@@ -215,7 +220,13 @@ fn is_opening(read: &PartitionRead) -> bool {
     read.error_code == OPENING
 }
 
-fn read_target(target: &Target, fetch: &Fetch, reading: &mut Reading, look: Look) -> PartitionRead {
+fn read_target(
+    target: &Target,
+    admitted: &Admitted,
+    reading: &mut Reading,
+    look: Look,
+) -> PartitionRead {
+    let fetch = &admitted.fetch;
     let replica = match &target.replica {
         Ok(replica) => replica,
         Err(code) => return PartitionRead::error(*code),
@@ -227,10 +238,22 @@ fn read_target(target: &Target, fetch: &Fetch, reading: &mut Reading, look: Look
         // The first records of a response come whole, however long their batch is.
         is_one_batch_due: reading.bytes == 0,
     };
+    let mut read_tiers = |moment: Moment<'_>| {
+        let read = match &admitted.remote {
+            Some(remote) => tiered::read(
+                (remote, replica),
+                &moment,
+                &target.ask,
+                (reader, look),
+                reading,
+            ),
+            None => read_moment(&moment, &target.ask, reader, look),
+        };
+        read.unwrap_or_else(PartitionRead::error)
+    };
     match &**replica.view() {
         View::Led(led) => {
-            let mut read = read_moment(&led.into(), &target.ask, reader, look)
-                .unwrap_or_else(PartitionRead::error);
+            let mut read = read_tiers(led.into());
             // Whoever is in sync has all that is committed, but for what it has deleted before others did.
             let start = led.state.common_start.get();
             let is_there = (start..=read.high_watermark).contains(&target.ask.fetch_offset);
@@ -247,10 +270,7 @@ fn read_target(target: &Target, fetch: &Fetch, reading: &mut Reading, look: Look
             read
         }
         View::Refused(refusal) => PartitionRead::error(refusal.code()),
-        View::Followed(followed) if target.is_followed => {
-            read_moment(&followed.into(), &target.ask, reader, look)
-                .unwrap_or_else(PartitionRead::error)
-        }
+        View::Followed(followed) if target.is_followed => read_tiers(followed.into()),
         View::Followed(_) => PartitionRead::error(ErrorCode::NotLeaderOrFollower),
         View::Closed => {
             replica.ask_open();

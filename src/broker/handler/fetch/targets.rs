@@ -54,6 +54,11 @@ impl Admitted {
         };
         let image = &**cx.broker.metadata.load();
         self.judged_by = image.version();
+        if self.remote.is_none()
+            && (cx.broker.config.remote.url.is_some() || image.remote().store().is_some())
+        {
+            self.remote = Some(cx.broker.remote.clone());
+        }
         self.fetch.viewpoint.rules = image.brokers_and_acls_version();
         let viewpoint = &self.fetch.viewpoint;
         let mut is_behind = false;

@@ -251,6 +251,11 @@ dispatch! {
         EndTxn end_txn
             EndTxnRequest EndTxnResponse,
         UpdateMirror update_mirror UpdateMirrorRequest UpdateMirrorResponse,
+        DescribeRemote describe_remote DescribeRemoteRequest DescribeRemoteResponse,
+        ManageRemote manage_remote ManageRemoteRequest ManageRemoteResponse,
+        UpdateRemote update_remote UpdateRemoteRequest UpdateRemoteResponse,
+        CoordinateRemote coordinate_remote CoordinateRemoteRequest CoordinateRemoteResponse,
+        ReadProducers read_producers ReadProducersRequest ReadProducersResponse,
         WriteTxnMarkers write_txn_markers
             WriteTxnMarkersRequest WriteTxnMarkersResponse,
         TxnOffsetCommit txn_offset_commit

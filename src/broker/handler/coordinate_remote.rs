@@ -1,0 +1,23 @@
+//! `CoordinateRemote`: another broker asks for a step of a backup, or for this broker's state.
+
+use ottla_wire::messages::coordinate_remote::{CoordinateRemoteRequest, CoordinateRemoteResponse};
+
+use crate::authorize::Operation;
+use crate::context::Context;
+use crate::remote::{Call, serve};
+
+pub(crate) async fn handle(
+    cx: &Context,
+    request: CoordinateRemoteRequest<'_>,
+) -> CoordinateRemoteResponse<'static> {
+    let (error_code, error_message, outcome) = serve(cx, Operation::ClusterAction, |answer| {
+        Call::Coordinate(request.step.into_owned(), answer)
+    })
+    .await;
+    CoordinateRemoteResponse {
+        throttle_time_ms: 0,
+        error_code,
+        error_message,
+        outcome: outcome.into(),
+    }
+}

@@ -1,0 +1,20 @@
+//! `DescribeRemote`: the state of the object store, of sweeps and of backups.
+
+use ottla_wire::messages::describe_remote::{DescribeRemoteRequest, DescribeRemoteResponse};
+
+use crate::authorize::Operation;
+use crate::context::Context;
+use crate::remote::{Call, serve};
+
+pub(crate) async fn handle(
+    cx: &Context,
+    _: DescribeRemoteRequest,
+) -> DescribeRemoteResponse<'static> {
+    let (error_code, error_message, status) = serve(cx, Operation::Describe, Call::Describe).await;
+    DescribeRemoteResponse {
+        throttle_time_ms: 0,
+        error_code,
+        error_message,
+        status: status.into(),
+    }
+}

@@ -1,0 +1,67 @@
+//! Reads a partition that may have records in the object store.
+//!
+//! A consumer sees the start of both tiers, and a follower only the local one. A partition whose chunk is not cached yet has no records
+//! and no error, so the other partitions of the fetch do not wait for the store.
+
+use ottla_replica::Replica;
+use ottla_storage::Offset;
+use ottla_wire::error_code::ErrorCode;
+
+use super::{Look, Moment, PartitionAsk, PartitionRead, Reader, Reading, check_epoch, read_moment};
+use crate::remote::Remote;
+
+pub(super) fn read(
+    (remote, replica): (&Remote, &Replica),
+    moment: &Moment<'_>,
+    ask: &PartitionAsk,
+    (reader, look): (Reader, Look),
+    reading: &mut Reading,
+) -> Result<PartitionRead, ErrorCode> {
+    check_epoch(moment.leader_epoch, ask.current_leader_epoch)?;
+    let offset = Offset::from_wire(ask.fetch_offset).ok_or(ErrorCode::OffsetOutOfRange)?;
+    let is_local = offset >= moment.log.log_start();
+    let Some(log) = remote.log(replica.key()) else {
+        if !is_local && moment.led.is_none() && replica.is_tiered() {
+            // A follower can hear of its leader's local start before it hears of the upload.
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        return read_moment(moment, ask, reader, look);
+    };
+    if reader.is_follower && is_local {
+        return read_moment(moment, ask, reader, look);
+    }
+    let mut read = if offset.get() < log.start {
+        return Err(ErrorCode::OffsetOutOfRange);
+    } else if reader.is_follower {
+        return Err(ErrorCode::OffsetMovedToTieredStorage);
+    } else if is_local {
+        read_moment(moment, ask, reader, look)?
+    } else if reader.bytes_left == 0 && !reader.is_one_batch_due {
+        PartitionRead::of(moment)
+    } else {
+        let arrivals = remote.arrivals();
+        if let Some(chunk) = remote.view_at(replica.key(), offset) {
+            // More records follow the chunk, so waiting would only slow the reader down.
+            reading.is_urgent = true;
+            // T4: uploaded records are never replaced, so the reader's epoch needs no check.
+            read_moment(
+                &Moment {
+                    log: &chunk,
+                    led: None,
+                    ..*moment
+                },
+                &PartitionAsk {
+                    last_fetched_epoch: -1,
+                    ..*ask
+                },
+                reader,
+                look,
+            )?
+        } else {
+            reading.missed_at.get_or_insert(arrivals);
+            PartitionRead::of(moment)
+        }
+    };
+    read.log_start_offset = log.start;
+    Ok(read)
+}

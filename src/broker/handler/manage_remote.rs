@@ -1,0 +1,23 @@
+//! `ManageRemote`: an operator starts a backup or a sweep.
+
+use ottla_wire::messages::manage_remote::{ManageRemoteRequest, ManageRemoteResponse};
+
+use crate::authorize::Operation;
+use crate::context::Context;
+use crate::remote::{Call, serve};
+
+pub(crate) async fn handle(
+    cx: &Context,
+    request: ManageRemoteRequest<'_>,
+) -> ManageRemoteResponse<'static> {
+    let (error_code, error_message, ticket) = serve(cx, Operation::Alter, |answer| {
+        Call::Manage(request.action.into_owned(), answer)
+    })
+    .await;
+    ManageRemoteResponse {
+        throttle_time_ms: 0,
+        error_code,
+        error_message,
+        ticket: ticket.into(),
+    }
+}

@@ -1,0 +1,49 @@
+//! `ReadProducers`: the producers that a follower cannot learn from its log, because it skips the tiered records.
+
+use ottla_storage::Offset;
+use ottla_storage::producer_state::ProducerStates;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::read_producers::{ReadProducersRequest, ReadProducersResponse};
+
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
+use crate::partitions::{self, Named};
+
+/// The most producers in a response, which then has 1 MB. Only those that have written lately can still repeat a batch.
+const PRODUCERS_MAX: usize = 20_000;
+
+pub(crate) async fn handle(
+    cx: &Context,
+    request: ReadProducersRequest,
+) -> ReadProducersResponse<'static> {
+    match read(cx, &request).await {
+        Ok(snapshot) => ReadProducersResponse {
+            snapshot: snapshot.into(),
+            ..ReadProducersResponse::default()
+        },
+        Err(error_code) => ReadProducersResponse {
+            error_code,
+            ..ReadProducersResponse::default()
+        },
+    }
+}
+
+async fn read(cx: &Context, request: &ReadProducersRequest) -> Result<Vec<u8>, ErrorCode> {
+    if !authorize(cx, Operation::ClusterAction, Resource::Cluster) {
+        return Err(ErrorCode::ClusterAuthorizationFailed);
+    }
+    let below = Offset::from_wire(request.below_offset).ok_or(ErrorCode::InvalidRequest)?;
+    let named = Named::Id(request.topic_id);
+    let (replica, _) =
+        partitions::find_led_replica(cx, named, request.partition_index, request.leader_epoch)
+            .await?;
+    let producers = replica
+        .producers()
+        .await
+        .ok_or(ErrorCode::OffsetNotAvailable)?;
+    Ok(ProducerStates::encode_below(
+        producers,
+        below,
+        PRODUCERS_MAX,
+    ))
+}

@@ -1,0 +1,59 @@
+//! `UpdateRemote`: a broker has the controller record an upload, a backup or the beginning of a sweep.
+
+use ottla_controller::command::RemoteError;
+use ottla_metadata::remote::RemoteChange;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::update_remote::{UpdateRemoteRequest, UpdateRemoteResponse};
+
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::{Context, REQUEST_TIMEOUT_MS};
+
+pub(crate) async fn handle(
+    cx: &Context,
+    request: UpdateRemoteRequest<'_>,
+) -> UpdateRemoteResponse<'static> {
+    match update(cx, &request.change).await {
+        Ok(version) => UpdateRemoteResponse {
+            version: version.cast_signed(),
+            ..UpdateRemoteResponse::default()
+        },
+        Err((error_code, message)) => UpdateRemoteResponse {
+            error_code,
+            error_message: Some(message.into()),
+            ..UpdateRemoteResponse::default()
+        },
+    }
+}
+
+/// Returns a version of the image that has the change.
+async fn update(cx: &Context, change: &[u8]) -> Result<u64, (ErrorCode, String)> {
+    if !authorize(cx, Operation::ClusterAction, Resource::Cluster) {
+        return Err((
+            ErrorCode::ClusterAuthorizationFailed,
+            "only a broker may send this request".to_owned(),
+        ));
+    }
+    let change = RemoteChange::decode(change).ok_or_else(|| {
+        (
+            ErrorCode::InvalidRequest,
+            "the change cannot be read".to_owned(),
+        )
+    })?;
+    let answer = cx
+        .ask(
+            REQUEST_TIMEOUT_MS,
+            cx.broker.admin.controller.update_remote(change),
+        )
+        .await;
+    answer
+        .map_err(|error| (error.code, error.message))?
+        .map_err(|error| {
+            let code = if error == RemoteError::Outdated {
+                ErrorCode::InvalidUpdateVersion
+            } else {
+                ErrorCode::InvalidRequest
+            };
+            (code, error.to_string())
+        })?;
+    Ok(cx.broker.metadata.load().version().0)
+}

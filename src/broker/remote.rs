@@ -1,0 +1,198 @@
+//! How the handlers reach tiered records, and the part of the node that talks to the object store (decision 0039).
+//!
+//! A data core only looks into the cache. What it misses is downloaded on another thread, whether or not the reader still waits.
+
+pub mod cache;
+mod lookup;
+
+use std::borrow::Cow;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::task::{Poll, Waker};
+
+use ottla_metadata::remote::RemoteLog;
+use ottla_metadata::{BrokerId, MetadataImage, Publisher};
+use ottla_replica::ReplicaKey;
+use ottla_storage::{LeaderEpoch, LogView, Offset};
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::coordinate_remote::{CoordinateRemoteRequest, CoordinateRemoteResponse};
+use tokio::sync::{Notify, mpsc, oneshot};
+
+use self::cache::Cache;
+use crate::Broker;
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
+
+/// Where the answer to a [`Call`] goes. An error is a sentence for the operator.
+pub type Answer<T> = oneshot::Sender<Result<T, String>>;
+
+/// What a handler asks of the thread that talks to the store.
+pub enum Call {
+    /// `DescribeRemote`. Like the next two, it is answered with JSON.
+    Describe(Answer<Vec<u8>>),
+    /// `ManageRemote`, with its action.
+    Manage(String, Answer<Vec<u8>>),
+    /// `CoordinateRemote`, with its step.
+    Coordinate(Vec<u8>, Answer<Vec<u8>>),
+    /// Records that a partition starts at this offset.
+    StartAt(ReplicaKey, LeaderEpoch, Offset, Answer<()>),
+    /// Finds the first chunk, from an offset on, that reaches a timestamp. The answer is its first offset and its highest timestamp.
+    Locate(ReplicaKey, (i64, i64), Answer<Option<(Offset, i64)>>),
+}
+
+/// What the data cores share with that thread.
+#[derive(Debug)]
+pub struct Remote {
+    metadata: Publisher,
+    pub calls: OnceLock<mpsc::Sender<Call>>,
+    cache: Mutex<Cache>,
+    /// Tells the thread that readers want chunks.
+    pub wanted: Notify,
+}
+
+impl Remote {
+    pub(crate) fn new(metadata: Publisher) -> Self {
+        Self {
+            metadata,
+            calls: OnceLock::new(),
+            cache: Mutex::default(),
+            wanted: Notify::new(),
+        }
+    }
+
+    pub fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The partition's remote log. Ask after taking the view of the local log: on a leader, the two then leave no gap.
+    pub fn log(&self, key: ReplicaKey) -> Option<RemoteLog> {
+        self.metadata
+            .load()
+            .remote()
+            .log(key.topic, key.partition)
+            .copied()
+    }
+
+    /// The start of both tiers, which is the log start that clients see.
+    pub fn log_start(&self, key: ReplicaKey, local: &LogView) -> Offset {
+        self.log(key)
+            .and_then(|it| Offset::from_wire(it.start))
+            .unwrap_or_else(|| local.log_start())
+    }
+
+    /// A log that consists of the chunk with `offset`. If that is not cached, this returns `None` and has it downloaded.
+    pub(crate) fn view_at(&self, key: ReplicaKey, offset: Offset) -> Option<Arc<LogView>> {
+        let log = self
+            .log(key)
+            .filter(|it| (it.start..it.end).contains(&offset.get()))?;
+        self.look(key, &log, offset, true)
+    }
+
+    fn look(
+        &self,
+        key: ReplicaKey,
+        log: &RemoteLog,
+        offset: Offset,
+        reads_on: bool,
+    ) -> Option<Arc<LogView>> {
+        let mut cache = self.cache();
+        let found = cache.read(clock::mono(), (key, log.lineage, offset), reads_on);
+        if cache.has_wishes() {
+            self.wanted.notify_one();
+        }
+        found
+    }
+
+    /// Counts the downloads that have ended. Read it before a lookup, and pass it to [`Self::poll_arrival`] after a miss.
+    pub(crate) fn arrivals(&self) -> u64 {
+        self.cache().arrivals()
+    }
+
+    /// Is ready if a download has ended since `seen`.
+    pub(crate) fn poll_arrival(&self, seen: u64, waker: &Waker) -> Poll<()> {
+        self.cache().poll_arrival(seen, waker)
+    }
+
+    /// Waits for the chunk with `offset`, without reading ahead. Returns `None` if the remote log does not have that offset. The
+    /// caller needs a timeout, because this waits for as long as the store fails.
+    pub(crate) async fn load(&self, key: ReplicaKey, offset: Offset) -> Option<Arc<LogView>> {
+        loop {
+            let seen = self.arrivals();
+            let log = self
+                .log(key)
+                .filter(|it| (it.start..it.end).contains(&offset.get()))?;
+            if let Some(view) = self.look(key, &log, offset, false) {
+                return Some(view);
+            }
+            std::future::poll_fn(|task| self.poll_arrival(seen, task.waker())).await;
+        }
+    }
+
+    pub(crate) async fn ask<T>(
+        &self,
+        call: impl FnOnce(Answer<T>) -> Call,
+    ) -> Result<T, (ErrorCode, String)> {
+        let (answer, answered) = oneshot::channel();
+        match self.calls.get() {
+            Some(calls) => drop(calls.send(call(answer)).await),
+            None => drop(answer),
+        }
+        let answer = answered.await.map_err(|_| {
+            (
+                ErrorCode::BrokerNotAvailable,
+                "this broker is starting or stopping".to_owned(),
+            )
+        })?;
+        answer.map_err(|reason| (ErrorCode::InvalidRequest, reason))
+    }
+}
+
+/// Passes a request on if the client has `operation` on the cluster, and returns the fields of the response.
+pub(crate) async fn serve(
+    cx: &Context,
+    operation: Operation,
+    call: impl FnOnce(Answer<Vec<u8>>) -> Call,
+) -> (ErrorCode, Option<Cow<'static, str>>, Vec<u8>) {
+    if !authorize(cx, operation, Resource::Cluster) {
+        return (
+            ErrorCode::ClusterAuthorizationFailed,
+            Some(format!("this needs the {operation} permission on the cluster").into()),
+            Vec::new(),
+        );
+    }
+    match cx.broker.remote.ask(call).await {
+        Ok(json) => (ErrorCode::None, None, json),
+        Err((code, reason)) => (code, Some(reason.into()), Vec::new()),
+    }
+}
+
+impl Broker {
+    /// Has a broker, which may be this one, take a step of a backup or report its state.
+    ///
+    /// # Errors
+    /// Why the broker has not answered, or why the step has failed.
+    pub async fn coordinate_remote(&self, to: BrokerId, step: Vec<u8>) -> Result<Vec<u8>, String> {
+        if to == self.id {
+            return self
+                .remote
+                .ask(|answer| Call::Coordinate(step, answer))
+                .await
+                .map_err(|(_, reason)| reason);
+        }
+        let is_live =
+            |image: &MetadataImage| image.brokers().find(to).is_some_and(|it| !it.is_fenced);
+        let read = |response: CoordinateRemoteResponse<'_>| match response.error_code {
+            ErrorCode::None => Ok(response.outcome.into_owned()),
+            code => Err(response
+                .error_message
+                .map_or_else(|| code.to_string(), Cow::into_owned)),
+        };
+        self.ask_peer(
+            to,
+            CoordinateRemoteRequest { step: step.into() },
+            is_live,
+            read,
+        )
+        .await?
+    }
+}

@@ -1,0 +1,255 @@
+//! Decides which chunks stay on the local disk, and notes which ones readers want. Pure.
+//!
+//! - The chunks, including those that are being downloaded, fit into the capacity. A single chunk may exceed it.
+//! - A chunk that a reader has asked for stays until that reader has had time for it, so many readers cannot starve each other.
+//! - S9: a chunk is served only for a while after its file was verified.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included};
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use ottla_replica::ReplicaKey;
+use ottla_storage::fs::File;
+use ottla_storage::time::MonoMillis;
+use ottla_storage::{LogView, Offset};
+
+/// Each chunk holds a file descriptor.
+const CHUNKS_MAX: usize = 512;
+const WISHES_MAX: usize = 4096;
+
+/// How long a verified file is trusted. A chunk that is in use is verified again after half of that.
+const TRUSTED_FOR: Duration = Duration::from_secs(10);
+
+/// How long a chunk waits for its reader's first fetch, and for each further one.
+const FIRST_READ_WITHIN: Duration = Duration::from_secs(20);
+const NEXT_READ_WITHIN: Duration = Duration::from_secs(2);
+
+/// After this time without a reader, a chunk gives its disk space back.
+const IDLE_MAX: Duration = Duration::from_mins(5);
+
+/// How many chunks are read ahead of a new reader, and of one that has gone from one chunk to the next.
+const AHEAD_FIRST: usize = 2;
+const AHEAD_LATER: usize = 10;
+
+/// A partition, the lineage of its remote log, and an offset. A chunk is kept under the offset at which it ends.
+pub type Place = (ReplicaKey, u64, Offset);
+
+/// A chunk on the local disk.
+#[derive(Clone, Debug)]
+pub struct Stored {
+    pub view: Arc<LogView>,
+    pub file: Arc<dyn File>,
+}
+
+/// How far the readers of a chunk have come. Chunks are evicted in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Use {
+    Passed,
+    Ahead,
+    Read,
+    Awaited,
+}
+
+#[derive(Debug)]
+struct Entry {
+    start: Offset,
+    bytes: u64,
+    stored: Option<Stored>,
+    verified_at: MonoMillis,
+    /// Whether it is being downloaded or verified.
+    is_busy: bool,
+    usage: Use,
+    used_at: MonoMillis,
+}
+
+/// What has to be done for a chunk.
+#[derive(Debug)]
+pub enum Need {
+    Nothing,
+    /// The cache is full of chunks that are in use.
+    Room,
+    /// A download. The caller drops the evicted chunks, which closes their files.
+    Download(Vec<Stored>),
+    Verification(Stored),
+}
+
+#[derive(Debug, Default)]
+pub struct Cache {
+    entries: BTreeMap<Place, Entry>,
+    /// The offsets that readers want, each with the number of chunks to read ahead.
+    wishes: BTreeMap<Place, usize>,
+    arrivals: u64,
+    waiting: Vec<Waker>,
+}
+
+impl Entry {
+    fn is_fresh(&self, now: MonoMillis) -> bool {
+        self.is_busy || now.since(self.verified_at) < TRUSTED_FOR / 2
+    }
+
+    fn yields(&self, now: MonoMillis, is_awaited: bool) -> bool {
+        let patience = match self.usage {
+            Use::Passed => Duration::ZERO,
+            Use::Ahead if is_awaited => Duration::ZERO,
+            Use::Read if is_awaited => NEXT_READ_WITHIN,
+            Use::Ahead | Use::Read | Use::Awaited => FIRST_READ_WITHIN,
+        };
+        !self.is_busy && now.since(self.used_at) >= patience
+    }
+}
+
+impl Cache {
+    /// The chunk that holds the offset, if it can be served. `reads_on` says whether the reader will want the next ones too.
+    pub(super) fn read(
+        &mut self,
+        now: MonoMillis,
+        place @ (key, lineage, offset): Place,
+        reads_on: bool,
+    ) -> Option<Arc<LogView>> {
+        let before = self
+            .entries
+            .get_mut(&place)
+            .filter(|it| reads_on && matches!(it.usage, Use::Read | Use::Passed));
+        let ahead = match before {
+            Some(before) => {
+                before.usage = Use::Passed;
+                AHEAD_LATER
+            }
+            None if reads_on => AHEAD_FIRST,
+            None => 0,
+        };
+        let mut later = self
+            .entries
+            .range_mut((Excluded(place), Included((key, lineage, Offset::MAX))));
+        let (mut view, mut is_news) = (None, true);
+        if let Some((_, entry)) = later.next().filter(|(_, it)| it.start <= offset) {
+            view = entry
+                .stored
+                .as_ref()
+                .filter(|_| now.since(entry.verified_at) < TRUSTED_FOR)
+                .map(|it| it.view.clone());
+            let usage = if view.is_some() {
+                Use::Read
+            } else {
+                Use::Awaited
+            };
+            is_news = std::mem::replace(&mut entry.usage, usage) != usage || !entry.is_fresh(now);
+            entry.used_at = now;
+        }
+        if is_news && self.wishes.len() < WISHES_MAX {
+            self.wishes.insert(place, ahead);
+        }
+        view
+    }
+
+    pub(super) fn has_wishes(&self) -> bool {
+        !self.wishes.is_empty()
+    }
+
+    pub fn take_wishes(&mut self) -> BTreeMap<Place, usize> {
+        std::mem::take(&mut self.wishes)
+    }
+
+    /// Decides what to do for a chunk. A download or a verification must be followed by [`Self::finish`].
+    pub fn begin(
+        &mut self,
+        now: MonoMillis,
+        place: Place,
+        (start, bytes): (Offset, u64),
+        is_awaited: bool,
+        capacity: u64,
+    ) -> Need {
+        if let Some(entry) = self.entries.get_mut(&place) {
+            let stale = entry
+                .stored
+                .clone()
+                .filter(|_| is_awaited && !entry.is_fresh(now));
+            entry.is_busy |= stale.is_some();
+            return stale.map_or(Need::Nothing, Need::Verification);
+        }
+        let yielding = self
+            .entries
+            .iter()
+            .filter(|(_, it)| it.yields(now, is_awaited));
+        let mut yielding: Vec<_> = yielding
+            .map(|(place, it)| (it.usage, it.used_at, *place, it.bytes))
+            .collect();
+        yielding.sort_unstable();
+        let (mut taken, mut count) = (self.bytes(), 0);
+        while taken > 0 && (taken + bytes > capacity || self.entries.len() - count >= CHUNKS_MAX) {
+            let Some((.., freed)) = yielding.get(count) else {
+                return Need::Room;
+            };
+            (taken, count) = (taken - freed, count + 1);
+        }
+        let evicted = yielding
+            .iter()
+            .take(count)
+            .filter_map(|(_, _, place, _)| self.entries.remove(place)?.stored)
+            .collect();
+        let usage = if is_awaited { Use::Awaited } else { Use::Ahead };
+        self.entries.insert(
+            place,
+            Entry {
+                start,
+                bytes,
+                stored: None,
+                verified_at: now,
+                is_busy: true,
+                usage,
+                used_at: now,
+            },
+        );
+        Need::Download(evicted)
+    }
+
+    /// Ends the work on a chunk. `None` means that it has failed.
+    pub fn finish(&mut self, now: MonoMillis, place: Place, stored: Option<Stored>) {
+        match self.entries.get_mut(&place).filter(|_| stored.is_some()) {
+            Some(entry) => {
+                (
+                    entry.stored,
+                    entry.is_busy,
+                    entry.verified_at,
+                    entry.used_at,
+                ) = (stored, false, now, now);
+            }
+            None => drop(self.entries.remove(&place)),
+        }
+        self.wake();
+    }
+
+    /// Has every waiting reader look again.
+    pub fn wake(&mut self) {
+        self.arrivals += 1;
+        self.waiting.drain(..).for_each(Waker::wake);
+    }
+
+    /// Removes the chunks that nobody has read for a long time.
+    pub fn take_idle(&mut self, now: MonoMillis) -> Vec<Stored> {
+        let idle = self
+            .entries
+            .extract_if(.., |_, it| !it.is_busy && now.since(it.used_at) >= IDLE_MAX);
+        idle.filter_map(|(_, it)| it.stored).collect()
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.entries.values().map(|it| it.bytes).sum()
+    }
+
+    pub(super) const fn arrivals(&self) -> u64 {
+        self.arrivals
+    }
+
+    pub(super) fn poll_arrival(&mut self, seen: u64, waker: &Waker) -> Poll<()> {
+        if seen != self.arrivals {
+            return Poll::Ready(());
+        }
+        if !self.waiting.iter().any(|it| it.will_wake(waker)) {
+            self.waiting.push(waker.clone());
+        }
+        Poll::Pending
+    }
+}

@@ -1,0 +1,111 @@
+//! Finds records by their timestamps, in the local log and in the remote one.
+
+use std::sync::Arc;
+
+use ottla_replica::ReplicaKey;
+use ottla_storage::time::{MonoMillis, WallMillis};
+use ottla_storage::{LogView, Offset, ReadError, TimestampHit};
+use ottla_wire::error_code::ErrorCode;
+
+use super::Call;
+use crate::workers::CORE_WORK;
+use crate::{Broker, ToErrorCode as _};
+
+type Found = Result<Option<TimestampHit>, ErrorCode>;
+
+impl Broker {
+    /// The first record at or after `timestamp`, or the first one with the highest timestamp if that is `None`. The deadline
+    /// applies to the store.
+    pub(crate) async fn find_time(
+        &self,
+        key: ReplicaKey,
+        local: &LogView,
+        timestamp: Option<WallMillis>,
+        deadline: MonoMillis,
+    ) -> Found {
+        let start = self.remote.log_start(key, local);
+        let nearby = self.search(local.starting_at(start), timestamp).await;
+        let Some(log) = self.remote.log(key).filter(|_| start < local.log_start()) else {
+            return nearby;
+        };
+        let highest = || {
+            nearby.map(|hit| {
+                hit.map_or(0, |it| it.timestamp.as_millis())
+                    .max(log.max_timestamp)
+            })
+        };
+        let timestamp = timestamp.map_or_else(highest, |it| Ok(it.as_millis()))?;
+        if log.end < local.log_start().get() {
+            return Err(ErrorCode::OffsetNotAvailable);
+        }
+        if log.max_timestamp < timestamp {
+            return nearby;
+        }
+        let within = deadline.since(ottla_telemetry::clock::mono());
+        let earlier = tokio::time::timeout(
+            within,
+            Box::pin(self.search_remote(key, start..local.log_start(), timestamp)),
+        )
+        .await;
+        earlier
+            .map_err(|_| ErrorCode::RequestTimedOut)??
+            .map_or(nearby, |hit| Ok(Some(hit)))
+    }
+
+    async fn search_remote(
+        &self,
+        key: ReplicaKey,
+        mut offsets: std::ops::Range<Offset>,
+        timestamp: i64,
+    ) -> Found {
+        loop {
+            let located = self
+                .remote
+                .ask(|answer| Call::Locate(key, (offsets.start.get(), timestamp), answer))
+                .await;
+            let Some((from, _)) = located
+                .map_err(|_| ErrorCode::OffsetNotAvailable)?
+                .filter(|it| it.0 < offsets.end)
+            else {
+                return Ok(None);
+            };
+            // Retention may have deleted the chunk meanwhile.
+            let Some(chunk) = self.remote.load(key, from).await else {
+                continue;
+            };
+            if let Some(hit) = self
+                .search(
+                    chunk.starting_at(from),
+                    Some(WallMillis::from_millis(timestamp)),
+                )
+                .await?
+            {
+                return Ok(Some(hit));
+            }
+            offsets.start = chunk.log_end();
+        }
+    }
+
+    async fn search(&self, log: LogView, timestamp: Option<WallMillis>) -> Found {
+        let log = Arc::new(log);
+        let search = move |work_max| {
+            let found = match timestamp {
+                Some(timestamp) => log.offset_for_timestamp(timestamp, work_max),
+                None => log.max_timestamp(work_max),
+            };
+            (!matches!(found, Err(ReadError::Longer))).then_some(found)
+        };
+        let found = match search(CORE_WORK) {
+            Some(found) => found,
+            // A batch takes too long to decompress on a data core.
+            None => self.workers.finish(search).await,
+        };
+        found.map_err(|error| {
+            tracing::error!(
+                error = &error as &dyn std::error::Error,
+                "could not look up a timestamp"
+            );
+            error.code()
+        })
+    }
+}

@@ -1,0 +1,77 @@
+//! Lets a follower skip the records that the object store has. It needs only its leader for that, so a store that is down keeps no
+//! replica out of the ISR.
+
+use std::time::Duration;
+
+use ottla_storage::Offset;
+use ottla_storage::producer_state::ProducerStates;
+
+use super::exchange::{ExchangeError, header};
+use super::{Position, Settings};
+use crate::clock;
+use crate::config::{Layers, LiveConfig};
+use crate::net::peer::PeerConnection;
+use crate::replica::following::Answer;
+use crate::replica::{Replica, ReplicaKey};
+use crate::wire::api::ApiKey;
+use crate::wire::frame;
+use crate::wire::header::decode_response_header;
+use crate::wire::messages::read_producers::{ReadProducersRequest, ReadProducersResponse};
+use crate::wire::reader::Reader;
+
+/// The end of the remote log, if the follower's log is empty and `follower.fetch.last.tiered.offset.enable` lets it begin there.
+pub(super) fn shortcut(settings: &Settings, key: ReplicaKey, asked: Position) -> Option<Offset> {
+    if asked.offset != asked.log_start {
+        return None;
+    }
+    let image = settings.metadata.load();
+    let end = Offset::from_wire(image.remote().log(key.topic, key.partition)?.end)
+        .filter(|end| *end > asked.offset)?;
+    let layers = Layers {
+        topic: None,
+        broker: image.broker_overrides(settings.me),
+        cluster: image.cluster_overrides(),
+        fixed: &settings.fixed,
+    };
+    LiveConfig::resolve(&layers)
+        .remote
+        .follows_from_uploaded
+        .then_some(end)
+}
+
+/// The answer that makes the follower begin anew at `start`, once it has the producers of the records before that.
+pub(super) async fn skip_to(
+    settings: &Settings,
+    connection: &PeerConnection,
+    replica: &Replica,
+    asked: Position,
+    start: Offset,
+) -> Result<Option<Answer>, ExchangeError> {
+    let ReplicaKey { topic, partition } = replica.key();
+    let request = ReadProducersRequest {
+        topic_id: topic.uuid(),
+        partition_index: partition.get(),
+        leader_epoch: asked.leader_epoch.get(),
+        below_offset: start.get(),
+    };
+    let (api, version) = (ApiKey::ReadProducers, ApiKey::ReadProducers.served().max);
+    let encode = |correlation_id| {
+        frame::encode_request(&header(api, correlation_id), |writer| {
+            request.encode(writer, version);
+        })
+    };
+    let frame = connection.call(encode, settings.request_timeout).await?;
+    let mut reader = Reader::new(&frame);
+    decode_response_header(&mut reader, api, version)?;
+    // A refusal has no snapshot.
+    let producers = ProducerStates::decode(
+        &ReadProducersResponse::decode(&mut reader, version)?.snapshot,
+        start,
+        clock::wall(),
+        Duration::MAX,
+    );
+    Ok(producers.ok().map(|producers| {
+        replica.inherit_producers(producers);
+        Answer::OutOfRange { start, end: start }
+    }))
+}

@@ -1,0 +1,72 @@
+//! `ManageRemote` (key 31016), versions 0-0, flexible from 0: generated from
+//! `src/wire/schema/manage_remote.txt`, do not edit. A version's fields are written and read;
+//! a field that a version lacks reads as its default.
+
+use std::borrow::Cow;
+
+use super::Request;
+use crate::{api::ApiKey, error_code::ErrorCode, reader::{DecodeError, Reader}, writer::Writer};
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct ManageRemoteRequest<'a> {
+    pub action: Cow<'a, str>,
+}
+
+impl<'a> ManageRemoteRequest<'a> {
+    pub fn decode(r: &mut Reader<'a>, v: i16) -> Result<Self, DecodeError> {
+        r.set_flexible(true);
+        let mut m = Self::default();
+        m.action = r.string()?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    pub fn encode(&self, w: &mut Writer, v: i16) {
+        w.set_flexible(true);
+        w.string(&self.action);
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct ManageRemoteResponse<'a> {
+    pub throttle_time_ms: i32,
+    pub error_code: ErrorCode,
+    pub error_message: Option<Cow<'a, str>>,
+    pub ticket: Cow<'a, [u8]>,
+}
+
+impl<'a> ManageRemoteResponse<'a> {
+    pub fn decode(r: &mut Reader<'a>, v: i16) -> Result<Self, DecodeError> {
+        r.set_flexible(true);
+        let mut m = Self::default();
+        m.throttle_time_ms = r.i32()?;
+        m.error_code = r.error_code()?;
+        m.error_message = r.nullable_string(true)?;
+        m.ticket = r.bytes()?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    pub fn encode(&self, w: &mut Writer, v: i16) {
+        w.set_flexible(true);
+        w.throttle_time(self.throttle_time_ms);
+        w.error_code(self.error_code);
+        w.error_message(true, self.error_message.as_deref());
+        w.bytes(&self.ticket);
+        w.no_tags();
+    }
+}
+
+impl Request for ManageRemoteRequest<'_> {
+    const API: ApiKey = ApiKey::ManageRemote;
+    type Response<'r> = ManageRemoteResponse<'r>;
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        self.encode(w, v);
+    }
+
+    fn decode_response<'r>(r: &mut Reader<'r>, v: i16) -> Result<Self::Response<'r>, DecodeError> {
+        Self::Response::decode(r, v)
+    }
+}
