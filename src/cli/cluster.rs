@@ -1,14 +1,15 @@
-//! `ottla cluster`: the state of the whole, once or as it changes, whether it is well, and the level that it works at.
+//! `ottla cluster`: the cluster's status, its health, its feature level, and its restore from a backup.
 
 mod damage;
 mod disks;
 mod enforcement;
 mod health;
+pub mod restore;
 mod status;
 mod upgrade;
 mod view;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use ottla_client::Client;
 
 use self::health::Options as HealthOptions;
@@ -24,6 +25,8 @@ pub(super) enum Command {
     Health(HealthOptions),
     /// Raise the cluster's feature level after every node has been updated to a new release
     Upgrade(UpgradeOptions),
+    /// Create a new node's data directories from a backup in an object store
+    Restore(Box<restore::Options>),
 }
 
 /// The problems that `ottla cluster health` would list.
@@ -36,5 +39,6 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::Status(options) => status::run(options).await,
         Command::Health(options) => health::run(options).await,
         Command::Upgrade(options) => upgrade::run(options).await,
+        Command::Restore(_) => bail!("this command needs a process of its own"),
     }
 }

@@ -15,6 +15,7 @@ use self::report::{Check, Diagnosis, Notes};
 use self::visit::Visit;
 use crate::cluster::{self, Unhealthy};
 use crate::output::{named, print};
+use crate::remote::{calls, problems};
 use crate::topic::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
 use crate::{Reporting, message, reassign};
 
@@ -123,6 +124,7 @@ async fn examine(client: &Client, entrance: Entrance, notes: &mut Notes) {
         ),
         (Check::Replication, throttles(&mut client, notes).await),
         (Check::Health, health(&mut client, notes).await),
+        (Check::Health, object_store(&mut client, notes).await),
     ];
     for (check, outcome) in outcomes {
         if let Err(error) = outcome {
@@ -168,6 +170,31 @@ async fn health(client: &mut Client, notes: &mut Notes) -> Result<()> {
         let cure = "`ottla cluster status` shows the brokers and partitions concerned; start the nodes that are down, and read the \
                     logs of the others";
         notes.find(Check::Health, problem, cure);
+    }
+    Ok(())
+}
+
+async fn object_store(client: &mut Client, notes: &mut Notes) -> Result<()> {
+    let status = match calls::status(client).await {
+        Ok(status) if problems::is_configured(&status) => status,
+        Err(error) if !error.is::<calls::Unsupported>() => return Err(error),
+        _ => return Ok(()),
+    };
+    for problem in problems::of_store(&status) {
+        notes.find(
+            Check::Health,
+            problem,
+            "see `ottla remote status` and docs/tiered-storage.md",
+        );
+    }
+    if status.backup.enabled {
+        for problem in problems::of_backups(&status) {
+            notes.find(
+                Check::Health,
+                problem,
+                "see `ottla backup status` and docs/backup.md",
+            );
+        }
     }
     Ok(())
 }

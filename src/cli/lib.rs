@@ -3,12 +3,13 @@
 //! - Exit codes: 0 done, 1 it failed (one message on the standard error says what and the way out),
 //!   2 the command line is wrong, 10 the cluster is not healthy.
 //! - The standard output carries results only; messages and progress go to the standard error.
-//! - Only the command line and the import, whose errors go straight to it, use `anyhow`.
+//! - Only the command line, the import and the restore, whose errors go straight to it, use `anyhow`.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
 mod access;
 mod acl;
+mod backup;
 mod bench;
 mod broker;
 mod client_metrics;
@@ -39,6 +40,7 @@ mod profile;
 mod quorum;
 mod quota;
 mod reassign;
+mod remote;
 mod replica_logs;
 mod stops;
 mod target;
@@ -47,6 +49,7 @@ mod topic;
 mod txn;
 mod user;
 mod value;
+mod waiting;
 
 use std::ffi::OsString;
 use std::future::Future;
@@ -62,6 +65,7 @@ use self::credentials::{Credentials, DEFAULT_BOOTSTRAP};
 use self::line::Line;
 use self::output::{OutputFormat, PipeClosed};
 
+pub use self::cluster::restore;
 pub use self::embedded::{Outcome, run_embedded};
 pub use self::quorum::recover as recovery;
 
@@ -135,7 +139,13 @@ enum Command {
     /// Copy another Kafka or ottla cluster with the same offsets, to migrate or for disaster recovery
     #[command(subcommand)]
     Mirror(mirror::Command),
-    /// Show the cluster's status, check its health, or upgrade its feature level
+    /// Show the state of tiered storage, and delete unneeded objects from the object store
+    #[command(subcommand)]
+    Remote(remote::Command),
+    /// Back the cluster up to its object store; `ottla cluster restore` restores a backup
+    #[command(subcommand)]
+    Backup(backup::Command),
+    /// Show the cluster's status, check its health, upgrade its feature level, or restore it from a backup
     #[command(subcommand)]
     Cluster(cluster::Command),
     /// Look for mistakes in the setup of a cluster (exit code 10 if there are any)
@@ -230,6 +240,9 @@ pub struct Server<'a> {
     /// Carries out `ottla import kafka`.
     pub import_kafka:
         fn(&import::ImportRequest, import::Progress) -> anyhow::Result<import::ImportReport>,
+    /// Carries out `ottla cluster restore`.
+    pub restore_cluster:
+        fn(&restore::RestoreRequest, restore::Progress) -> anyhow::Result<restore::RestoreOutcome>,
 }
 
 /// All commands and flags, as clap describes them.
@@ -281,6 +294,7 @@ pub fn run(arguments: Vec<OsString>, server: &Server<'_>) -> ExitCode {
     let outcome = match cli.command {
         Command::Node(command) => node::run(command, server),
         Command::Quorum(quorum::Command::Recover(options)) => recovery::run(*options, server),
+        Command::Cluster(cluster::Command::Restore(options)) => restore::run(*options, server),
         Command::Import(command) => import::run(command, server),
         Command::Debug(command) => block_on(debug::run(command, server)),
         Command::Dev(options) => block_on(dev::run(options)),
@@ -329,6 +343,8 @@ async fn ask_cluster(command: Command) -> anyhow::Result<()> {
         Command::Broker(command) => broker::run(command).await,
         Command::Reassign(command) => reassign::run(command).await,
         Command::Mirror(command) => mirror::run(command).await,
+        Command::Remote(command) => remote::run(command).await,
+        Command::Backup(command) => backup::run(command).await,
         Command::Cluster(command) => cluster::run(command).await,
         Command::Doctor(options) => doctor::run(options).await,
         Command::Quorum(command) => quorum::run(command).await,
@@ -452,6 +468,8 @@ mod tests {
             "client-metrics list",
             "mirror create m --source h:1",
             "mirror status",
+            "remote status",
+            "backup now",
             "cluster status",
             "cluster health",
             "quorum status",

@@ -10,7 +10,6 @@ mod promote;
 mod receipt;
 mod source_config;
 mod status;
-mod waiting;
 
 use std::io::{self, Write};
 
@@ -21,7 +20,7 @@ use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use crate::Reporting;
-use crate::output::{Report, print, printable};
+use crate::output::{Report, counted, print, printable};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
@@ -134,11 +133,6 @@ fn write_remarks(out: &mut dyn Write, kind: &str, remarks: &[String]) -> io::Res
     remarks
         .iter()
         .try_for_each(|remark| writeln!(out, "{kind}: {}", printable(remark)))
-}
-
-/// `1 topic` or `2 topics`.
-fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// What a mirror copies besides topics.

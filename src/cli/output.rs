@@ -166,6 +166,11 @@ pub(crate) fn joined<T: fmt::Display>(items: &[T]) -> String {
         .join(",")
 }
 
+/// `1 topic` or `2 topics`.
+pub(crate) fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 /// The first few names, and how many more there are.
 pub(crate) fn named(names: &[String]) -> String {
     let (shown, more) = names.split_at(names.len().min(NAMED_COUNT_MAX));

@@ -73,6 +73,18 @@ pub(crate) struct ReplicaLog {
     pub(crate) lost: Vec<Offsets>,
     /// Holes beyond those that fit into the broker's response.
     pub(crate) unlisted_holes: usize,
+    #[serde(skip)]
+    pub(crate) tiers: Tiers,
+}
+
+/// How a tiered partition is divided between the object store and a replica's disk.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(crate) struct Tiers {
+    /// `None` if the broker has not answered.
+    pub(crate) remote_bytes: Option<u64>,
+    pub(crate) local_start_offset: Option<i64>,
+    /// The first offset that is not uploaded; `None` before the first upload.
+    pub(crate) remote_end_offset: Option<i64>,
 }
 
 /// One broker's answer.
@@ -168,11 +180,9 @@ pub(crate) async fn of_partitions(
             let topic = metadata.topics.get(&log.topic);
             if let Some(topic) = topic.filter(|_| log.state == State::Opening) {
                 log.state = State::Unknown;
-                add(
-                    requests.entry(log.broker).or_default(),
-                    topic,
-                    log.partition,
-                );
+                let request = requests.entry(log.broker).or_default();
+                request.open = true;
+                add(request, topic, log.partition);
             }
         }
         let answers = ask_each(client, requests).await;
@@ -192,9 +202,35 @@ pub(crate) async fn of_partitions(
     }
 }
 
+/// Asks the leaders about every partition of these tiered topics. Any broker knows the remote part of a leaderless one.
+pub(crate) async fn tiers(
+    client: &Client,
+    metadata: &Metadata,
+    topics: &[&String],
+) -> BTreeMap<Name, Tiers> {
+    let (mut found, mut requests) = (BTreeMap::new(), BTreeMap::new());
+    for (name, topic) in topics
+        .iter()
+        .filter_map(|name| metadata.topics.get_key_value(*name))
+    {
+        for (index, partition) in &topic.partitions {
+            found.insert((name.clone(), *index), Tiers::default());
+            if let Some(broker) = partition
+                .leader
+                .or_else(|| metadata.brokers.keys().next().copied())
+            {
+                add(requests.entry(broker).or_default(), topic, *index);
+            }
+        }
+    }
+    let answers = ask_each(client, requests).await;
+    let logs = answers.into_values().flatten().flat_map(|it| it.logs);
+    found.extend(logs.map(|log| ((log.topic, log.partition), log.tiers)));
+    found
+}
+
 /// Adds a partition to a request. The partitions of a topic are added one after the other.
 fn add(request: &mut DescribeLogsRequest, topic: &Topic, partition: i32) {
-    request.open = true;
     let topics = request.topics.get_or_insert_default();
     match topics.last_mut().filter(|last| last.topic_id == topic.id) {
         Some(last) => last.partitions.push(partition),
@@ -356,13 +392,19 @@ impl ReplicaLog {
             broker,
             state,
             last_epoch: Some(log.last_epoch).filter(|epoch| *epoch >= 0),
-            log_start_offset: known(log.log_start_offset),
+            log_start_offset: known(log.remote_start_offset)
+                .or_else(|| known(log.log_start_offset)),
             high_watermark: known(log.high_watermark),
             log_end_offset: known(log.log_end_offset),
             conflict_offset: known(log.conflict_offset),
             missing,
             lost,
             unlisted_holes: hole_count.saturating_sub(log.holes.len()),
+            tiers: Tiers {
+                remote_bytes: Some(log.remote_bytes.try_into().unwrap_or(0)),
+                local_start_offset: known(log.log_start_offset),
+                remote_end_offset: known(log.remote_end_offset),
+            },
         }
     }
 

@@ -157,6 +157,27 @@ pub(crate) fn rfc3339(ms: i64) -> String {
         .map_or_else(|_| ms.to_string(), |timestamp| format!("{timestamp:.3}"))
 }
 
+/// The milliseconds since a moment, or 0 if it lies in the future.
+pub(crate) fn age_ms(moment_ms: i64) -> u64 {
+    let age = clock::wall().as_millis().saturating_sub(moment_ms);
+    age.try_into().unwrap_or(0)
+}
+
+/// Milliseconds as one word, rounded down: `45s`, `90m`, `1h`, `7d`.
+pub(crate) fn span(ms: u64) -> String {
+    let units = [
+        (86_400_000, "d"),
+        (3_600_000, "h"),
+        (60_000, "m"),
+        (1000, "s"),
+    ];
+    let fitting = units
+        .into_iter()
+        .find(|&(size, _)| ms == size || ms >= 2 * size);
+    let (size, unit) = fitting.unwrap_or((1, "ms"));
+    format!("{}{unit}", ms / size)
+}
+
 /// A separator with the usual escapes: `\t`, `\n`, `\r`, `\0`, `\\`, `\xHH`.
 pub(crate) fn escaped_bytes(text: &str) -> Result<Bytes, String> {
     let mut bytes = Vec::with_capacity(text.len());

@@ -7,10 +7,10 @@ use ottla_client::Client;
 use ottla_client::mirror::Order;
 
 use super::receipt::{Action, Outcome};
-use super::waiting::Waiting;
 use super::{Named, send};
 use crate::output::print;
 use crate::value;
+use crate::waiting::Waiting;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -12,9 +12,9 @@ use serde::Serialize;
 
 use super::progress::{Lag, outstanding, partitions, seconds, state_name, stopped, trouble};
 use super::receipt::write_ranges;
-use super::waiting::Waiting;
 use super::{besides_topics, explain, find, write_remarks};
 use crate::output::{Report, Table, joined, named, optional, print, printable};
+use crate::waiting::Waiting;
 use crate::{Reporting, embedded, value};
 
 #[derive(Debug, clap::Args)]

@@ -11,10 +11,11 @@ use serde::Serialize;
 
 use super::eligible::{Eligible, EligibleLeaders, eligible_leaders};
 use super::selection::{Internal, matching};
-use super::settings::{Setting, min_insync_replicas, settings};
+use super::settings::{Setting, is_tiered, min_insync_replicas, settings};
 use crate::Reporting;
 use crate::log_dirs::{self, Sizes};
 use crate::output::{Report, Table, joined, optional, print};
+use crate::replica_logs::{self, Name, Tiers};
 use crate::value::cell_bytes;
 
 #[derive(Debug, clap::Args)]
@@ -80,6 +81,9 @@ struct TopicDescription {
     replication_factor: usize,
     /// What all its replicas take on the disks of the brokers that answered
     disk_bytes: u64,
+    /// The size of a tiered topic's records in the object store, if all its leaders have answered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    remote_bytes: Option<u64>,
     configs: Vec<Setting>,
     partitions: Vec<PartitionDescription>,
 }
@@ -99,6 +103,9 @@ struct PartitionDescription {
     high_watermark: Option<i64>,
     /// The size of the leader's log; null if it does not say
     bytes: Option<u64>,
+    /// Only in a tiered topic.
+    #[serde(flatten)]
+    tiers: Option<Tiers>,
     error: Option<&'static str>,
 }
 
@@ -130,12 +137,15 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
         Some((name.clone(), topic.partitions.keys().copied().collect()))
     });
     let brokers: Vec<_> = metadata.brokers.keys().copied().collect();
+    let tiered = settings.iter().filter(|(_, own)| is_tiered(own));
+    let tiered: Vec<_> = tiered.map(|(name, _)| name).collect();
     let known = Known {
         sizes: log_dirs::sizes(
             &log_dirs::ask(&client, &brokers, Some(&partitions.collect())).await,
         ),
         eligible: eligible_leaders(&mut client, &names).await?,
         ends: ends(&mut client, &names, &metadata).await,
+        tiers: replica_logs::tiers(&client, &metadata, &tiered).await,
         metadata,
     };
     let topics = names.into_iter().filter_map(|name| {
@@ -183,12 +193,13 @@ impl Filters {
 /// Log start and high watermark of a partition.
 pub(super) type Ends = BTreeMap<(String, i32), (Option<i64>, Option<i64>)>;
 
-/// What the brokers say of partitions, from four of their APIs.
+/// What the brokers say of partitions, from five of their APIs.
 struct Known {
     metadata: Metadata,
     eligible: EligibleLeaders,
     ends: Ends,
     sizes: Sizes,
+    tiers: BTreeMap<Name, Tiers>,
 }
 
 impl Known {
@@ -212,12 +223,14 @@ impl Known {
         if partitions.is_empty() && !options.filters.are_off() {
             return None;
         }
+        let remote_bytes = |index: &i32| self.tiers.get(&(name.clone(), *index))?.remote_bytes;
         Some(TopicDescription {
             id: topic_id(topic.id),
             internal: topic.is_internal,
             partition_count: topic.partitions.len(),
             replication_factor: factors.max().unwrap_or_default(),
             disk_bytes: self.disk_bytes(&name),
+            remote_bytes: topic.partitions.keys().map(remote_bytes).sum(),
             configs,
             partitions,
             name,
@@ -253,6 +266,7 @@ impl Known {
             log_start_offset,
             high_watermark,
             bytes,
+            tiers: self.tiers.get(&key).copied(),
             error: Some(one.error)
                 .filter(|code| code.is_error())
                 .map(ErrorCode::name),
@@ -344,12 +358,29 @@ impl TopicDescription {
     }
 
     fn write_summary(&self, out: &mut dyn Write) -> io::Result<()> {
-        let mut table = Table::new(&["NAME", "ID", "PARTITIONS", "REPLICAS", "INTERNAL", "DISK"]);
+        let mut table = Table::new(&[
+            "NAME",
+            "ID",
+            "PARTITIONS",
+            "REPLICAS",
+            "INTERNAL",
+            "DISK",
+            "REMOTE",
+        ]);
         let Self { name, id, .. } = self;
         let (count, factor) = (self.partition_count, self.replication_factor);
         let disk = cell_bytes(self.disk_bytes);
-        table.row([name, id, &count, &factor, &self.internal, &disk]);
-        table.write(out)
+        let remote = optional(self.remote_bytes.map(cell_bytes));
+        table.row([name, id, &count, &factor, &self.internal, &disk, &remote]);
+        table.without(self.hidden_columns()).write(out)
+    }
+
+    fn hidden_columns(&self) -> &'static [&'static str] {
+        if is_tiered(&self.configs) {
+            &[]
+        } else {
+            &["REMOTE", "LOCAL-START", "REMOTE-END"]
+        }
     }
 
     fn write_configs(&self, out: &mut dyn Write) -> io::Result<()> {
@@ -375,8 +406,12 @@ impl TopicDescription {
             "LOG-START",
             "HIGH-WATERMARK",
             "SIZE",
+            "REMOTE",
+            "LOCAL-START",
+            "REMOTE-END",
         ]);
         for one in &self.partitions {
+            let tiers = one.tiers.unwrap_or_default();
             table.row([
                 &self.name,
                 &one.partition,
@@ -390,9 +425,12 @@ impl TopicDescription {
                 &optional(one.log_start_offset),
                 &optional(one.high_watermark),
                 &optional(one.bytes.map(cell_bytes)),
+                &optional(tiers.remote_bytes.map(cell_bytes)),
+                &optional(tiers.local_start_offset),
+                &optional(tiers.remote_end_offset),
             ]);
         }
-        table.write(out)
+        table.without(self.hidden_columns()).write(out)
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, anyhow};
 use ottla_client::Client;
+use ottla_metadata::remote::TIERING;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use serde::Serialize;
@@ -33,6 +34,12 @@ impl Setting {
     pub(super) fn source(&self) -> &'static str {
         self.source
     }
+}
+
+pub(super) fn is_tiered(settings: &[Setting]) -> bool {
+    settings
+        .iter()
+        .any(|it| it.key == TIERING && it.value.as_deref() == Some("true"))
 }
 
 /// The settings of each topic: all of them, or those with one key.

@@ -1,0 +1,111 @@
+//! `ottla backup`: backs the cluster up to its object store, and says how recent the backups are (docs/backup.md).
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use ottla_client::remote::{BACKUP, BackupInfo, BackupStatus};
+use serde::Serialize;
+
+use crate::output::{Report, print, printable};
+use crate::remote::{calls, problems};
+use crate::value::{age_ms, bytes, rfc3339, span};
+use crate::{Reporting, say, value};
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum Command {
+    /// Make a backup, and wait until it is complete
+    Now(Options),
+    /// Show the age of the newest backup (exit code 1 if it is missing, overdue or incomplete)
+    Status(Reporting),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Options {
+    /// How long to wait for the backup to finish
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = value::duration)]
+    within: Duration,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Debug, Serialize)]
+struct Assessed {
+    url: Option<String>,
+    #[serde(flatten)]
+    status: BackupStatus,
+    age_ms: Option<u64>,
+    healthy: bool,
+    problems: Vec<String>,
+}
+
+pub(super) async fn run(command: Command) -> Result<()> {
+    match command {
+        Command::Now(options) => now(options).await,
+        Command::Status(reporting) => status(reporting).await,
+    }
+}
+
+async fn now(options: Options) -> Result<()> {
+    let mut client = options.reporting.connect.client()?;
+    let job = calls::run_job(&mut client, BACKUP, "backup", options.within).await?;
+    let backup = job.backup.context("the broker did not report the backup")?;
+    if backup.lacks_secrets {
+        say(&format!("warning: {}", problems::LACKS_SECRETS));
+    }
+    print(&backup, options.reporting.format())
+}
+
+async fn status(reporting: Reporting) -> Result<()> {
+    let all = calls::status(&mut reporting.connect.client()?).await?;
+    let problems = problems::of_backups(&all);
+    let report = Assessed {
+        url: all.url,
+        age_ms: all.backup.newest.as_ref().map(|it| age_ms(it.moment_ms)),
+        status: all.backup,
+        healthy: problems.is_empty(),
+        problems,
+    };
+    print(&report, reporting.format())?;
+    problems::fail_on(&report.problems)
+}
+
+impl Report for BackupInfo {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let (id, moment, size) = (self.moment_ms, rfc3339(self.moment_ms), bytes(self.bytes));
+        writeln!(
+            out,
+            "backup {id} holds the records that were acknowledged before {moment} ({size})"
+        )
+    }
+}
+
+impl Report for Assessed {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let (Some(url), status) = (&self.url, &self.status) else {
+            return Ok(());
+        };
+        writeln!(out, "store     {}", printable(url))?;
+        if status.enabled {
+            writeln!(out, "schedule  every {}", span(status.interval_ms))?;
+        } else {
+            writeln!(out, "schedule  none, because backup.enable is false")?;
+        }
+        let kept = status.retention_ms.map_or_else(|| "ever".to_owned(), span);
+        writeln!(out, "backups   {}, each kept for {kept}", status.count)?;
+        for (label, backup) in [("newest", &status.newest), ("oldest", &status.oldest)] {
+            if let Some(backup) = backup {
+                let (id, size) = (backup.moment_ms, bytes(backup.bytes));
+                let (moment, age) = (rfc3339(id), span(age_ms(id)));
+                writeln!(out, "{label}    {moment} ({age} ago), {size}, id {id}")?;
+            }
+        }
+        if status.running {
+            writeln!(out, "note: a backup is running")?;
+        }
+        if let Some(error) = &status.error {
+            writeln!(out, "note: {}", printable(error))?;
+        }
+        Ok(())
+    }
+}

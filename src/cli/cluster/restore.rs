@@ -1,0 +1,96 @@
+//! `ottla cluster restore`: the flags. The server does the work on the store and the files.
+
+mod report;
+
+use anyhow::{Result, ensure};
+use ottla_config::NodeConfig;
+
+pub use self::report::{FoundBackup, RestoreOutcome, RestoreReport, RestoredTopic};
+use crate::node::Start;
+use crate::output::{OutputFormat, print};
+use crate::value::bytes;
+use crate::{Server, say};
+
+#[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each one is a flag")]
+pub(crate) struct Options {
+    /// The old cluster's remote.storage.url, or its directory below that URL; it is only read
+    #[arg(long, value_name = "URL")]
+    from: String,
+    /// The ids of all brokers of the new cluster; give the same ones on every node [default: the ids in
+    /// --peers, or only this node]
+    #[arg(long, value_name = "N,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
+    nodes: Vec<i32>,
+    /// The id of the backup, as --list shows it [default: the newest]
+    #[arg(long, value_name = "ID")]
+    backup: Option<i64>,
+    /// List the backups, and restore nothing
+    #[arg(long, conflicts_with_all = ["backup", "dry_run"])]
+    list: bool,
+    /// Leave out users and other secrets, so that backup.passphrase is not needed
+    #[arg(long)]
+    without_secrets: bool,
+    /// Set retention.ms=-1 on all topics, so that the records of an old backup do not expire at the start
+    #[arg(long)]
+    keep_records: bool,
+    /// Download and check this node's part of the backup, show what would be restored, and write nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Print a table or JSON
+    #[arg(long, value_name = "FORMAT", default_value = "table")]
+    output: OutputFormat,
+    /// The same as --output json
+    #[arg(long, conflicts_with = "output")]
+    json: bool,
+    #[command(
+        flatten,
+        next_help_heading = "The new node's flags, as for `ottla node start`"
+    )]
+    start: Start,
+}
+
+/// What the operator has asked for. The fields are the command's flags.
+#[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each one is a flag")]
+pub struct RestoreRequest {
+    pub config: NodeConfig,
+    pub from: String,
+    pub nodes: Vec<i32>,
+    pub backup: Option<i64>,
+    pub only_lists: bool,
+    pub omits_secrets: bool,
+    pub keeps_records: bool,
+    pub is_dry_run: bool,
+}
+
+/// Is called from time to time with the bytes that are downloaded, and the bytes of all downloads.
+pub type Progress = fn(u64, u64);
+
+pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
+    // A3: the URL appears in messages and in the metadata.
+    ensure!(
+        options.from.starts_with("file:///") || !options.from.contains(['@', '?']),
+        "--from must not contain a user, a password or a query: use remote.storage.access.key and remote.storage.secret.key"
+    );
+    let request = RestoreRequest {
+        config: options.start.load()?,
+        from: options.from,
+        nodes: options.nodes,
+        backup: options.backup,
+        only_lists: options.list,
+        omits_secrets: options.without_secrets,
+        keeps_records: options.keep_records,
+        is_dry_run: options.dry_run,
+    };
+    let outcome = (server.restore_cluster)(&request, |done, all| {
+        say(&format!("{} of {} are downloaded", bytes(done), bytes(all)));
+    })?;
+    print(
+        &outcome,
+        if options.json {
+            OutputFormat::Json
+        } else {
+            options.output
+        },
+    )
+}

@@ -1,0 +1,83 @@
+//! `ottla remote sweep`.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use ottla_client::Client;
+use ottla_client::remote::{SWEEP, SWEEP_AND_RESUME, SWEEP_DRY_RUN, SweepReport};
+
+use super::{calls, problems};
+use crate::output::{Report, counted, print, printable};
+use crate::value::bytes;
+use crate::{Reporting, confirm, say, value};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Count the objects that would be deleted, without deleting them
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation, which is needed after `ottla quorum recover`
+    #[arg(short, long)]
+    yes: bool,
+    /// How long to wait for the sweep to finish
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = value::duration)]
+    within: Duration,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let mut client = options.reporting.connect.client()?;
+    let action = if options.dry_run {
+        SWEEP_DRY_RUN
+    } else if calls::status(&mut client).await?.sweeps_held {
+        if !options.yes {
+            say(
+                "sweeps are held, because the recovered quorum may have forgotten topics whose records are in the store",
+            );
+            say(&summary(
+                &sweep(&mut client, SWEEP_DRY_RUN, options.within).await?,
+            ));
+            confirm::deletion_of("these objects, and resume the scheduled sweeps")?;
+        }
+        SWEEP_AND_RESUME
+    } else {
+        SWEEP
+    };
+    let report = sweep(&mut client, action, options.within).await?;
+    print(&report, options.reporting.format())?;
+    problems::fail_on(&report.problems)
+}
+
+async fn sweep(client: &mut Client, action: &str, within: Duration) -> Result<SweepReport> {
+    let job = calls::run_job(client, action, "sweep", within).await?;
+    job.sweep.context("the broker did not report the sweep")
+}
+
+fn summary(report: &SweepReport) -> String {
+    let objects = |count: u64, size| {
+        let count = count.try_into().unwrap_or(usize::MAX);
+        format!("{} ({})", counted(count, "object"), bytes(size))
+    };
+    let deleted = objects(report.deleted_objects, report.deleted_bytes);
+    let kept = objects(report.kept_objects, report.kept_bytes);
+    let counts = if report.dry_run {
+        format!("would delete {deleted} and keep {kept}")
+    } else {
+        format!("deleted {deleted} and kept {kept}")
+    };
+    if report.abandoned_topics.is_empty() {
+        return counts;
+    }
+    let topics = printable(&report.abandoned_topics.join(", "));
+    format!(
+        "{counts}\nthe deletion includes records of topics that no longer exist or are not tiered: {topics}"
+    )
+}
+
+impl Report for SweepReport {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        writeln!(out, "{}", summary(self))
+    }
+}
