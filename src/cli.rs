@@ -10,7 +10,7 @@ use anyhow::{Result, bail};
 use crate::VERSION;
 use crate::config::NodeConfig;
 use crate::monitor::dump::DUMPS;
-use crate::node::{Disks, Ending, Node, StartError, import, recovery};
+use crate::node::{Disks, Ending, Node, StartError, import, recovery, restore};
 
 /// Runs a command line; a node that it starts works on `disks`.
 pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> ExitCode {
@@ -20,6 +20,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> Exit
         run_node: &|config| run_node(config, disks),
         prepare_recovery: &|request| Ok(recovery::prepare(request, disks)?),
         import_kafka: import::run,
+        restore_cluster: restore::run,
     };
     ottla_cli::run(arguments.into_iter().collect(), &server)
 }

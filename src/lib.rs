@@ -12,6 +12,7 @@ pub mod monitor;
 pub mod node;
 pub mod quorum;
 pub mod testing;
+mod tiering;
 
 pub use ottla_balance as balance;
 pub use ottla_broker as broker;

@@ -47,6 +47,7 @@ use status::Scope;
 use sync::Findings;
 
 pub(crate) use status::BrokerReport;
+pub(crate) use sync::broker_in_charge;
 
 /// This broker's latest reports, from which the monitor takes its metrics.
 pub(crate) type Reports = ArcSwap<Vec<BrokerReport>>;
@@ -152,7 +153,7 @@ impl Agent {
             return;
         }
         let (image, mut all) = (self.local.image(), self.running.borrow_mut());
-        let is_syncing = sync::broker_in_charge(&image) == Some(self.local.broker.id);
+        let is_syncing = broker_in_charge(&image) == Some(self.local.broker.id);
         all.retain(|name, _| image.mirrors().find(name).is_some());
         for (name, mirror) in image.mirrors().iter() {
             let running = all.entry(name.clone()).or_insert_with(|| Running {

@@ -21,13 +21,15 @@ mod mirrors;
 mod page;
 mod process;
 mod rates;
+mod remote;
 mod replication;
 mod requests;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use ottla_client::remote::RemoteStatus;
 use ottla_storage::time::WallMillis;
 
 use crate::broker::Broker;
@@ -71,6 +73,7 @@ pub struct Monitor {
     closed_sizes: ArcSwap<logs::ClosedSizes>,
     samples: activity::Samples,
     mirror_reports: Arc<Reports>,
+    remote_status: Arc<ArcSwapOption<RemoteStatus>>,
 }
 
 impl Monitor {
@@ -91,6 +94,7 @@ impl Monitor {
             closed_sizes: ArcSwap::default(),
             samples: activity::Samples::default(),
             mirror_reports: Arc::default(),
+            remote_status: Arc::default(),
         }
     }
 
@@ -101,6 +105,11 @@ impl Monitor {
     /// Where this broker's mirrors publish their state.
     pub(crate) fn mirror_reports(&self) -> Arc<Reports> {
         Arc::clone(&self.mirror_reports)
+    }
+
+    /// Where this broker publishes its own view of the object store, if it has one.
+    pub(crate) fn remote_status(&self) -> Arc<ArcSwapOption<RemoteStatus>> {
+        Arc::clone(&self.remote_status)
     }
 
     /// The data directories are open; so many logs were not closed in order.
@@ -169,6 +178,9 @@ impl Monitor {
         logs::of_directories(page, broker);
         damage::of_node(page, broker, self.started);
         mirrors::of_node(page, &self.mirror_reports.load());
+        if let Some(status) = self.remote_status.load_full() {
+            remote::of_node(page, &status, broker, self.started);
+        }
         clients::write(page, broker);
     }
 

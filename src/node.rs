@@ -53,6 +53,7 @@ mod old_brokers;
 mod probe;
 mod quorum;
 pub(crate) mod recovery;
+pub(crate) mod restore;
 mod systemd;
 mod upkeep;
 
@@ -150,14 +151,19 @@ pub enum StartError {
         /// The directory of the quorum's log.
         dir: PathBuf,
     },
-    /// The directory may lack some of Kafka's logs.
+    /// The directory may lack some of its logs.
     #[error(
-        "`ottla import kafka` has not finished in {dir}: wait for it, or run the same command again"
+        "`ottla cluster restore` or `ottla import kafka` has not finished in {dir}: wait for it, or run the same command again"
     )]
     ImportUnfinished {
         /// The directory.
         dir: PathBuf,
     },
+    /// The node has never used this object store, and it does not work.
+    #[error(
+        "{0}. Check remote.storage.url, the endpoint, the region and the keys, and that the bucket exists"
+    )]
+    RemoteStore(String),
     /// The metadata quorum.
     #[error(transparent)]
     Quorum(#[from] QuorumError),
@@ -304,6 +310,9 @@ impl Node {
         let endpoints = advertised(&config, &listeners);
         let map = Arc::new(ReplicaMap::default());
         let directories = Directories::start(&config, &disks.storage, &map)?;
+        if let Err(error) = crate::tiering::check_new_url(&config, &*disks.storage) {
+            return Err(directories.unused(StartError::RemoteStore(error.to_string())));
+        }
         monitor.opened(
             directories
                 .all()
@@ -391,8 +400,11 @@ impl Node {
             )
             .map_err(StartError::Thread)?
         };
-        let mirrors = crate::mirror::Mirrors::new(&broker, &monitor);
-        let data_plane = DataPlane::start(&broker, &counters.cleaner, &disks.storage, mirrors)?;
+        let services = (
+            crate::mirror::Mirrors::new(&broker, &monitor),
+            crate::tiering::Service::new(&broker, &monitor),
+        );
+        let data_plane = DataPlane::start(&broker, &counters.cleaner, &disks.storage, services)?;
         let live = lifecycle.as_ref().map(|lifecycle| {
             lifecycle.ready();
             live(broker.clone(), lifecycle.state())

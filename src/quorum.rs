@@ -242,8 +242,8 @@ pub enum QuorumError {
         /// Why not.
         source: std::io::Error,
     },
-    /// The first start after `ottla import kafka` failed.
-    #[error("cannot begin the imported cluster from {path}: {source}")]
+    /// The first start after `ottla import kafka` or `ottla cluster restore` failed.
+    #[error("cannot begin the imported or restored cluster from {path}: {source}")]
     Imported {
         /// The file with the imported metadata.
         path: PathBuf,

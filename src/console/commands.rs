@@ -77,6 +77,8 @@ const ALLOWED: &[Allowed] = &[
     reads("reassign status", 0, ""),
     reads("mirror list", 0, ""),
     reads("mirror status", 1, ""),
+    reads("remote status", 0, ""),
+    reads("backup status", 0, ""),
     reads("topic list", 0, "internal"),
     reads("topic describe", 100, "summary configs partitions unavailable under-min-isr under-replicated"),
     changes("topic create", 1, "partitions replication-factor config"),

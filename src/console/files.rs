@@ -43,6 +43,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "views/record.js"
     "views/search.js"
     "views/settings.js"
+    "views/storage.js"
     "views/topic.js"
     "views/topics.js"
     "views/transactions.js"

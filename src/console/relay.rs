@@ -31,6 +31,22 @@ impl std::fmt::Debug for Relay {
 }
 
 impl Relay {
+    /// A client whose requests this node makes in its own name.
+    pub(crate) fn node_client(
+        broker: &Arc<Broker>,
+        carriers: &Carriers,
+        timeout: Duration,
+    ) -> ottla_client::Client {
+        let user = User {
+            principal: crate::security::principal::NODE.into(),
+            address: ([0, 0, 0, 0], 0).into(),
+        };
+        ottla_client::Client::relayed(
+            Arc::new(Self::new(broker.clone(), carriers.clone(), user)),
+            timeout,
+        )
+    }
+
     pub(crate) fn new(broker: Arc<Broker>, carriers: Carriers, user: User) -> Self {
         let image = broker.metadata.image();
         let names = broker

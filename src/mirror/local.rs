@@ -12,11 +12,10 @@ use tokio::time::{Instant, sleep};
 
 use super::status::{BrokerReport, Gathered, Scope};
 use crate::broker::Broker;
-use crate::console::{Relay, User};
+use crate::console::Relay;
 use crate::metadata::mirror::{Mirror, MirrorChange, MirroredTopic};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::quorum::Carriers;
-use crate::security::principal;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
 use crate::wire::messages::update_mirror::UpdateMirrorRequest;
@@ -52,18 +51,7 @@ impl Local {
     }
 
     pub(super) fn client(&self) -> Client {
-        self.client_over(&self.carriers, REQUEST_WITHIN)
-    }
-
-    fn client_over(&self, carriers: &Carriers, timeout: Duration) -> Client {
-        let user = User {
-            principal: principal::NODE.into(),
-            address: ([0, 0, 0, 0], 0).into(),
-        };
-        Client::relayed(
-            Arc::new(Relay::new(self.broker.clone(), carriers.clone(), user)),
-            timeout,
-        )
+        Relay::node_client(&self.broker, &self.carriers, REQUEST_WITHIN)
     }
 
     /// Makes the change that `decide` derives from the metadata. If they change in the meantime, `decide` is asked again.
@@ -118,7 +106,7 @@ impl Local {
 
     /// Asks every live broker about the partitions that it leads. Those of a broker that does not answer are missing.
     pub(super) async fn gather(&self, name: Option<&str>, scope: Scope) -> Result<Gathered> {
-        let mut client = self.client_over(&self.report_carriers, REPORT_WITHIN);
+        let mut client = Relay::node_client(&self.broker, &self.report_carriers, REPORT_WITHIN);
         let mut asking = JoinSet::new();
         for id in client.metadata(Topics::NONE).await?.brokers.into_keys() {
             let link = client.broker(id)?;

@@ -43,7 +43,7 @@ pub(super) struct Findings {
     pub(super) late_writes: BTreeMap<String, Vec<OffsetRange>>,
 }
 
-pub(super) fn broker_in_charge(image: &MetadataImage) -> Option<BrokerId> {
+pub(crate) fn broker_in_charge(image: &MetadataImage) -> Option<BrokerId> {
     image
         .brokers()
         .iter()

@@ -291,6 +291,40 @@ metrics! {
         GroupUnknown: gauge [group] ottla_group_lag_unknown_partitions
             = "Partitions omitted from the group's lag because their leader did not respond or could not determine the record's age.";
     }
+    "Tiered storage and backups, on brokers with an object store" {
+        RemoteSize: gauge [] ottla_remote_size_bytes
+            = "Size of all tiered records in the object store. One broker reports this.";
+        RemoteInherited: gauge [] ottla_remote_inherited_bytes
+            = "Tiered records that a restored cluster still has to copy from the old prefix. One broker reports this.";
+        RemoteWaiting: gauge [] ottla_remote_waiting_segments
+            = "Segments that are due for upload, in the partitions that this node leads.";
+        RemoteWaitingSize: gauge [] ottla_remote_waiting_bytes
+            = "Size of the segments that are due for upload.";
+        RemoteWaitingAge: gauge [] ottla_remote_oldest_waiting_seconds
+            = "How long the oldest segment has been waiting for its upload, or 0 if none is waiting.";
+        RemoteUploaded: counter [] ottla_remote_uploaded_bytes_total
+            = "Bytes written to the object store.";
+        RemoteDownloaded: counter [] ottla_remote_downloaded_bytes_total
+            = "Bytes read from the object store.";
+        RemoteRequests: counter [operation] ottla_remote_requests_total
+            = "Requests to the object store, by operation: put, get, list, delete.";
+        RemoteFailures: counter [] ottla_remote_failed_requests_total
+            = "Requests to the object store that failed or timed out.";
+        RemoteChecksumFailures: counter [] ottla_remote_checksum_failures_total
+            = "Downloads that did not match their checksum, and were discarded.";
+        RemoteCache: gauge [] ottla_remote_cache_bytes
+            = "Disk space that downloaded records take in this node's cache.";
+        RemoteProblems: gauge [] ottla_remote_problems
+            = "Problems with transfers and sweeps that this node knows of. `ottla remote status` lists them.";
+        Backups: gauge [] ottla_backups
+            = "Complete backups in the object store. One broker reports the metrics of backups, if any exist or are scheduled.";
+        BackupAge: gauge [] ottla_backup_age_seconds
+            = "Age of the state in the newest backup, or the time since the process started if there is no backup yet.";
+        BackupInterval: gauge [] ottla_backup_interval_seconds
+            = "The value of backup.interval.ms, or 0 if backup.enable is false.";
+        BackupLacksSecrets: gauge [] ottla_backup_lacks_secrets
+            = "1 if the newest backup leaves out users or passwords, because backup.passphrase is not set.";
+    }
     "Mirrors" {
         MirrorBytes: counter [mirror] ottla_mirror_fetched_bytes_total
             = "Bytes that this node has fetched from the mirror's source.";
@@ -333,9 +367,9 @@ metrics! {
     }
     "Partitions, on /metrics/partitions" {
         LogSize: gauge [topic partition] ottla_log_size_bytes kafka_log_log_size
-            = "Size of this node's replica, in bytes.";
+            = "Size of this node's replica on its disk, in bytes.";
         LogStart: gauge [topic partition] ottla_log_start_offset kafka_log_log_logstartoffset
-            = "The log start offset of this node's replica.";
+            = "The log start offset of this node's replica. In a tiered partition, it covers both tiers.";
         LogEnd: gauge [topic partition] ottla_log_end_offset kafka_log_log_logendoffset
             = "The log end offset of this node's replica, which is the offset of the next record.";
         HighWatermark: gauge [topic partition] ottla_partition_high_watermark kafka_topic_partition_current_offset
@@ -358,6 +392,14 @@ metrics! {
             = "1 if the partition has fewer than min.insync.replicas in-sync replicas.";
         ReplicaLag: gauge [topic partition follower] ottla_partition_follower_lag_records
             = "A follower's lag in records. Only the leader reports this.";
+    }
+    "Tiered partitions, on /metrics/partitions" {
+        RemoteLogSize: gauge [topic partition] ottla_log_remote_size_bytes
+            = "Size of the partition's records in the object store. Only the leader reports this.";
+        RemoteLogEnd: gauge [topic partition] ottla_log_remote_end_offset
+            = "The first offset that is not uploaded yet. Only the leader reports this.";
+        LocalLogStart: gauge [topic partition] ottla_log_local_start_offset
+            = "The first offset on the leader's disk. Older records are read from the object store.";
     }
     "Mirrors, on /metrics/partitions" {
         MirrorPartitionLag: gauge [mirror topic partition] ottla_mirror_partition_lag_records

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use ottla_raft::majority;
 use serde::Serialize;
 
-use super::Monitor;
+use super::{Monitor, remote};
 use crate::broker::Broker;
 use crate::broker::members::awaited_voters;
 use crate::metadata::{BrokerId, PartitionImage};
@@ -52,6 +52,9 @@ pub struct Health {
     /// A damaged replica makes the node unready only by leaving its in-sync set. As the last member it stays in the set, because
     /// an unready node would stop serving the intact records too.
     damaged_replicas: usize,
+    /// Problems with the object store. They never make the node unready, because it still serves its local records. Their texts
+    /// may quote the store's answers, and probes may be anonymous, so only the number is here.
+    remote_problems: usize,
 }
 
 impl Monitor {
@@ -85,6 +88,11 @@ impl Monitor {
             },
             logs_to_recover: total,
             logs_recovered: done,
+            remote_problems: self
+                .remote_status
+                .load()
+                .as_deref()
+                .map_or(0, remote::problem_count),
             damaged_replicas: self
                 .broker
                 .get()

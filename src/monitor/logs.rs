@@ -6,6 +6,7 @@ use ottla_storage::Offset;
 
 use super::catalog::Metric;
 use super::page::{Labels, Page};
+use super::remote;
 use crate::broker::Broker;
 use crate::replica::stats::Extent;
 use crate::replica::view::View;
@@ -46,7 +47,7 @@ pub(super) fn of_partitions(page: &mut Page, broker: &Broker, known: &ClosedSize
     })
 }
 
-/// Visits each replica with the offsets and the bytes of its log. Returns what the next call should know.
+/// Visits each replica with the offsets of both tiers and the bytes of its local log. Returns what the next call should know.
 pub(super) fn for_each_log(
     broker: &Broker,
     known: &ClosedSizes,
@@ -70,7 +71,8 @@ pub(super) fn for_each_log(
                 size
             }
         };
-        visit(&replica, &extent, size);
+        let start = remote::log_start(&image, replica.key(), extent.start);
+        visit(&replica, &Extent { start, ..extent }, size);
     }
     sizes
 }

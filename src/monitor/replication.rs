@@ -145,10 +145,22 @@ pub(super) fn of_partitions(page: &mut Page, broker: &Broker) {
         partition.followers(broker, |follower, lag| {
             page.add(Metric::ReplicaLag, &[topic.name(), &index, &follower], lag);
         });
+        let remote = image.remote().log(topic.id(), index);
+        if let Some(log) = remote {
+            page.add(Metric::RemoteLogSize, labels, log.bytes);
+            page.add(Metric::RemoteLogEnd, labels, log.end);
+        }
         let replica = broker.replicas.find(topic.id(), index);
         if let Some(extent) = replica.and_then(|replica| broker.replicas.extent(&replica, &image)) {
             page.add(Metric::HighWatermark, labels, extent.high_watermark);
-            page.add(Metric::Oldest, labels, extent.start);
+            page.add(
+                Metric::Oldest,
+                labels,
+                remote.map_or_else(|| extent.start.get(), |log| log.start),
+            );
+            if remote.is_some() {
+                page.add(Metric::LocalLogStart, labels, extent.start);
+            }
         }
     }
 }

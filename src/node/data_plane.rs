@@ -60,14 +60,14 @@ impl DataPlane {
         broker: &Arc<Broker>,
         cleaned: &Arc<CleanerCounters>,
         fs: &Arc<dyn Fs>,
-        mirrors: Mirrors,
+        services: (Mirrors, crate::tiering::Service),
     ) -> Result<Self, StartError> {
         apply::set_strays_aside(broker.here(), &broker.metadata.image());
         broker.replicas.recover().map_err(StartError::Thread)?;
         broker.coordinators.start().map_err(StartError::Thread)?;
         broker.transactions.start().map_err(StartError::Thread)?;
         let markers = MarkerSender::start(broker).map_err(StartError::Thread)?;
-        let upkeep = Upkeep::start(broker, fs, mirrors).map_err(StartError::Thread)?;
+        let upkeep = Upkeep::start(broker, fs, services).map_err(StartError::Thread)?;
         let mut settings = broker.live.subscribe();
         let now = settings.borrow_and_update().clone();
         let cleaner = Cleaner::start(broker, &now, cleaned).map_err(StartError::Thread)?;

@@ -30,7 +30,7 @@ pub(super) const QUORUM_VOTER: &str = "ottla.quorum.voter";
 pub(super) const QUORUM_INCARNATION: &str = "ottla.quorum.incarnation";
 /// The key in the same file that is present while `ottla quorum recover` changes the node.
 pub(super) const QUORUM_RECOVERY: &str = "ottla.quorum.recovery";
-/// The key that is present in every directory while `ottla import kafka` fills it.
+/// The key that is present in every directory while `ottla import kafka` or `ottla cluster restore` fills it.
 pub(super) const IMPORT: &str = "ottla.import";
 
 /// The started directories, in the order of the configuration.

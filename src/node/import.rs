@@ -3,13 +3,13 @@
 //! Kafka's files are only read. The new directories are either complete, or marked so that no node starts on them.
 
 mod continuity;
-mod image;
+pub(super) mod image;
 mod logs;
 mod metadata_log;
 mod records;
-mod settings;
+pub(super) mod settings;
 mod source;
-mod target;
+pub(super) mod target;
 
 use std::hash::Hasher as _;
 
@@ -47,13 +47,22 @@ pub(crate) fn run(request: &ImportRequest, progress: Progress) -> Result<ImportR
         "node {node} holds replicas, so it needs the role `broker`: correct --roles"
     );
     let dirs = source.log_dirs(&log.metadata)?;
-    let mut target = Target::check(request, dirs.len())?;
+    let ids: Vec<_> = dirs.iter().map(|it| it.id).collect();
+    ensure!(
+        config.storage.dirs.len() >= dirs.len(),
+        "this Kafka node has {} log directories: give --data once for each, in the same order",
+        dirs.len()
+    );
+    let mut target = Target::check(
+        config,
+        &[&request.directories[..], &request.metadata].concat(),
+    )?;
     let jobs = logs::find(&dirs, (&image, config, node), &mut report)?;
 
     let writes = !request.is_dry_run && report.refused.is_empty();
     let mut import = || -> Result<()> {
         if writes {
-            target.begin((cluster_of(&source.cluster), incarnation), node, &dirs)?;
+            target.begin((cluster_of(&source.cluster), incarnation), node, &ids)?;
         }
         let entries = logs::import(&jobs, (request, &target, writes), progress, &mut report)?;
         source.check_unchanged()?;
@@ -67,7 +76,7 @@ pub(crate) fn run(request: &ImportRequest, progress: Progress) -> Result<ImportR
     if !report.done {
         target.undo();
     }
-    outcome.map_err(target::explain)?;
+    outcome.map_err(|error| target::explain(error, "imported"))?;
     if request.is_dry_run {
         report
             .refused

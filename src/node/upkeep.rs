@@ -1,6 +1,6 @@
 //! The threads that keep this node's logs intact: `repair` fills holes, sets the compaction floors, compares logs for
-//! unclean recoveries and looks after kept topics, and `scrubber` looks for damage. `repair` also starts the thread `mirror`, once
-//! that is needed.
+//! unclean recoveries and looks after kept topics, and `scrubber` looks for damage. `repair` also starts the threads `mirror`
+//! and `tiering`, once they are needed.
 
 use std::io;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use tokio::task::LocalSet;
 
 use crate::broker::{Broker, compaction_floor, kept_topics, repair, scrub, unclean_recovery};
 use crate::mirror::Mirrors;
+use crate::tiering;
 
 /// The lowest CPU priority. Linux derives the thread's I/O priority from it too.
 const SCRUBBER_NICENESS: i32 = 19;
@@ -35,7 +36,7 @@ impl Upkeep {
     pub(super) fn start(
         broker: &Arc<Broker>,
         fs: &Arc<dyn Fs>,
-        mirrors: Mirrors,
+        (mirrors, tiering): (Mirrors, tiering::Service),
     ) -> io::Result<Self> {
         let repaired = broker.clone();
         let repair = Thread::start("repair", Builder::enable_time, async move || {
@@ -44,7 +45,8 @@ impl Upkeep {
                 unclean_recovery::run(repaired.clone()),
                 kept_topics::run(repaired.clone()),
                 compaction_floor::run(repaired),
-                run_mirrors(mirrors)
+                run_mirrors(mirrors),
+                run_tiering(tiering)
             );
         })?;
         let (scrubbed, fs) = (broker.clone(), fs.clone());
@@ -66,15 +68,22 @@ impl Upkeep {
     }
 }
 
-/// Starts the thread of the mirrors when it is first needed. Dropping the future stops it.
 async fn run_mirrors(mut mirrors: Mirrors) {
     mirrors.needed().await;
-    match Thread::start("mirror", Builder::enable_all, async move || {
-        Box::pin(mirrors.run()).await;
-    }) {
+    run_thread("mirror", async move || Box::pin(mirrors.run()).await).await;
+}
+
+async fn run_tiering(mut service: tiering::Service) {
+    service.needed().await;
+    run_thread("tiering", async move || Box::pin(service.run()).await).await;
+}
+
+/// Runs a thread until the future is dropped.
+async fn run_thread(name: &str, task: impl AsyncFnOnce() + Send + 'static) {
+    match Thread::start(name, Builder::enable_all, task) {
         Ok(_running) => std::future::pending().await,
         Err(error) => {
-            tracing::error!(%error, "could not start the thread for mirrors, so this node copies nothing until it is restarted");
+            tracing::error!(%error, name, "could not start a thread, so this node does none of its work until it is restarted");
         }
     }
 }

@@ -58,7 +58,7 @@ pub(super) enum Waiting {
     Silent(Vec<Peer>),
     /// Peers that were started with other `--peers`.
     OtherPeers(Vec<BrokerId>),
-    /// Peers that were imported from other metadata of Kafka than this node, or only one side was imported.
+    /// Peers that were imported or restored from other metadata than this node, or only one side was.
     OtherImport(Vec<BrokerId>),
     /// At a peer's address another node answers.
     OtherNode { wanted: BrokerId, found: BrokerId },
@@ -201,8 +201,9 @@ impl fmt::Display for Waiting {
             ),
             Self::OtherImport(peers) => write!(
                 f,
-                "this node and {} were not imported from the same metadata of Kafka: run `ottla import kafka` for every node with \
-                 the same --metadata, so that all report the same import id",
+                "this node and {} were not restored in the same way, or were not imported from the same metadata of Kafka: run \
+                 `ottla cluster restore` for every node with the same --backup and --nodes, or `ottla import kafka` with the same \
+                 --metadata, so that all report the same id",
                 List(&nodes(peers))
             ),
             Self::OtherNode { wanted, found } => write!(

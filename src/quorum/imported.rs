@@ -1,4 +1,4 @@
-//! The first start of a node that was imported from Apache Kafka (decision 0038).
+//! The first start of a node that was imported from Apache Kafka (decision 0038) or restored from a backup.
 //!
 //! - The rules of `bootstrap` apply, so an import that is repeated later joins the cluster and never begins a second one.
 //! - Only the node that begins the quorum uses its imported metadata. All others copy the metadata from that node.
@@ -35,9 +35,7 @@ impl Search {
         self.doors.set_newly_imported();
         if let Some(founder) = self.await_turn().await {
             self.found(&*file, founder).map_err(failed)?;
-            tracing::info!(
-                "beginning the cluster with the metadata that was imported from Apache Kafka"
-            );
+            tracing::info!("beginning the cluster with the imported or restored metadata");
         } else if self.has_log()? {
             Raft::set_aside(disk, dir).map_err(failed)?;
         }
@@ -85,8 +83,9 @@ impl Search {
         let (disk, dir, node) = (&*self.config.disk, &self.config.log_dir, self.config.node);
         let mut state = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
         file.read_at(0, &mut state)?;
-        let image = snapshot::decode(&state)
-            .map_err(|error| io::Error::other(format!("{error}. Import this node again")))?;
+        let image = snapshot::decode(&state).map_err(|error| {
+            io::Error::other(format!("{error}. Import or restore this node again"))
+        })?;
         if self.asking.peers.is_empty() && image.brokers().iter().any(|it| it.id != node) {
             return Err(io::Error::other(
                 "the cluster has other nodes, so this one needs --peers or --join",

@@ -378,6 +378,7 @@ pub(super) fn other_incarnation(address: &str) -> String {
     format!(
         "the node at {address} belongs to another incarnation of this cluster, because the quorum was recovered, and the two refuse \
          each other. Stop the node that has the old metadata, and run `ottla quorum recover --rejoin` on it; see docs/recovery.md. \
-         If the nodes were just imported from Kafka, they were given different --metadata instead; see docs/import.md"
+         If the nodes were just imported from Kafka, they were given different --metadata instead; see docs/import.md. \
+         After `ottla cluster restore`, one of the two belongs to the old cluster or has another restore id; see docs/backup.md"
     )
 }

@@ -42,6 +42,10 @@ const PURE: &[&str] = &[
     "src/broker/repair/turns.rs",
     "src/broker/scrub/schedule.rs",
     "src/metadata/mirror.rs",
+    "src/metadata/remote.rs",
+    "src/remote/frame.rs",
+    "src/remote/name.rs",
+    "src/remote/plan",
     "src/mirror/access.rs",
     "src/mirror/progress",
     "src/mirror/selection.rs",
@@ -50,6 +54,7 @@ const PURE: &[&str] = &[
     "src/node/import/image.rs",
     "src/node/import/records.rs",
     "src/node/import/settings.rs",
+    "src/node/restore/image.rs",
     "src/node/recovery/plan.rs",
     "src/security/access/denials.rs",
     "src/security/authorizer",
@@ -277,7 +282,7 @@ fn every_invariant_is_cited_by_a_test() {
 
 fn is_invariant(word: &str) -> bool {
     let mut characters = word.chars();
-    let letter = characters.next().is_some_and(|c| "SRQMWCAX".contains(c));
+    let letter = characters.next().is_some_and(|c| "SRQMWCAXTB".contains(c));
     let digits = characters.as_str();
     letter && !digits.is_empty() && digits.len() <= 2 && digits.chars().all(|c| c.is_ascii_digit())
 }

@@ -26,5 +26,7 @@ mod mirror;
 mod node;
 mod quorum;
 mod repair;
+mod restore;
 mod secure;
 mod testing;
+mod tiering;

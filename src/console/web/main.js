@@ -12,6 +12,7 @@ import { groups } from "./views/groups.js";
 import { mirror, mirrors } from "./views/mirrors.js";
 import { overview } from "./views/overview.js";
 import { problem } from "./views/problems.js";
+import { storage } from "./views/storage.js";
 import { topic } from "./views/topic.js";
 import { topics } from "./views/topics.js";
 import { transaction, transactions } from "./views/transactions.js";
@@ -25,6 +26,7 @@ const VIEWS = [
   { title: "Groups", all: groups, one: group },
   { title: "Transactions", all: transactions, one: transaction },
   { title: "Brokers", all: brokers, one: broker },
+  { title: "Storage", all: storage },
   { title: "Mirrors", all: mirrors, one: mirror },
   { title: "Clients", all: clients },
   { title: "Access", all: access },

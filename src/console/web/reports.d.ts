@@ -14,7 +14,10 @@ export interface DeletedTopic { topic: string; topic_id: string; partitions: num
 export interface Setting { key: string; value: string | null; source: string; read_only?: boolean; sensitive?: boolean }
 /** An entry of settings.json. */
 export interface About { documentation: string; used: boolean; is_integer: boolean; choices: string[]; default_for?: string }
-export interface Partition { partition: number; leader: number | null; replicas: number[]; isr: number[]; log_start_offset: number | null; high_watermark: number | null; bytes: number | null }
+export interface Partition {
+  partition: number; leader: number | null; replicas: number[]; isr: number[]; log_start_offset: number | null; high_watermark: number | null; bytes: number | null;
+  remote_bytes?: number | null; local_start_offset?: number | null; remote_end_offset?: number | null;
+}
 export interface Description { name: string; configs: Setting[]; partitions: Partition[] }
 export interface Broker { id: number; rack: string | null; host: string; port: number; state: string; assignments: string; controller: boolean; leaders: number; replicas: number }
 export interface Directory { path: string; error: string | null; cordoned: boolean; log_bytes: number; free_bytes: number | null; total_bytes: number | null }
@@ -39,6 +42,11 @@ export interface Mirror extends MirrorLag {
   synced_at_ms: number | null; groups: number; acls: number; quotas: number; problems: string[]; notes: string[];
   topics: { name: string; late_writes: OffsetRange[]; set_aside: OffsetRange[]; partitions: MirroredPartition[] }[];
 }
+export interface Transfers {
+  broker: number; waiting_segments: number; waiting_bytes: number; waiting_since_ms: number | null; cache_bytes: number; uploaded_bytes: number; downloaded_bytes: number;
+  put_requests: number; get_requests: number; list_requests: number; delete_requests: number; failed_requests: number; problems: string[];
+}
+export interface Backup { moment_ms: number; bytes: number }
 export interface Quota { entity: Record<string, string | null>; key: string; value: number | null }
 
 export interface Message {
@@ -61,6 +69,11 @@ export interface Reports {
   "reassign status": { moves: Move[]; directory_moves: DirectoryMove[]; throttle_bytes: number | null };
   "mirror list": { mirrors: MirrorSummary[] };
   "mirror status": { mirrors: [Mirror] };
+  "remote status": {
+    url: string | null; remote_bytes: number; restored_from: string | null; inherited_bytes: number; last_sweep: { finished_at_ms: number } | null; brokers: Transfers[]; problems: string[];
+    backup: { enabled: boolean; interval_ms: number; count: number; oldest: Backup | null; newest: Backup | null };
+  };
+  "backup status": { problems: string[] };
   "topic list": { topics: Topic[] };
   "topic deleted": { topics: DeletedTopic[] };
   "topic describe": { topics: [Description, ...Description[]] };

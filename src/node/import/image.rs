@@ -37,17 +37,7 @@ pub(super) fn build(
         !kafka.is_migrating,
         "this cluster's migration from ZooKeeper is not finished: finalize it in Kafka first"
     );
-    // An entry gives the image a version, so that the controller does not add the first records of a new cluster.
-    let level = Record::FeatureLevel {
-        name: FEATURE.to_owned(),
-        level: FEATURE_MAX,
-    };
-    let mut image = MetadataImage::default()
-        .apply(&Entry {
-            decided_on: 0,
-            records: vec![level],
-        })
-        .image;
+    let mut image = at_level(FEATURE_MAX);
     image
         .apply_records(&brokers(kafka, report))
         .context(CONTRADICTION)?;
@@ -91,12 +81,46 @@ pub(super) fn build(
             local_bytes: 0,
         });
     }
-    report.warnings.extend(settings::warnings(config, &image));
+    report.warnings.extend(settings::warnings(
+        config,
+        &image,
+        "Kafka's server.properties",
+    ));
     Ok(image)
 }
 
-/// Fenced registrations, so that the cluster shows which brokers it still waits for. Their high epochs mark the cluster as one that
-/// has an incarnation.
+/// An empty image. An entry gives it a version, so that the controller does not add the first records of a new cluster.
+pub(crate) fn at_level(level: u16) -> MetadataImage {
+    let records = vec![Record::FeatureLevel {
+        name: FEATURE.to_owned(),
+        level,
+    }];
+    MetadataImage::default()
+        .apply(&Entry {
+            decided_on: 0,
+            records,
+        })
+        .image
+}
+
+/// A fenced registration, so that the cluster shows which brokers it still waits for. An epoch from [`COUNTER_MARGIN`] on marks the
+/// cluster as one that has an incarnation.
+pub(crate) fn awaited_broker(broker: i32, epoch: i64) -> BrokerRegistration {
+    BrokerRegistration {
+        broker,
+        epoch,
+        incarnation: Uuid::max().into_bytes(),
+        registered_at: 0,
+        endpoints: Vec::new(),
+        rack: None,
+        directories: Vec::new(),
+        feature_min: FEATURE_MIN,
+        feature_max: FEATURE_MAX,
+        fenced: true,
+        in_controlled_shutdown: false,
+    }
+}
+
 fn brokers(kafka: &KafkaMetadata, report: &mut ImportReport) -> Vec<Record> {
     let partitions = kafka
         .topics
@@ -111,26 +135,18 @@ fn brokers(kafka: &KafkaMetadata, report: &mut ImportReport) -> Vec<Record> {
     let registrations = (COUNTER_MARGIN..)
         .zip(&kafka.brokers)
         .map(|(epoch, (id, broker))| BrokerRegistration {
-            broker: *id,
-            epoch,
-            incarnation: Uuid::max().into_bytes(),
-            registered_at: 0,
-            endpoints: Vec::new(),
             rack: broker.rack.clone(),
             directories: broker
                 .directories
                 .iter()
                 .map(|it| it.uuid().into_bytes())
                 .collect(),
-            feature_min: FEATURE_MIN,
-            feature_max: FEATURE_MAX,
-            fenced: true,
-            in_controlled_shutdown: false,
+            ..awaited_broker(*id, epoch)
         });
     registrations.map(Record::BrokerRegistration).collect()
 }
 
-fn leaderless(mut state: PartitionState) -> PartitionState {
+pub(crate) fn leaderless(mut state: PartitionState) -> PartitionState {
     let mut members = state.replicas.clone();
     members.retain(|id| state.isr.contains(id) || state.elr.contains(id));
     if members.is_empty() {

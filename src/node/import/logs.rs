@@ -10,12 +10,12 @@ use ottla_cli::import::{Finding, ImportReport, ImportRequest, Progress};
 use ottla_storage::batch::BatchView;
 use ottla_storage::checkpoint::{LOG_START_FILE, LogName, RECOVERY_POINT_FILE, REPLICATION_FILE};
 use ottla_storage::import::{ImportError, ImportOptions, ImportedLog, KafkaLog};
-use ottla_storage::journal::{LogKey, LogState};
+use ottla_storage::journal::LogKey;
 use ottla_storage::{LogId, clean_shutdown, partition_metadata};
 
 use super::continuity::Continuity;
 use super::source::{KafkaDir, log_name, read_text};
-use super::target::Target;
+use super::target::{JournalEntry, Target};
 use crate::clock;
 use crate::config::{Layers, NodeConfig, TopicConfig};
 use crate::metadata::{BrokerId, GROUP_TOPIC, MetadataImage, PartitionIndex, TopicImage};
@@ -41,9 +41,6 @@ enum Verdict {
     Taken(ImportedLog, BTreeSet<String>),
     Refused(String),
 }
-
-/// A line for the journal of the data directory at this position.
-pub(super) type JournalEntry = (usize, LogKey, LogState);
 
 pub(super) fn find(
     dirs: &[&KafkaDir],

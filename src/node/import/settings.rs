@@ -187,8 +187,8 @@ fn take(
     }
 }
 
-/// Warns of what Kafka may have had in `server.properties`, which is not part of its metadata.
-pub(super) fn warnings(config: &NodeConfig, image: &MetadataImage) -> Vec<String> {
+/// Warns of what the old cluster may have had in its configuration `file`, which is not part of its metadata.
+pub(crate) fn warnings(config: &NodeConfig, image: &MetadataImage, file: &str) -> Vec<String> {
     let mut warnings = Vec::new();
     let is_set = |key: &str| {
         config.values.text(key).is_some()
@@ -213,17 +213,17 @@ pub(super) fn warnings(config: &NodeConfig, image: &MetadataImage) -> Vec<String
         .any(is_set)
         && topics.any(|it| !image.topic_overrides(it.id()).is_some_and(has_own))
     {
-        warnings.push(
-            "topics without a retention of their own will delete records after 7 days. If Kafka's server.properties sets log.retention.* \
-             or log.cleanup.policy, give the node the same settings before its first start.".to_owned(),
-        );
+        warnings.push(format!(
+            "topics without a retention of their own will delete records after 7 days. If {file} sets log.retention.* \
+             or log.cleanup.policy, give the node the same settings before its first start."
+        ));
     }
     let has_groups = image.topics().by_name(GROUP_TOPIC).is_some();
     if config.roles.is_broker && has_groups && !is_set("offsets.retention.minutes") {
-        warnings.push("the offsets of groups that have been empty for 7 days will expire. If Kafka's server.properties sets offsets.retention.minutes, give the node the same setting.".to_owned());
+        warnings.push(format!("the offsets of groups that have been empty for 7 days will expire. If {file} sets offsets.retention.minutes, give the node the same setting."));
     }
     if image.acls().iter().next().is_some() && config.security.authorizer.is_none() {
-        warnings.push("the ACLs are not enforced unless you start the node with authorizer.class.name, as in Kafka's server.properties.".to_owned());
+        warnings.push(format!("the ACLs are not enforced unless you start the node with authorizer.class.name, as in {file}."));
     }
     warnings
 }

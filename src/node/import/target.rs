@@ -1,4 +1,4 @@
-//! The data directories that an import creates.
+//! The data directories that an import or a restore creates.
 //!
 //! The first write marks a directory as unfinished, and the last one removes the mark. No node starts on a marked directory, and
 //! only a marked directory is ever emptied.
@@ -9,16 +9,16 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
-use ottla_cli::import::{Finding, ImportRequest};
+use ottla_cli::import::Finding;
 use ottla_storage::DirectoryId;
 use ottla_storage::fs::{Fs, StdFs, replace};
-use ottla_storage::journal::{self, Journal};
+use ottla_storage::journal::{self, Journal, LogKey, LogState};
 use ottla_storage::log_dir::{self, LogDir, StoppedDir};
 use ottla_storage::meta_properties::{self, MetaProperties};
 use uuid::Uuid;
 
-use super::logs::JournalEntry;
-use super::source::{KafkaDir, LOCK, log_name};
+use super::source::{LOCK, log_name};
+use crate::config::NodeConfig;
 use crate::metadata::BrokerId;
 use crate::node::directories::{
     IMPORT, QUORUM_INCARNATION, QUORUM_VOTER, cluster_id, metadata_position,
@@ -28,35 +28,33 @@ use crate::quorum::IMPORTED_METADATA;
 /// The names that a directory may hold and still count as empty. The last is left by a crash during the first write.
 const HARMLESS: [&str; 3] = ["lost+found", LOCK, "meta.properties.copy.tmp"];
 
-pub(super) struct Target {
-    pub(super) dirs: Vec<TargetDir>,
+/// A line for the journal of the data directory at this position.
+pub(crate) type JournalEntry = (usize, LogKey, LogState);
+
+pub(crate) struct Target {
+    pub(crate) dirs: Vec<TargetDir>,
     /// The position of the directory for the quorum's log.
     metadata: usize,
     /// The directories that this import has locked and may have written to, with their marked properties.
     begun: Vec<(StoppedDir, MetaProperties)>,
 }
 
-pub(super) struct TargetDir {
-    pub(super) path: PathBuf,
-    pub(super) device: u64,
+pub(crate) struct TargetDir {
+    pub(crate) path: PathBuf,
+    pub(crate) device: u64,
     available: u64,
     is_new: bool,
 }
 
 impl Target {
-    /// Checks that the node's data directories can take `count` directories of logs. It writes nothing.
-    pub(super) fn check(request: &ImportRequest, count: usize) -> Result<Self> {
-        let paths = &request.config.storage.dirs;
-        ensure!(
-            paths.len() >= count,
-            "this Kafka node has {count} log directories: give --data once for each, in the same order"
-        );
+    /// Checks that the node's data directories are empty, and lie outside of the `sources`. It writes nothing.
+    pub(crate) fn check(config: &NodeConfig, sources: &[PathBuf]) -> Result<Self> {
         let mut taken = Vec::new();
-        for path in request.directories.iter().chain(&request.metadata) {
+        for path in sources {
             taken.push(path.canonicalize()?);
         }
         let mut dirs = Vec::new();
-        for given in paths {
+        for given in &config.storage.dirs {
             let name = given.display();
             let path = resolve(given).with_context(|| format!("cannot use --data {name}"))?;
             if let Some(other) = taken
@@ -80,14 +78,14 @@ impl Target {
         }
         Ok(Self {
             dirs,
-            metadata: metadata_position(&request.config)?,
+            metadata: metadata_position(config)?,
             begun: Vec::new(),
         })
     }
 
     /// A dry run's refusal if the disks together have less room than the copies need. An import tries anyway, because a file system may
     /// share or compress blocks.
-    pub(super) fn lack_of_room(&self, needed: u64) -> Option<Finding> {
+    pub(crate) fn lack_of_room(&self, needed: u64) -> Option<Finding> {
         let disks = self
             .dirs
             .iter()
@@ -98,12 +96,12 @@ impl Target {
             .then(|| Finding::new("the segments to copy".to_owned(), &format!("they need {needed} bytes, but only {available} are free. Free some space, or choose another --data")))
     }
 
-    /// Locks and marks the directories. Each takes the id of Kafka's directory, by which the metadata places the replicas.
-    pub(super) fn begin(
+    /// Locks and marks the directories. They take the `ids` by which the metadata place the replicas, and otherwise new ones.
+    pub(crate) fn begin(
         &mut self,
         (cluster, incarnation): (Uuid, Uuid),
         node: BrokerId,
-        sources: &[&KafkaDir],
+        ids: &[Option<DirectoryId>],
     ) -> Result<()> {
         for (at, TargetDir { path, .. }) in self.dirs.iter().enumerate() {
             StdFs
@@ -115,9 +113,9 @@ impl Target {
                 cluster_id: Some(cluster_id(cluster)),
                 node_id: Some(node.get()),
                 directory_id: Some(
-                    sources
-                        .get(at)
-                        .and_then(|it| it.id)
+                    ids.get(at)
+                        .copied()
+                        .flatten()
                         .unwrap_or_else(|| DirectoryId::new(Uuid::new_v4())),
                 ),
                 ..MetaProperties::default()
@@ -130,7 +128,10 @@ impl Target {
                 notes.insert(QUORUM_VOTER.to_owned(), cluster_id(Uuid::new_v4()));
             }
             remove_contents(path).with_context(|| {
-                format!("cannot remove the unfinished import in {}", path.display())
+                format!(
+                    "cannot remove the files of an earlier attempt in {}",
+                    path.display()
+                )
             })?;
             let marked = dir.write_properties(&properties);
             self.begun.push((dir, properties));
@@ -140,7 +141,7 @@ impl Target {
     }
 
     /// Writes the journals and the metadata, and then removes the marks.
-    pub(super) fn finish(&self, entries: &[JournalEntry], metadata: &[u8]) -> Result<()> {
+    pub(crate) fn finish(&self, entries: &[JournalEntry], metadata: &[u8]) -> Result<()> {
         let fs: Arc<dyn Fs> = Arc::new(StdFs);
         for (at, dir) in self.dirs.iter().enumerate() {
             let write = || -> Result<()> {
@@ -165,7 +166,7 @@ impl Target {
     }
 
     /// Removes what was written. Whatever cannot be removed keeps its mark, and the next import removes it.
-    pub(super) fn undo(&mut self) {
+    pub(crate) fn undo(&mut self) {
         for ((dir, marked), target) in self.begun.drain(..).zip(&self.dirs) {
             let path = dir.path();
             let is_finished = LogDir::peek(&StdFs, path).is_some() && !is_marked(path);
@@ -184,8 +185,8 @@ impl Target {
     }
 }
 
-/// Adds the consequence to the error of an import that was undone.
-pub(super) fn explain(error: anyhow::Error) -> anyhow::Error {
+/// Adds the consequence to the error of an import or a restore that was undone.
+pub(crate) fn explain(error: anyhow::Error, verb: &str) -> anyhow::Error {
     let is_full = error.chain().any(|cause| {
         matches!(
             cause.downcast_ref().map(io::Error::kind),
@@ -196,9 +197,9 @@ pub(super) fn explain(error: anyhow::Error) -> anyhow::Error {
         )
     });
     error.context(if is_full {
-        "nothing was imported, because the disk is full. Free as much space as --dry-run shows as copied, and repeat the command"
-    } else {
-        "nothing was imported"
+        format!("nothing was {verb}, because the disk is full. Free as much space as --dry-run shows, and repeat the command")
+} else {
+format!("nothing was {verb}")
     })
 }
 
@@ -230,14 +231,14 @@ fn check_empty(dir: &Path) -> Result<()> {
     };
     ensure!(
         LogDir::peek(&StdFs, dir).is_none() || is_marked(dir),
-        "{name} is not empty: it holds a finished import or a node's data, perhaps with records that Kafka does not have. Start the node on it, or give --data a new directory"
+        "{name} is not empty: it holds a finished import or restore, or a node's data, perhaps with records that exist nowhere else. Start the node on it, or give --data a new directory"
     );
     ensure!(
         is_marked(dir)
             || entries
                 .iter()
                 .all(|it| HARMLESS.contains(&it.name.as_str())),
-        "{name} is not empty, and an import never replaces data: give --data a new directory"
+        "{name} is not empty, and this command never replaces data: give --data a new directory"
     );
     Ok(())
 }

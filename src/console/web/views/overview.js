@@ -1,11 +1,12 @@
 // What is wrong, then how busy the cluster is.
 
-import { run, user } from "../api.js";
+import { poll, run, user } from "../api.js";
 import { facts, fill, h, link, panel, sentence, stack } from "../dom.js";
 import { bytes, count, duration } from "../format.js";
 import { table } from "../table.js";
 import { BEHIND, PARTITION, TOPIC, TRAFFIC, brokerLink, partitionKey } from "./columns.js";
 import { PROBLEMS } from "./problems.js";
+import { storeStatus } from "./storage.js";
 
 /** @import { Place } from "../dom.js" */
 /** @import { DamagedReplica, Group, Log, Offsets, Reports } from "../reports" */
@@ -44,6 +45,7 @@ function lastScrub(repairs) {
 /** @param {Place} place */
 export function overview(place) {
   const health = h("div", { class: "notice dim", role: "status" }, "Asking the cluster\u2026");
+  const store = h("div", { class: "notice warn" });
   const [cluster, traffic] = [facts(), facts()];
   const damaged = damagedReplicas();
   const damage = h("div", {}, damaged.node);
@@ -95,9 +97,16 @@ export function overview(place) {
     return warnings;
   }
 
+  void poll(place.signal, 10000, async () => {
+    // The panel of the cluster already shows why a node cannot be asked.
+    const { problems } = await storeStatus().catch(() => ({ problems: [] }));
+    fill(store, problems.length > 0 && link(`Problems with tiered storage or backups: ${count(problems.length)}`, "storage"));
+  });
+
   return stack(
     h("h1", {}, "Overview"),
     health,
+    store,
     panel(place, { command: "ottla cluster status", pause: 500 }, lookAtCluster, cluster.node, damage, about),
     panel(place, { title: "Consumer lag", command: "ottla top groups --sort lag" }, lookAtGroups, behind.node),
     panel(place, { title: "Traffic", command: "ottla top topics" }, lookAtTopics, traffic.node, busiest.node),

@@ -25,6 +25,14 @@ function partitions(place, name) {
     { title: "End offset", value: (one) => one.high_watermark, number: count, wide: true },
     .../** @type {import("../table.js").Column<Omit<Partial<Log>, "leader">>[]} */ (TRAFFIC),
   ], { empty: "" });
+  const tiers = table((/** @type {Partition} */ one) => one.partition, [
+    PARTITION,
+    { title: "Local size", value: (one) => one.bytes, number: bytes },
+    { title: "Remote size", value: (one) => one.remote_bytes, number: bytes },
+    { title: "Local from offset", value: (one) => one.local_start_offset, number: count, wide: true },
+    { title: "Uploaded below offset", value: (one) => one.remote_end_offset, number: count, wide: true },
+  ], { empty: "" });
+  const tiering = h("div", { hidden: true }, stack(h("h2", {}, "Tiered storage"), tiers.node));
   const grow = () => dialog({ title: `Add partitions to ${name}`, action: "Add" }, [
     h("p", {}, "Producers will send existing keys to other partitions. You cannot remove partitions later."),
     field("New number of partitions", "count", { type: "number", min: 2, required: true }),
@@ -40,8 +48,11 @@ function partitions(place, name) {
     }
     const traffic = new Map(logs.map((log) => [log.partition, log]));
     list.set(described.value.topics[0].partitions.map((one) => ({ ...traffic.get(one.partition), ...one, bytes: one.bytes ?? 0 })));
+    const tiered = described.value.topics[0].partitions.filter((one) => one.remote_bytes !== undefined);
+    tiers.set(tiered);
+    tiering.hidden = tiered.length === 0;
     if (top.status === "rejected") throw top.reason;
-  }, list.node);
+  }, list.node, tiering);
 }
 
 /**

@@ -1,0 +1,199 @@
+//! The work of `ottla cluster restore`: a backup becomes the directories of a new node (decision 0040).
+//!
+//! B2: the old cluster's prefix is only read. The new directories are written like those of an import, and the cluster begins in the
+//! same way (decision 0038).
+
+mod choice;
+mod image;
+mod logs;
+mod report;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use ottla_cli::restore::{Progress, RestoreOutcome, RestoreReport, RestoreRequest};
+use ottla_remote::backup::Backup;
+use siphasher::sip128::SipHasher13;
+use uuid::Uuid;
+
+use super::directories::{cluster_id, cluster_of};
+use super::import::target::{self, Target};
+use crate::config::NodeConfig;
+use crate::metadata::record::Record;
+use crate::metadata::{BrokerId, MetadataImage, snapshot};
+use choice::Chosen;
+
+/// Lists the backups, or restores one node.
+pub(crate) fn run(request: &RestoreRequest, progress: Progress) -> Result<RestoreOutcome> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    if request.only_lists {
+        return Ok(RestoreOutcome::Listed {
+            backups: runtime.block_on(choice::list(request))?,
+        });
+    }
+    let nodes = brokers(request)?;
+    let store = request
+        .from
+        .strip_prefix("file://")
+        .map(PathBuf::from)
+        .filter(|it| it.exists());
+    let mut target = Target::check(&request.config, store.as_slice())?;
+    let outcome = tokio::task::LocalSet::new()
+        .block_on(&runtime, restore(request, &nodes, &mut target, progress));
+    // This waits for the writes that are still under way after an error.
+    drop(runtime);
+    outcome
+        .map(|report| RestoreOutcome::Restored(Box::new(report)))
+        .map_err(|error| {
+            target.undo();
+            target::explain(error, "restored")
+        })
+}
+
+async fn restore(
+    request: &RestoreRequest,
+    nodes: &[i32],
+    target: &mut Target,
+    progress: Progress,
+) -> Result<RestoreReport> {
+    let config = &request.config;
+    let chosen = choice::choose(request).await?;
+    let secrets = secrets(request, &chosen.backup)?;
+    let plan = image::Plan {
+        backup: &chosen.backup,
+        url: &chosen.found.url,
+        generation: chosen.generation,
+        nodes,
+        secrets,
+        keeps_records: request.keeps_records,
+    };
+    let image = plan.image()?;
+    check_own_store(config, &image, &chosen)?;
+    let incarnation = incarnation(&plan, &image);
+    let jobs = logs::find(&chosen.backup, &image, config)?;
+    let mut report = report::of(&plan, &image, config, &jobs)?;
+    report.restore_id = cluster_id(incarnation);
+
+    if request.is_dry_run {
+        let lack = target.lack_of_room(jobs.iter().map(|it| it.log.copy.bytes).sum());
+        report.warnings.extend(lack.map(|it| it.to_string()));
+        logs::restore(&jobs, &chosen, None, config, progress).await?;
+    } else {
+        target.begin(
+            (cluster_of(&chosen.backup.cluster_id), incarnation),
+            config.node_id,
+            &[],
+        )?;
+        let written = logs::restore(&jobs, &chosen, Some(target), config, progress).await?;
+        target.finish(&written.entries, &snapshot::encode(&image)?)?;
+        (report.abort_markers, report.done) = (written.abort_markers, true);
+    }
+    Ok(report)
+}
+
+/// The ids of the new cluster's brokers, in order.
+fn brokers(request: &RestoreRequest) -> Result<Vec<i32>> {
+    let (config, node) = (&request.config, request.config.node_id.get());
+    ensure!(
+        !config.membership.needs_id,
+        "the node's id decides which replicas it gets: add --id"
+    );
+    let mut nodes: BTreeSet<i32> = request.nodes.iter().copied().collect();
+    ensure!(
+        nodes.len() == request.nodes.len(),
+        "--nodes names a broker twice"
+    );
+    if nodes.is_empty() {
+        let peers: Option<BTreeSet<i32>> = config
+            .peers
+            .iter()
+            .map(|it| it.id.map(BrokerId::get))
+            .collect();
+        let are_brokers = config.membership.join.is_empty()
+            && config.roles.is_broker
+            && config.roles.is_controller;
+        nodes = peers.filter(|_| are_brokers).context("this node's settings do not say which brokers the new cluster has: list their ids in --nodes")?;
+        if nodes.is_empty() {
+            nodes.insert(node);
+        }
+    }
+    match (config.roles.is_broker, nodes.contains(&node)) {
+        (true, false) => {
+            bail!("this node is broker {node}, which is not in --nodes: correct --id or --nodes")
+        }
+        (false, true) => bail!(
+            "node {node} is in --nodes, so it needs the role `broker`: correct --roles or --nodes"
+        ),
+        _ => Ok(nodes.into_iter().collect()),
+    }
+}
+
+/// The secret facts, or `None` if the old cluster had some that are not restored.
+fn secrets(request: &RestoreRequest, backup: &Backup) -> Result<Option<Vec<Record>>> {
+    const WAY_OUT: &str = "set backup.passphrase as on the old cluster, or add --without-secrets to restore everything except users and passwords";
+    if !backup.has_secrets() {
+        return Ok((!backup.lacks_secrets).then(Vec::new));
+    }
+    if request.omits_secrets {
+        return Ok(None);
+    }
+    match request
+        .config
+        .remote
+        .backup
+        .passphrase
+        .as_ref()
+        .map(|it| backup.secrets(it))
+    {
+        Some(Ok(secrets)) => Ok(Some(secrets)),
+        Some(Err(error)) => bail!("{error}: {WAY_OUT}"),
+        None => bail!("the backup holds encrypted secrets: {WAY_OUT}"),
+    }
+}
+
+fn check_own_store(config: &NodeConfig, image: &MetadataImage, chosen: &Chosen) -> Result<()> {
+    let old = &chosen.found.url;
+    if let Some(url) = &config.remote.url {
+        ensure!(
+            !format!("{url}/").starts_with(&format!("{old}/")),
+            "remote.storage.url lies in the old cluster's directory {old}, to which the new cluster must not write: use the URL above it, or another one"
+        );
+    } else if config.roles.is_broker
+        && let Some(topic) = image
+            .topics()
+            .iter_by_name()
+            .find(|it| image.is_tiered(it.id()))
+    {
+        bail!(
+            "the topic {} is tiered, so the new cluster needs an object store: set remote.storage.url here and for `ottla node start`. The old cluster's value will do, because each cluster has its own directory there",
+            topic.name()
+        );
+    }
+    Ok(())
+}
+
+/// An id that is equal on all nodes that were restored in the same way. Its generation is 0, so no node of the old cluster can rejoin.
+fn incarnation(plan: &image::Plan<'_>, image: &MetadataImage) -> Uuid {
+    // The image's digest would do, but it depends on the secrets.
+    let origin = if image.remote().inherited_bytes() > 0 {
+        plan.url
+    } else {
+        ""
+    };
+    let inputs = serde_json::json!([
+        plan.backup.cluster_id,
+        plan.backup.moment_ms,
+        origin,
+        plan.nodes,
+        plan.secrets.is_some(),
+        plan.keeps_records
+    ]);
+    let mut bytes = SipHasher13::new()
+        .hash(inputs.to_string().as_bytes())
+        .as_bytes();
+    bytes[..2].fill(0);
+    Uuid::from_bytes(bytes)
+}

@@ -1,0 +1,123 @@
+//! Finds the backup to restore. An older backup, or one of several clusters, is taken only if the operator names it.
+
+use std::rc::Rc;
+
+use anyhow::{Result, anyhow, bail, ensure};
+use ottla_cli::restore::{FoundBackup, RestoreRequest};
+use ottla_remote::backup::Backup;
+use ottla_remote::name::{Directory, Kind, Name};
+use ottla_remote::{Bucket, Cloud, Error, Limits};
+
+/// A backup that was read.
+pub(super) struct Chosen {
+    pub(super) found: FoundBackup,
+    pub(super) backup: Backup,
+    /// No object of the backup has a higher one.
+    pub(super) generation: u64,
+    pub(super) cloud: Cloud,
+}
+
+/// The objects of one backup. Each attempt to upload it has left one.
+struct Listed {
+    found: FoundBackup,
+    names: Vec<Name>,
+    cloud: Cloud,
+}
+
+pub(super) fn bucket_at(cloud: &Cloud) -> Bucket {
+    Bucket::new(Rc::new(cloud.clone()), None, Limits::default())
+}
+
+pub(super) async fn list(request: &RestoreRequest) -> Result<Vec<FoundBackup>> {
+    Ok(find(request)
+        .await?
+        .into_iter()
+        .map(|it| it.found)
+        .collect())
+}
+
+pub(super) async fn choose(request: &RestoreRequest) -> Result<Chosen> {
+    let (mut all, from) = (find(request).await?, &request.from);
+    all.retain(|it| request.backup.is_none_or(|id| id == it.found.moment_ms));
+    all.dedup_by(|older, newer| older.found.url == newer.found.url);
+    if all.len() > 1 {
+        let lines: Vec<_> = all.iter().map(|it| it.found.to_string()).collect();
+        bail!(
+            "{from} holds the backups of several clusters, so give --from one of these directories:\n  {}",
+            lines.join("\n  ")
+        );
+    }
+    let Some(Listed {
+        found,
+        names,
+        cloud,
+    }) = all.pop()
+    else {
+        bail!("{from} has no backup with this id; --list shows the ones that it has");
+    };
+    let (bucket, mut failure) = (bucket_at(&cloud), Error::Missing(found.url.clone()));
+    for name in &names {
+        match bucket.listed_backup(name).await {
+            Ok(backup) => {
+                return Ok(Chosen {
+                    found,
+                    backup,
+                    generation: name.generation,
+                    cloud,
+                });
+            }
+            Err(error) => failure = error,
+        }
+    }
+    Err(explain(failure))
+}
+
+/// Adds the way out to an error that repeating the command is unlikely to cure.
+pub(super) fn explain(error: Error) -> anyhow::Error {
+    match error {
+        Error::Missing(_) | Error::Damaged(_) => anyhow!(
+            "{error}. To restore another backup, choose one from --list and give it as --backup on every node"
+        ),
+        error => error.into(),
+    }
+}
+
+/// The backups in `--from`, or else in the directories below it. Those of one directory follow each other, with the newest first.
+async fn find(request: &RestoreRequest) -> Result<Vec<Listed>> {
+    let top = Cloud::open(&request.from, &request.config.remote, Rc::default())?;
+    let mut all = backups_in(&top).await?;
+    if all.is_empty() {
+        let mut directories = top.directories().await?;
+        directories.sort_unstable();
+        // The others, such as `lost+found`, belong to no cluster and may not be readable.
+        for directory in directories
+            .iter()
+            .filter(|it| it.bytes().all(|byte| byte.is_ascii_alphanumeric()))
+        {
+            all.extend(backups_in(&top.below(directory)).await?);
+        }
+    }
+    ensure!(
+        !all.is_empty(),
+        "{} holds no backup: give --from the remote.storage.url of a cluster that had backup.enable=true, or on which `ottla backup now` was run",
+        top.url()
+    );
+    Ok(all)
+}
+
+async fn backups_in(cloud: &Cloud) -> Result<Vec<Listed>> {
+    let names = bucket_at(cloud)
+        .list(Directory::Backups, Kind::Backup)
+        .await?;
+    let backups = names
+        .chunk_by(|one, other| one.number == other.number)
+        .map(|names| Listed {
+            found: FoundBackup {
+                url: cloud.url().to_owned(),
+                moment_ms: names[0].number,
+            },
+            names: names.to_vec(),
+            cloud: cloud.clone(),
+        });
+    Ok(backups.collect())
+}

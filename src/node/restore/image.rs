@@ -1,0 +1,177 @@
+//! Turns a backup into the first image of the new cluster. Pure, so that every node arrives at the same one.
+//!
+//! The old cluster went on after the backup, and its clients remember that. Leader epochs and producer ids therefore jump.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result};
+use ottla_remote::backup::Backup;
+
+use crate::metadata::image::{
+    COUNTER_MARGIN, EPOCH_MARGIN, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS,
+};
+use crate::metadata::mirror::PRODUCER_ID_MARGIN;
+use crate::metadata::record::{PartitionState, REMOTE_SINCE, Record, Resource};
+use crate::metadata::{MetadataImage, is_internal};
+use crate::node::import::image::{at_level, awaited_broker, leaderless};
+
+const CONTRADICTION: &str = "the backup contradicts itself";
+
+/// This leaves room for two recoveries of the old cluster's quorum.
+const EPOCH_JUMP: i32 = 4 * EPOCH_MARGIN;
+
+/// A recovery takes its producer ids from the clock, in microseconds. This is nearly nine years of them.
+const CLOCK_MARGIN: i64 = 1 << 48;
+
+/// Everything on which the image depends.
+pub(super) struct Plan<'a> {
+    pub(super) backup: &'a Backup,
+    /// The old cluster's directory.
+    pub(super) url: &'a str,
+    /// The generation of the backup's object.
+    pub(super) generation: u64,
+    /// The new brokers, in order. There is at least one.
+    pub(super) nodes: &'a [i32],
+    /// `None` if secrets are left out.
+    pub(super) secrets: Option<Vec<Record>>,
+    pub(super) keeps_records: bool,
+}
+
+impl Plan<'_> {
+    pub(super) fn image(&self) -> Result<MetadataImage> {
+        let brokers = (COUNTER_MARGIN..).zip(self.nodes);
+        let mut records: Vec<_> = brokers
+            .map(|(epoch, id)| Record::BrokerRegistration(awaited_broker(*id, epoch)))
+            .collect();
+        let cut_epochs: BTreeMap<_, _> = self
+            .backup
+            .logs
+            .iter()
+            .map(|it| ((it.topic, it.partition), it.leader_epoch))
+            .collect();
+        let mut placement = Placement::new(self.nodes);
+        for mut record in self.backup.facts()?.into_iter().filter(|it| self.takes(it)) {
+            if let Record::Partition {
+                topic,
+                partition,
+                state,
+            } = &mut record
+            {
+                let cut_epoch = cut_epochs
+                    .get(&(*topic, *partition))
+                    .context(CONTRADICTION)?;
+                *state = leaderless(PartitionState {
+                    replicas: placement.place(replication_factor(state)),
+                    leader_epoch: state
+                        .leader_epoch
+                        .max(*cut_epoch)
+                        .saturating_add(EPOCH_JUMP),
+                    partition_epoch: state.partition_epoch,
+                    ..PartitionState::default()
+                });
+            }
+            records.push(record);
+        }
+        records.extend(self.secrets.iter().flatten().cloned());
+        let after_promotions = self
+            .backup
+            .next_producer_id
+            .saturating_add(2 * PRODUCER_ID_MARGIN);
+        let after_recoveries = self
+            .backup
+            .moment_ms
+            .saturating_mul(1000)
+            .saturating_add(CLOCK_MARGIN);
+        records.push(Record::ProducerIds {
+            broker: 0,
+            broker_epoch: 0,
+            next: after_promotions.max(after_recoveries),
+        });
+
+        let mut image = at_level(REMOTE_SINCE);
+        image.apply_records(&records).context(CONTRADICTION)?;
+        let mut records = self.backup.inheritance(&image, self.url, self.generation);
+        for topic in image
+            .topics()
+            .iter()
+            .filter(|it| self.keeps_records && !is_internal(it.name()))
+        {
+            records.push(Record::Config {
+                resource: Resource::Topic(topic.id().to_bytes()),
+                key: "retention.ms".to_owned(),
+                value: Some("-1".to_owned()),
+            });
+        }
+        image.apply_records(&records).context(CONTRADICTION)?;
+        Ok(image)
+    }
+
+    fn takes(&self, record: &Record) -> bool {
+        match record {
+            // A cluster that has lost its users must create the first ones again, or nobody could log in.
+            Record::Administrator { .. } => self.secrets.is_some(),
+            Record::Config { key, .. }
+                if [HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS].contains(&key.as_str()) =>
+            {
+                self.secrets.is_some()
+            }
+            // These lists name the old brokers.
+            Record::Config { key, value, .. }
+                if key.ends_with(".replication.throttled.replicas") =>
+            {
+                value.as_deref() == Some("*")
+            }
+            _ => true,
+        }
+    }
+}
+
+/// The number of replicas that the partition has once its move is over.
+pub(super) fn replication_factor(state: &PartitionState) -> usize {
+    state.replicas.len().saturating_sub(state.removing.len())
+}
+
+/// Gives the partitions their leaders in turn, and their followers to the brokers that have the fewest replicas.
+struct Placement {
+    /// The brokers with their numbers of replicas. The first one leads next.
+    loads: Vec<(i32, usize)>,
+}
+
+impl Placement {
+    fn new(nodes: &[i32]) -> Self {
+        Self {
+            loads: nodes.iter().map(|id| (*id, 0)).collect(),
+        }
+    }
+
+    fn place(&mut self, replication_factor: usize) -> Vec<i32> {
+        let mut order: Vec<_> = self.loads.iter_mut().collect();
+        order[1..].sort_by_key(|(_, load)| *load);
+        let mut replicas = Vec::new();
+        for (id, load) in order.into_iter().take(replication_factor) {
+            *load += 1;
+            replicas.push(*id);
+        }
+        self.loads.rotate_left(1);
+        replicas
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leaders_and_replicas_are_spread_evenly() {
+        let nodes = [2, 3, 5, 7, 11];
+        let mut placement = Placement::new(&nodes);
+        let all: Vec<_> = (0..100)
+            .map(|at| placement.place([3, 1, 3, 9, 3][at % 5]))
+            .collect();
+        for node in nodes {
+            assert_eq!(all.iter().filter(|it| it[0] == node).count(), 20);
+            let held = all.iter().filter(|it| it.contains(&node)).count();
+            assert!((59..=61).contains(&held), "{node} holds {held}");
+        }
+    }
+}

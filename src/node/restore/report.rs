@@ -1,0 +1,146 @@
+//! Tells the operator what the new cluster has, and where it differs from the old one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use ottla_cli::import::Finding;
+use ottla_cli::restore::{FoundBackup, RestoreReport, RestoredTopic};
+use ottla_remote::backup::LogBackup;
+use ottla_storage::time::WallMillis;
+
+use super::image::{Plan, replication_factor};
+use super::logs::{Job, settings_of};
+use crate::clock;
+use crate::config::NodeConfig;
+use crate::metadata::MetadataImage;
+use crate::metadata::mirror::MirrorState;
+use crate::metadata::record::Record;
+use crate::node::import::settings;
+
+pub(super) fn of(
+    plan: &Plan<'_>,
+    image: &MetadataImage,
+    config: &NodeConfig,
+    jobs: &[Job<'_>],
+) -> Result<RestoreReport> {
+    let mut users: Vec<_> = image
+        .users()
+        .iter()
+        .map(|(user, ..)| user.to_owned())
+        .collect();
+    users.dedup();
+    Ok(RestoreReport {
+        backup: FoundBackup {
+            url: plan.url.to_owned(),
+            moment_ms: plan.backup.moment_ms,
+        },
+        cluster_id: image
+            .cluster_id()
+            .unwrap_or(&plan.backup.cluster_id)
+            .to_owned(),
+        node: config.node_id.get(),
+        nodes: plan.nodes.to_vec(),
+        topics: topics(image, jobs),
+        inherited_bytes: image.remote().inherited_bytes(),
+        acls: image.acls().iter().count(),
+        quotas: image.quotas().iter().count(),
+        users,
+        left_out: left_out(plan),
+        warnings: warnings(plan, image, config)?,
+        ..RestoreReport::default()
+    })
+}
+
+fn topics(image: &MetadataImage, jobs: &[Job<'_>]) -> Vec<RestoredTopic> {
+    let mut sizes: BTreeMap<_, RestoredTopic> = BTreeMap::new();
+    for job in jobs {
+        let topic = sizes.entry(job.log.key().0).or_default();
+        topic.local_replicas += 1;
+        topic.local_bytes += job.log.copy.bytes;
+    }
+    for ((topic, _), log) in image.remote().logs() {
+        sizes.entry(topic).or_default().remote_bytes += log.bytes;
+    }
+    let topics = image.topics().iter_by_name().map(|topic| RestoredTopic {
+        name: topic.name().to_string(),
+        id: topic.id().to_string(),
+        partitions: topic.partition_count(),
+        replication_factor: topic
+            .partitions()
+            .next()
+            .map_or(0, |(_, it)| it.replicas.len()),
+        ..sizes.remove(&topic.id()).unwrap_or_default()
+    });
+    topics.collect()
+}
+
+fn left_out(plan: &Plan<'_>) -> Vec<Finding> {
+    let mut all = vec![
+        Finding::new(
+            "transactional ids".to_owned(),
+            &"transactions that were open at the backup are aborted, and transactional producers have to be restarted",
+        ),
+        Finding::new(
+            "deleted topics and the settings of single brokers".to_owned(),
+            &"a backup does not hold them",
+        ),
+    ];
+    if plan.secrets.is_none() {
+        let cause = if plan.backup.lacks_secrets {
+            "the old cluster had no backup.passphrase"
+        } else {
+            "you gave --without-secrets"
+        };
+        all.push(Finding::new(
+            "users, passwords in settings, and the logins of mirrors".to_owned(),
+            &format!("{cause}. Start the nodes with --admin-password-file to get a first user, and then create the others again"),
+        ));
+    }
+    all
+}
+
+fn warnings(plan: &Plan<'_>, image: &MetadataImage, config: &NodeConfig) -> Result<Vec<String>> {
+    let mut warnings = settings::warnings(config, image, "the old nodes' configuration");
+    let (now, count) = (clock::wall(), plan.nodes.len());
+    let has_expired = |log: &&LogBackup| {
+        let Some((_, first)) = log.logs().find(|(_, it)| it.manifest.is_some()) else {
+            return false;
+        };
+        let settings = settings_of(log.key().0, image, config);
+        let retention = settings.retention.filter(|_| settings.cleanup.delete);
+        retention.is_some_and(|it| {
+            WallMillis::from_millis(first.oldest.newest_ms).saturating_add(it) < now
+        })
+    };
+    let expired: BTreeSet<_> = plan
+        .backup
+        .logs
+        .iter()
+        .filter(has_expired)
+        .map(|it| it.key().0)
+        .collect();
+    if let Some(topic) = expired.first().and_then(|id| image.topics().by_id(*id)) {
+        warnings.push(format!(
+            "{} of the topics, such as {}, hold records that are older than their retention.ms, and will delete them after the start. To prevent that, restore with --keep-records.",
+            expired.len(), topic.name()
+        ));
+    }
+    if plan.backup.facts()?.iter().any(
+        |it| matches!(it, Record::Partition { state, .. } if replication_factor(state) > count),
+    ) {
+        warnings.push(format!("replication factors are reduced to {count}, the number of brokers. After you have added brokers, raise them with `ottla reassign`."));
+    }
+    if config.rack.is_some() && count > 1 {
+        warnings.push("replicas are placed without regard to racks. Spread them with `ottla reassign` after the start.".to_owned());
+    }
+    for (name, _) in image
+        .mirrors()
+        .iter()
+        .filter(|(_, it)| it.state == MirrorState::Running)
+    {
+        warnings.push(format!(
+            "the mirror {name} connects to its source as soon as the cluster starts."
+        ));
+    }
+    Ok(warnings)
+}

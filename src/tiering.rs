@@ -1,0 +1,215 @@
+//! Runs tiered storage and backups on a broker (decisions 0039 and 0040).
+//!
+//! - Everything here runs on one thread, which starts when the node has a store or is asked about one. No other thread waits for it,
+//!   except for the requests that need the store.
+//! - Each broker uploads the partitions that it leads (`rounds`), and downloads what its readers want (`downloads`). One broker
+//!   also directs backups and sweeps (`office`).
+
+mod backup;
+mod connection;
+mod cut;
+mod downloads;
+mod office;
+mod partition;
+mod problems;
+mod rounds;
+mod status;
+mod steps;
+mod transfers;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use futures_util::FutureExt;
+use ottla_client::remote::RemoteStatus;
+use ottla_remote::{Error, Result, Traffic};
+use tokio::sync::mpsc;
+use tokio::task::spawn_local;
+
+pub(crate) use self::connection::check_new_url;
+use crate::broker::Broker;
+use crate::broker::remote::{Answer, Call};
+use crate::console::Relay;
+use crate::metadata::remote::{LogChange, RemoteChange};
+use crate::metadata::{ImageVersion, MetadataImage};
+use crate::monitor::Monitor;
+use crate::quorum::Carriers;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::update_remote::UpdateRemoteRequest;
+
+const CALLS_MAX: usize = 256;
+const REPORT_EVERY: Duration = Duration::from_secs(1);
+const CONTROLLER_WITHIN: Duration = Duration::from_secs(15);
+
+/// The service before its thread has started.
+pub(crate) struct Service {
+    broker: Arc<Broker>,
+    carriers: Carriers,
+    status: Arc<ArcSwapOption<RemoteStatus>>,
+    calls: mpsc::Receiver<Call>,
+    first_call: Option<Call>,
+}
+
+/// What the tasks of the thread share.
+struct Agent {
+    broker: Arc<Broker>,
+    carriers: Carriers,
+    traffic: Rc<Traffic>,
+    connection: RefCell<Option<Rc<connection::Connection>>>,
+    transfers: transfers::Transfers,
+    problems: problems::Problems,
+    lanes: rounds::Lanes,
+    cuts: cut::Cuts,
+    office: office::Office,
+}
+
+impl Service {
+    pub(crate) fn new(broker: &Arc<Broker>, monitor: &Monitor) -> Self {
+        let (sender, calls) = mpsc::channel(CALLS_MAX);
+        broker.remote.calls.get_or_init(|| sender);
+        let carriers = Carriers::of_node(monitor.roster(), &broker.security.to_quorum);
+        Self {
+            broker: broker.clone(),
+            carriers,
+            status: monitor.remote_status(),
+            calls,
+            first_call: None,
+        }
+    }
+
+    /// Returns once the thread has something to do.
+    pub(crate) async fn needed(&mut self) {
+        let mut applied = self.broker.applied.subscribe();
+        while self.first_call.is_none() && !has_store(&self.broker) {
+            tokio::select! {
+                call = self.calls.recv() => self.first_call = call,
+                _ = applied.changed() => {}
+            }
+        }
+    }
+
+    pub(crate) async fn run(mut self) {
+        let agent = Rc::new(Agent {
+            broker: self.broker,
+            carriers: self.carriers,
+            traffic: Rc::default(),
+            connection: RefCell::default(),
+            transfers: transfers::Transfers::default(),
+            problems: problems::Problems::default(),
+            lanes: rounds::Lanes::default(),
+            cuts: cut::Cuts::default(),
+            office: office::Office::default(),
+        });
+        spawn(connection::keep(agent.clone()));
+        spawn(rounds::run(agent.clone()));
+        spawn(downloads::run(agent.clone()));
+        spawn(office::run(agent.clone()));
+        let reporter = agent.clone();
+        spawn(async move {
+            loop {
+                reporter.follow_settings();
+                reporter.cuts.forget_abandoned();
+                self.status.store(
+                    has_store(&reporter.broker).then(|| Arc::new(status::of_broker(&reporter))),
+                );
+                tokio::time::sleep(REPORT_EVERY).await;
+            }
+        });
+        let mut next = self.first_call;
+        loop {
+            if let Some(call) = next {
+                spawn(agent.clone().answer(call));
+            }
+            next = self.calls.recv().await;
+        }
+    }
+}
+
+fn has_store(broker: &Broker) -> bool {
+    broker.config.roles.is_broker
+        && (broker.config.remote.url.is_some() || broker.metadata.load().remote().store().is_some())
+}
+
+/// Boxing the task keeps the runtime's generic code from being compiled once for each.
+fn spawn(task: impl Future<Output = ()> + 'static) {
+    spawn_local(task.boxed_local());
+}
+
+/// Runs work that waits for a disk, or takes long, on another thread.
+async fn aside<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    let (done, result) = tokio::sync::oneshot::channel();
+    let work: Box<dyn FnOnce() + Send> = Box::new(move || drop(done.send(work())));
+    tokio::task::spawn_blocking(work);
+    result.await.map_err(|_| local("this node is stopping"))?
+}
+
+fn local(reason: impl std::fmt::Display) -> Error {
+    Error::Local(format!("{reason:#}"))
+}
+
+impl Agent {
+    fn image(&self) -> Arc<MetadataImage> {
+        self.broker.metadata.image()
+    }
+
+    /// Has the controller record a change, and waits until this node's image has it.
+    async fn record(&self, change: RemoteChange) -> Result<()> {
+        let request = UpdateRemoteRequest {
+            change: change.encode().into(),
+        };
+        let mut client = Relay::node_client(&self.broker, &self.carriers, CONTROLLER_WITHIN);
+        let unanswered = |error| local(format!("the controller has not answered: {error}"));
+        let answer = Box::pin(client.call_any(&request))
+            .await
+            .map_err(unanswered)?;
+        let response = answer.decode().map_err(unanswered)?;
+        match response.error_code {
+            ErrorCode::None => self.reach(response.version.cast_unsigned()).await,
+            ErrorCode::InvalidUpdateVersion => Err(Error::Outdated),
+            code => Err(local(
+                response
+                    .error_message
+                    .as_deref()
+                    .unwrap_or_else(|| code.message()),
+            )),
+        }
+    }
+
+    async fn reach(&self, version: u64) -> Result<()> {
+        let is_reached = self
+            .broker
+            .metadata
+            .reached(ImageVersion(version), CONTROLLER_WITHIN)
+            .await;
+        is_reached
+            .then_some(())
+            .ok_or_else(|| local("this broker's metadata are behind the controller's"))
+    }
+
+    async fn answer(self: Rc<Self>, call: Call) {
+        match call {
+            Call::Describe(answer) => send(answer, steps::json(&status::of_cluster(&self).await)),
+            Call::Manage(action, answer) => send(answer, office::pass_order(&self, action).await),
+            Call::Coordinate(step, answer) => send(answer, steps::take(&self, &step).await),
+            Call::StartAt(key, epoch, offset, answer) => send(
+                answer,
+                self.record(partition::change(
+                    key,
+                    epoch,
+                    LogChange::StartAt(offset.get()),
+                ))
+                .await,
+            ),
+            Call::Locate(key, from, answer) => {
+                send(answer, downloads::locate(&self, key, from).await);
+            }
+        }
+    }
+}
+
+fn send<T>(answer: Answer<T>, result: Result<T>) {
+    drop(answer.send(result.map_err(|error| error.to_string())));
+}

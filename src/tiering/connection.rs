@@ -1,0 +1,239 @@
+//! Opens the store, gives the cluster a directory in it, and keeps checking that this broker sees that directory.
+//!
+//! B2: the directory's name is random, so two clusters never write to the same one, whatever their settings and ids are.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_remote::{Bucket, Cloud, Error, Limits, Result, Store};
+use ottla_storage::fs::{self, Fs};
+use uuid::Uuid;
+
+use super::problems::Subject;
+use super::{Agent, has_store, local};
+use crate::clock;
+use crate::config::NodeConfig;
+use crate::controller::command::RemoteError;
+use crate::metadata::MetadataImage;
+use crate::metadata::record::REMOTE_SINCE;
+use crate::metadata::remote::RemoteChange;
+
+/// The file in each data directory that names the store which has passed its check.
+const CHECKED: &str = "remote-store";
+
+const FIRST_CHECK_WITHIN: Duration = Duration::from_mins(1);
+const CHECK_EVERY: Duration = Duration::from_secs(15);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// The cluster's directory in the store.
+pub(super) struct Connection {
+    pub(super) id: String,
+    pub(super) cloud: Cloud,
+    pub(super) bucket: Bucket,
+    /// The permits that `bucket.uploads` has been given.
+    pub(super) upload_permits: Cell<usize>,
+}
+
+/// Fails if this node has never used the configured store, and cannot write, read and list it. A store that has worked before
+/// must not keep a node from starting, so [`keep`] checks that one later.
+pub(crate) fn check_new_url(config: &NodeConfig, disk: &dyn Fs) -> Result<()> {
+    let Some(url) = config
+        .remote
+        .url
+        .as_ref()
+        .filter(|_| config.roles.is_broker)
+    else {
+        return Ok(());
+    };
+    let text = format!(
+        "{url}\n{}\n",
+        config.remote.endpoint.as_deref().unwrap_or_default()
+    );
+    let files = config.storage.dirs.iter().map(|dir| dir.join(CHECKED));
+    if files
+        .clone()
+        .any(|path| fs::read_all(disk, &path, 1 << 16).is_ok_and(|it| it == text.as_bytes()))
+    {
+        return Ok(());
+    }
+    let probe = || {
+        Cloud::create_directory(url)?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(local)?;
+        let result = runtime.block_on(async {
+            let cloud = Cloud::open(url, &config.remote, Rc::default())?;
+            tokio::time::timeout(FIRST_CHECK_WITHIN, cloud.probe())
+                .await
+                .map_err(|_| local(format!("{url} does not answer")))?
+        });
+        runtime.shutdown_background();
+        result
+    };
+    // A test may start a node from inside a runtime of its own.
+    std::thread::scope(|scope| {
+        std::thread::Builder::new()
+            .spawn_scoped(scope, probe)
+            .map_err(local)?
+            .join()
+            .map_err(|_| local("the check of the store panicked"))?
+    })?;
+    for path in files {
+        // Without the file, the next start only checks again.
+        let _ = fs::replace(disk, &path, text.as_bytes());
+    }
+    Ok(())
+}
+
+pub(super) async fn keep(agent: Rc<Agent>) {
+    let (mut candidate, mut is_probed) = (None, false);
+    loop {
+        let result = if has_store(&agent.broker) {
+            Box::pin(check(&agent, &mut candidate, &mut is_probed)).await
+        } else {
+            Ok(())
+        };
+        agent.problems.note(Subject::Store, String::new, &result);
+        tokio::time::sleep(if result.is_ok() {
+            CHECK_EVERY
+        } else {
+            RETRY_AFTER
+        })
+        .await;
+    }
+}
+
+async fn check(agent: &Agent, candidate: &mut Option<String>, is_probed: &mut bool) -> Result<()> {
+    let (image, config) = (agent.image(), &agent.broker.config.remote);
+    let Some(url) = &config.url else {
+        return if image.remote().is_in_use() {
+            agent.connection().map(drop)
+        } else {
+            Ok(())
+        };
+    };
+    if image.feature_level() < REMOTE_SINCE {
+        return Err(local(RemoteError::Level));
+    }
+    if image.remote().store().is_none_or(|it| it.id.is_none()) {
+        // The mark comes first, so every broker that learns the name can find it.
+        let id = candidate
+            .get_or_insert_with(|| Uuid::new_v4().simple().to_string())
+            .clone();
+        Cloud::open(url, config, agent.traffic.clone())?
+            .below(&id)
+            .mark(agent.broker.cluster_id(&image))
+            .await?;
+        agent
+            .record(RemoteChange::Claim {
+                id,
+                now_ms: clock::wall().as_millis(),
+            })
+            .await?;
+    }
+    let connection = agent.connection()?;
+    if let Some(unused) = candidate.take().filter(|it| *it != connection.id) {
+        Cloud::open(url, config, agent.traffic.clone())?
+            .below(&unused)
+            .unmark()
+            .await?;
+    }
+    let marked = connection.cloud.check_mark().await;
+    if matches!(marked, Err(Error::Missing(_)))
+        && agent.is_in_charge()
+        && !image.remote().is_in_use()
+    {
+        agent
+            .record(RemoteChange::Disown(connection.id.clone()))
+            .await?;
+        return Err(Error::Outdated);
+    }
+    marked.map_err(explained)?;
+    if !*is_probed {
+        connection.cloud.probe().await?;
+        *is_probed = true;
+        tracing::info!(
+            url = connection.cloud.url(),
+            "the object store can be written, read and listed"
+        );
+    }
+    Ok(())
+}
+
+fn explained(error: Error) -> Error {
+    match error {
+        Error::Missing(_) => local(format!(
+            "{error}, so this is not the store that the cluster uses: give all brokers the same remote.storage.url, and make sure that a file:// directory is mounted and shared between them"
+        )),
+        error => error,
+    }
+}
+
+impl Agent {
+    /// The directory that the metadata name. This sends no request.
+    pub(super) fn connection(&self) -> Result<Rc<Connection>> {
+        let (image, config) = (self.image(), &self.broker.config.remote);
+        let url = config.url.as_ref().ok_or_else(|| {
+            local(format!(
+                "broker {} has no remote.storage.url: set it on all brokers, and restart them",
+                self.broker.id
+            ))
+        })?;
+        let store = image
+            .remote()
+            .store()
+            .and_then(|it| Some((it.id.as_ref()?, &it.origin)));
+        let (id, origin) = store.ok_or_else(|| {
+            local("the cluster has no directory in the object store yet: see `ottla remote status`")
+        })?;
+        if let Some(known) = self.connection.borrow().as_ref().filter(|it| it.id == *id) {
+            return Ok(known.clone());
+        }
+        let open = |url| Cloud::open(url, config, self.traffic.clone());
+        let cloud = open(url)?.below(id);
+        let origin = match origin
+            .as_ref()
+            .filter(|_| image.remote().inherited_bytes() > 0)
+        {
+            Some(origin) => Some((
+                Rc::new(open(&origin.url)?) as Rc<dyn Store>,
+                origin.first_own_generation,
+            )),
+            None => None,
+        };
+        let bucket = Bucket::new(Rc::new(cloud.clone()), origin, Limits::default());
+        let connection = Rc::new(Connection {
+            id: id.clone(),
+            cloud,
+            bucket,
+            upload_permits: Cell::new(0),
+        });
+        self.connection.replace(Some(connection.clone()));
+        self.follow_settings();
+        Ok(connection)
+    }
+
+    /// An image with everything that the quorum had committed before this call.
+    pub(super) async fn current_image(
+        &self,
+        connection: &Connection,
+    ) -> Result<Arc<MetadataImage>> {
+        self.record(RemoteChange::Claim {
+            id: connection.id.clone(),
+            now_ms: clock::wall().as_millis(),
+        })
+        .await?;
+        Ok(self.image())
+    }
+
+    /// Confirms that what was uploaded over `connection` lies where the other brokers will look for it.
+    pub(super) async fn confirm(&self, connection: &Connection) -> Result<()> {
+        connection.cloud.check_mark().await.map_err(explained)?;
+        (self.connection()?.id == connection.id)
+            .then_some(())
+            .ok_or(Error::Outdated)
+    }
+}

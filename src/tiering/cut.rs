@@ -1,0 +1,372 @@
+//! One broker's part in a backup: it cuts and copies the partitions that it leads. `backup` explains the order of the steps.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{AbortHandle, LocalBoxFuture, abortable};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
+use ottla_remote::backup::LogBackup;
+use ottla_remote::copy::{Progress, Wanted};
+use ottla_remote::name::Directory;
+use ottla_remote::{Error, Result};
+use ottla_storage::fs::File;
+use ottla_storage::time::{MonoMillis, WallMillis};
+use serde::{Deserialize, Serialize};
+
+use super::partition::{CHUNK_BYTES, Partition, offset};
+use super::{Agent, local, rounds, spawn};
+use crate::broker::apply::topic_config;
+use crate::broker::transactions::HeldMarkers;
+use crate::clock;
+use crate::metadata::remote::{BackupRef, GENERATION_MARGIN, RemoteLog};
+use crate::metadata::{TRANSACTION_TOPIC, is_internal};
+use crate::replica::ReplicaKey;
+
+/// An attempt is dropped if its director has been silent for this long.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+const PARTITIONS_AT_ONCE: usize = 16;
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Step {
+    /// Begins an attempt, once the broker's image has this version. The copies of the `broken` partitions begin anew.
+    Prepare {
+        version: u64,
+        generation: u64,
+        broken: Vec<([u8; 16], i32)>,
+    },
+    /// Asks whether `Prepare` or `Finish` has ended.
+    Poll,
+    Hold,
+    Cut {
+        is_internal: bool,
+    },
+    /// Fails if the hold has run out before.
+    Release,
+    Finish,
+    Collect,
+    Forget,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Outcome {
+    pub(super) is_working: bool,
+    /// After `Hold`: see [`HeldMarkers::coordinators`].
+    pub(super) coordinators: Vec<(i32, i32)>,
+    /// After `Collect`.
+    pub(super) logs: Vec<LogBackup>,
+}
+
+#[derive(Default)]
+pub(super) struct Cuts {
+    attempt: RefCell<Option<Rc<Attempt>>>,
+    /// The latest copy of each partition. It outlasts a failed attempt.
+    copies: RefCell<BTreeMap<ReplicaKey, Progress>>,
+    /// The generation and the newest backup for which `copies` is valid. A sweep deletes the copies that no backup names.
+    basis: Cell<Option<(u64, Option<BackupRef>)>>,
+}
+
+#[derive(Default)]
+struct Attempt {
+    id: u64,
+    generation: u64,
+    heard_at: Cell<MonoMillis>,
+    work: RefCell<Option<AbortHandle>>,
+    failure: RefCell<Option<Error>>,
+    held: RefCell<Option<HeldMarkers>>,
+    cuts: RefCell<Vec<Cut>>,
+    logs: RefCell<Vec<LogBackup>>,
+}
+
+/// One partition at one moment.
+struct Cut {
+    partition: Partition,
+    tier: Option<RemoteLog>,
+    wanted: Wanted,
+    /// Neither retention nor the cleaner may take the records away before they are uploaded.
+    _pinned: Vec<Arc<dyn File>>,
+}
+
+impl Cuts {
+    fn replace(&self, next: Option<Rc<Attempt>>) {
+        if let Some(work) = self.attempt.replace(next).and_then(|it| it.work.take()) {
+            work.abort();
+        }
+    }
+
+    pub(super) fn forget_abandoned(&self) {
+        if self
+            .attempt
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| clock::mono().since(it.heard_at.get()) > SILENCE_MAX)
+        {
+            self.replace(None);
+        }
+    }
+}
+
+pub(super) async fn take(agent: &Rc<Agent>, id: u64, step: Step) -> Result<Outcome> {
+    if let Step::Prepare { generation, .. } = step {
+        agent.cuts.replace(Some(Rc::new(Attempt {
+            id,
+            generation,
+            ..Attempt::default()
+        })));
+    }
+    let attempt = agent.cuts.attempt.borrow().clone().filter(|it| it.id == id);
+    let attempt =
+        attempt.ok_or_else(|| local("it has restarted, or another broker has begun a backup"))?;
+    attempt.heard_at.set(clock::mono());
+    let mut outcome = Outcome::default();
+    match step {
+        Step::Prepare {
+            version,
+            generation,
+            broken,
+        } => attempt.start(prepare(agent.clone(), version, generation, broken).boxed_local()),
+        Step::Poll => attempt.failure.take().map_or(Ok(()), Err)?,
+        Step::Hold => {
+            let held = agent.broker.hold_markers().await.ok_or_else(|| {
+                local("its transactions have not completed in time: see `ottla txn list`")
+            })?;
+            outcome.coordinators.clone_from(&held.coordinators);
+            attempt.held.replace(Some(held));
+        }
+        Step::Cut {
+            is_internal: wanted,
+        } => {
+            for partition in agent.led(&|topic| {
+                &**topic.name() != TRANSACTION_TOPIC && is_internal(topic.name()) == wanted
+            }) {
+                attempt
+                    .cuts
+                    .borrow_mut()
+                    .push(Cut::of(agent, &partition).map_err(about(agent, partition.key()))?);
+            }
+        }
+        Step::Release => drop(
+            attempt
+                .held
+                .take()
+                .filter(HeldMarkers::is_held)
+                .ok_or_else(|| local("the brokers have taken too long to cut their partitions"))?,
+        ),
+        Step::Finish => attempt.start(finish(agent.clone(), attempt.clone()).boxed_local()),
+        Step::Collect => outcome.logs = attempt.logs.take(),
+        Step::Forget => agent.cuts.replace(None),
+    }
+    outcome.is_working = attempt.work.borrow().is_some();
+    Ok(outcome)
+}
+
+impl Attempt {
+    fn start(self: &Rc<Self>, work: LocalBoxFuture<'static, Result<()>>) {
+        let ((work, handle), attempt) = (abortable(work), self.clone());
+        self.work.replace(Some(handle));
+        spawn(async move {
+            attempt
+                .failure
+                .replace(work.await.ok().and_then(Result::err));
+            attempt.work.take();
+        });
+    }
+}
+
+fn about(agent: &Agent, key: ReplicaKey) -> impl FnOnce(Error) -> Error {
+    move |error| local(format!("{}: {error}", agent.name_of(key)))
+}
+
+impl Cut {
+    fn of(agent: &Agent, partition: &Partition) -> Result<Self> {
+        // The remote log comes first, so all of its transactions have ended in the view.
+        let (seen_at, tier, led) = (
+            clock::wall(),
+            agent.broker.remote.log(partition.key()),
+            partition.view()?,
+        );
+        let (start, end) = (
+            tier.map_or_else(|| led.log.log_start(), |it| offset(it.end)),
+            led.high_watermark(),
+        );
+        let ReplicaKey {
+            topic,
+            partition: index,
+        } = partition.key();
+        let may_have_more =
+            partition.replica.is_tiered() && agent.image().may_have_forgotten_uploads(topic, index);
+        if may_have_more
+            || end < led.state.epoch_start
+            || !(led.log.log_start()..=end).contains(&start)
+        {
+            return Err(local(
+                "its new leader does not know yet which records are committed and uploaded",
+            ));
+        }
+        let mut partition = partition.clone();
+        partition.frozen = Some(led.log.clone());
+        Ok(Self {
+            partition,
+            tier,
+            wanted: Wanted {
+                offsets: start.get()..end.get(),
+                seen_at,
+                compaction: None,
+            },
+            _pinned: led.log.pin(start),
+        })
+    }
+
+    /// The part of the latest copy on which this cut can build. Reading the settings is too slow for the time when markers are held.
+    fn begin(&mut self, agent: &Agent) -> Progress {
+        let config = topic_config(
+            agent.broker.here(),
+            &agent.image(),
+            self.partition.key().topic,
+        );
+        let log = self
+            .partition
+            .frozen
+            .as_ref()
+            .filter(|_| config.cleanup.compact);
+        self.wanted.compaction = log.map(|it| (it.size_bytes(), config.delete_retention));
+        Progress::towards(
+            agent
+                .cuts
+                .copies
+                .borrow()
+                .get(&self.partition.key())
+                .copied(),
+            &self.wanted,
+            &self.partition,
+        )
+    }
+
+    /// Uploads the next chunks, and returns whether the copy is complete.
+    async fn step(&self, agent: &Agent, generation: u64, progress: &mut Progress) -> Result<bool> {
+        let key = self.partition.key();
+        let place = (Directory::Copies(key.topic, key.partition), generation);
+        let stepped = Box::pin(progress.step(
+            &agent.connection()?.bucket,
+            place,
+            &self.wanted,
+            &self.partition,
+        ))
+        .await;
+        match stepped {
+            // The store has lost a part of the copy, so the next attempt begins a new one.
+            Err(Error::Missing(_) | Error::Damaged(_)) => {
+                agent.cuts.copies.borrow_mut().remove(&key)
+            }
+            _ => agent.cuts.copies.borrow_mut().insert(key, *progress),
+        };
+        stepped
+    }
+}
+
+async fn prepare(
+    agent: Rc<Agent>,
+    version: u64,
+    generation: u64,
+    broken: Vec<([u8; 16], i32)>,
+) -> Result<()> {
+    agent.reach(version).await?;
+    let (connection, newest) = (
+        agent.connection()?,
+        agent.image().remote().backups().last().copied(),
+    );
+    agent.confirm(&connection).await?;
+    if agent.cuts.basis.get() != Some((generation, newest)) {
+        let mut copies = BTreeMap::new();
+        // A history that was lost with the quorum may have swept the objects of the backups before it.
+        if let Some(newest) =
+            newest.filter(|it| it.object.generation + GENERATION_MARGIN > generation)
+        {
+            let logs = match connection.bucket.backup(&newest).await {
+                Err(Error::Missing(_) | Error::Damaged(_)) => Vec::new(),
+                backup => backup?.logs,
+            };
+            for log in logs.iter().filter(|it| {
+                it.copy.manifest.is_some() && !broken.contains(&(it.topic, it.partition))
+            }) {
+                let (topic, partition) = log.key();
+                copies.insert(
+                    ReplicaKey { topic, partition },
+                    Progress {
+                        log: log.copy,
+                        as_of: WallMillis::from_millis(newest.object.number),
+                    },
+                );
+            }
+        }
+        agent.cuts.copies.replace(copies);
+        agent.cuts.basis.set(Some((generation, newest)));
+    }
+    let led = stream::iter(agent.led(&|topic| &**topic.name() != TRANSACTION_TOPIC)).map(Ok);
+    led.try_for_each_concurrent(PARTITIONS_AT_ONCE, async |partition| {
+        match upload_bulk(&agent, generation, &partition).await {
+            // The cut shows whether that matters.
+            Err(Error::Outdated) => Ok(()),
+            result => result.map_err(about(&agent, partition.key())),
+        }
+    })
+    .await
+}
+
+/// Uploads what the partition has now, unless that is too little to be worth requests of its own.
+async fn upload_bulk(agent: &Agent, generation: u64, partition: &Partition) -> Result<()> {
+    let led = partition.open().await?;
+    if partition.replica.is_tiered() {
+        rounds::flush(agent, partition).await?;
+    }
+    let (goal, size, mut reached) = (led.high_watermark().get(), led.log.size_bytes(), 0);
+    let bytes_each = size
+        / led
+            .log
+            .log_end()
+            .since(led.log.log_start())
+            .unwrap_or(0)
+            .max(1);
+    drop(led);
+    while size > CHUNK_BYTES && reached < goal {
+        // Each step takes a new view, so that a long upload does not keep deleted segments on the disk.
+        let mut cut = Cut::of(agent, partition)?;
+        let mut progress = cut.begin(agent);
+        let is_little = u64::try_from(goal - progress.log.end)
+            .unwrap_or(0)
+            .saturating_mul(bytes_each.max(1))
+            <= CHUNK_BYTES;
+        // If the cleaner can overtake the copy, only the one view of the final cut will do.
+        if is_little || progress.log.end < reached {
+            break;
+        }
+        cut.step(agent, generation, &mut progress).await?;
+        reached = progress.log.end;
+    }
+    Ok(())
+}
+
+async fn finish(agent: Rc<Agent>, attempt: Rc<Attempt>) -> Result<()> {
+    let cuts = stream::iter(attempt.cuts.take()).map(Ok);
+    cuts.try_for_each_concurrent(PARTITIONS_AT_ONCE, async |mut cut| {
+        let (key, mut progress) = (cut.partition.key(), cut.begin(&agent));
+        while !cut
+            .step(&agent, attempt.generation, &mut progress)
+            .await
+            .map_err(about(&agent, key))?
+        {}
+        attempt.logs.borrow_mut().push(LogBackup {
+            topic: key.topic.to_bytes(),
+            partition: key.partition.get(),
+            leader_epoch: cut.partition.epoch.get(),
+            tier: cut.tier,
+            copy: progress.log,
+        });
+        Ok::<_, Error>(())
+    })
+    .await?;
+    agent.confirm(&*agent.connection()?).await
+}

@@ -1,0 +1,250 @@
+//! Brings the chunks that readers want into the cache, together with those that they will want next.
+//!
+//! A download does not depend on the fetch that caused it, so a store that is slower than the client's patience still makes progress.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::io;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use ottla_remote::manifest::Span;
+use ottla_remote::name::{Directory, Kind};
+use ottla_remote::{Error, Result};
+use ottla_storage::fs::{File, Fs, OpenMode, StdFs, read_exact_at, write_all_at};
+use ottla_storage::{LogView, Offset};
+use tokio::time::{sleep, timeout};
+
+use super::partition::{CHUNK_BYTES, offset};
+use super::problems::Subject;
+use super::{Agent, aside, local, spawn, transfers};
+use crate::broker::Broker;
+use crate::broker::remote::cache::{Need, Place, Stored};
+use crate::clock;
+use crate::replica::ReplicaKey;
+
+/// The name that each file of the cache has for a moment. A file without a name needs no cleaning up after a crash.
+const NEW_FILE: &str = "remote-cache.tmp";
+
+/// The cache leaves this much of a disk to the logs.
+const SPARED_BYTES: u64 = 8 * CHUNK_BYTES;
+
+const WISHES_MAX: usize = 4096;
+const TIDY_EVERY: Duration = Duration::from_secs(10);
+const ROOM_POLL: Duration = Duration::from_millis(50);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+pub(super) async fn run(agent: Rc<Agent>) {
+    let (remote, serving) = (&agent.broker.remote, Rc::new(RefCell::new(BTreeSet::new())));
+    loop {
+        if timeout(TIDY_EVERY, remote.wanted.notified()).await.is_err() {
+            remote.cache().wake();
+        }
+        let idle = remote.cache().take_idle(clock::mono());
+        drop(idle);
+        let wishes = remote.cache().take_wishes();
+        for (place, ahead) in wishes {
+            if serving.borrow().len() < WISHES_MAX && serving.borrow_mut().insert(place) {
+                let (agent, serving) = (agent.clone(), serving.clone());
+                spawn(async move {
+                    let is_begun = serve(&agent, place, ahead).await;
+                    serving.borrow_mut().remove(&place);
+                    if !is_begun {
+                        // A reader that still wants the chunk asks again.
+                        agent.broker.remote.cache().wake();
+                    }
+                });
+            }
+        }
+    }
+}
+
+/// The first chunk from an offset on that reaches a timestamp: its first offset that may be read, and its highest timestamp.
+pub(super) async fn locate(
+    agent: &Agent,
+    key: ReplicaKey,
+    from: (i64, i64),
+) -> Result<Option<(Offset, i64)>> {
+    let (_, chunks) = find(agent, key, from, 1).await?;
+    let start = agent
+        .broker
+        .remote
+        .log(key)
+        .map_or(0, |it| it.start)
+        .max(from.0);
+    Ok(chunks
+        .first()
+        .map(|it| (offset(it.object.number.max(start)), it.max_timestamp)))
+}
+
+/// The lineage of the partition's remote log, and the chunks.
+async fn find(
+    agent: &Agent,
+    key: ReplicaKey,
+    from: (i64, i64),
+    count: usize,
+) -> Result<(u64, Vec<Span>)> {
+    let log = agent.broker.remote.log(key).unwrap_or_default();
+    let found = async {
+        agent
+            .connection()?
+            .bucket
+            .chunks(Directory::Tier(key.topic, key.partition), &log, from, count)
+            .await
+    }
+    .await;
+    // A sweep may have deleted a manifest that was replaced meanwhile.
+    if found.is_err() && agent.broker.remote.log(key) == Some(log) {
+        agent.problems.note(
+            Subject::Read(key),
+            || {
+                format!(
+                    "the tiered records of {} cannot be found: ",
+                    agent.name_of(key)
+                )
+            },
+            &found,
+        );
+    }
+    Ok((log.lineage, found?))
+}
+
+/// Starts the work for one wish, and returns whether the wanted chunk is now in the cache or on its way.
+async fn serve(agent: &Rc<Agent>, (key, wanted_lineage, at): Place, ahead: usize) -> bool {
+    let Ok((lineage, chunks)) = find(agent, key, (at.get(), i64::MIN), 1 + ahead).await else {
+        sleep(RETRY_AFTER).await;
+        return false;
+    };
+    let mut is_begun = false;
+    for chunk in chunks {
+        let (place, start) = (
+            (key, lineage, offset(chunk.extent.end)),
+            offset(chunk.object.number),
+        );
+        let is_awaited = start <= at && lineage == wanted_lineage;
+        let need = agent.broker.remote.cache().begin(
+            clock::mono(),
+            place,
+            (start, chunk.object.size),
+            is_awaited,
+            agent.broker.config.remote.cache_bytes,
+        );
+        let agent = agent.clone();
+        match need {
+            Need::Room => break,
+            Need::Nothing => {}
+            Need::Download(evicted) => spawn(download(agent, place, chunk, evicted)),
+            Need::Verification(stored) => spawn(async move {
+                let verified = aside(move || verify(&*stored.file, &chunk).map(|()| stored)).await;
+                agent
+                    .broker
+                    .remote
+                    .cache()
+                    .finish(clock::mono(), place, verified.ok());
+            }),
+        }
+        is_begun |= is_awaited;
+    }
+    if !is_begun {
+        sleep(ROOM_POLL).await;
+    }
+    is_begun
+}
+
+async fn download(agent: Rc<Agent>, place @ (key, ..): Place, chunk: Span, evicted: Vec<Stored>) {
+    let stored = async {
+        let _permit = agent.transfers.downloads.acquire().await;
+        transfers::pace(&agent.transfers.download_rate, chunk.object.size).await;
+        let bytes = agent
+            .connection()?
+            .bucket
+            .get(
+                Directory::Tier(key.topic, key.partition),
+                Kind::Chunk,
+                &chunk.object,
+            )
+            .await?;
+        let broker = agent.broker.clone();
+        aside(move || {
+            drop(evicted);
+            store(&broker, offset(chunk.object.number), &bytes)
+                .map_err(|error| local(format!("the cache cannot take them: {error}")))
+        })
+        .await
+    }
+    .await;
+    let is_retained = agent
+        .broker
+        .remote
+        .log(key)
+        .is_some_and(|it| it.start < chunk.extent.end);
+    if stored.is_err() && is_retained {
+        let introduction = || {
+            format!(
+                "the offsets {} to {} of {} cannot be read: ",
+                chunk.object.number,
+                chunk.extent.end - 1,
+                agent.name_of(key)
+            )
+        };
+        agent
+            .problems
+            .note(Subject::Read(key), introduction, &stored);
+        sleep(RETRY_AFTER).await;
+    } else {
+        agent.problems.clear(Subject::Read(key));
+    }
+    agent
+        .broker
+        .remote
+        .cache()
+        .finish(clock::mono(), place, stored.ok());
+}
+
+fn store(broker: &Broker, start: Offset, bytes: &[u8]) -> io::Result<Stored> {
+    let file = create(broker, bytes.len() as u64)?;
+    write_all_at(&*file, bytes, 0)?;
+    Ok(Stored {
+        view: Arc::new(LogView::of_excerpt(start, bytes, file.clone())?),
+        file,
+    })
+}
+
+/// Creates a file without a name, in the data directory that has the most room.
+fn create(broker: &Broker, bytes: u64) -> io::Result<Arc<dyn File>> {
+    static NAME: Mutex<()> = Mutex::new(());
+    let usable = broker
+        .replicas
+        .directories()
+        .iter()
+        .filter(|dir| broker.replicas.answers(dir));
+    let roomiest = usable
+        .filter_map(|dir| Some((StdFs.space(dir.path()).ok()?.available, dir.path())))
+        .max();
+    let (_, dir) = roomiest
+        .filter(|(available, _)| *available >= bytes + SPARED_BYTES)
+        .ok_or(io::ErrorKind::StorageFull)?;
+    let (path, _name) = (
+        dir.join(NEW_FILE),
+        NAME.lock().unwrap_or_else(PoisonError::into_inner),
+    );
+    let file = StdFs.open(&path, OpenMode::Create)?;
+    StdFs.remove(&path)?;
+    Ok(file)
+}
+
+/// Checks a cached chunk again (S9). This also brings it back into the page cache, so that no data core waits for the disk.
+fn verify(file: &dyn File, chunk: &Span) -> Result<()> {
+    let (mut buffer, mut hasher) = (vec![0; 256 << 10], crc32fast::Hasher::new());
+    for position in (0..chunk.object.size).step_by(buffer.len()) {
+        buffer.truncate(usize::try_from(chunk.object.size - position).unwrap_or(usize::MAX));
+        read_exact_at(file, &mut buffer, position).map_err(local)?;
+        hasher.update(&buffer);
+    }
+    if hasher.finalize() != chunk.object.checksum {
+        tracing::warn!("a cached chunk was damaged on the local disk, and is downloaded again");
+        return Err(Error::Outdated);
+    }
+    Ok(())
+}

@@ -1,0 +1,218 @@
+//! Connects the procedures of `ottla_remote` to a partition that this broker leads.
+
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_remote::name::Directory;
+use ottla_remote::plan::Survey;
+use ottla_remote::tier::Leader;
+use ottla_remote::upload::Source;
+use ottla_remote::{Error, Result, async_trait};
+use ottla_storage::time::WallMillis;
+use ottla_storage::{Excerpt, LeaderEpoch, LogView, Offset, ReadError};
+
+use super::connection::Connection;
+use super::{Agent, aside, local, transfers};
+use crate::broker::apply::topic_config;
+use crate::clock;
+use crate::metadata::TopicImage;
+use crate::metadata::remote::{LogChange, RemoteChange, RemoteLog};
+use crate::replica::view::{Led, View};
+use crate::replica::{Replica, ReplicaKey};
+
+/// The size of a chunk. One request carries it, so a failed upload leaves no parts behind that no listing shows.
+pub(super) const CHUNK_BYTES: u64 = 8 << 20;
+
+const OPEN_WITHIN: Duration = Duration::from_secs(20);
+const OPEN_POLL: Duration = Duration::from_millis(10);
+
+/// A partition in one leader epoch.
+#[derive(Clone)]
+pub(super) struct Partition {
+    agent: Rc<Agent>,
+    pub(super) replica: Arc<Replica>,
+    pub(super) epoch: LeaderEpoch,
+    /// The connection over which its uploads go.
+    pub(super) connection: Option<Rc<Connection>>,
+    /// The view that uploads read, if that is not the latest one.
+    pub(super) frozen: Option<Arc<LogView>>,
+}
+
+pub(super) fn change(key: ReplicaKey, epoch: LeaderEpoch, change: LogChange) -> RemoteChange {
+    RemoteChange::Log {
+        topic: key.topic.to_bytes(),
+        partition: key.partition.get(),
+        leader_epoch: epoch.get(),
+        change,
+    }
+}
+
+pub(super) fn offset(raw: i64) -> Offset {
+    Offset::from_wire(raw).unwrap_or_default()
+}
+
+fn unreadable(error: ReadError) -> Error {
+    match error {
+        // Retention or `DeleteRecords` has overtaken the upload.
+        ReadError::OutOfRange { .. } => Error::Outdated,
+        error => local(anyhow::Error::new(error).context("the local log cannot be read")),
+    }
+}
+
+impl Agent {
+    /// The partitions of the chosen topics that this broker leads.
+    pub(super) fn led(self: &Rc<Self>, is_chosen: &dyn Fn(&TopicImage) -> bool) -> Vec<Partition> {
+        let mut led = Vec::new();
+        for topic in self.image().topics().iter().filter(|it| is_chosen(it)) {
+            for (index, state) in topic
+                .partitions()
+                .filter(|(_, it)| it.leader == Some(self.broker.id))
+            {
+                let replica = self.broker.replicas.find(topic.id(), index);
+                led.extend(replica.map(|replica| Partition {
+                    agent: self.clone(),
+                    replica,
+                    epoch: state.leader_epoch,
+                    connection: None,
+                    frozen: None,
+                }));
+            }
+        }
+        led
+    }
+
+    /// A partition as operators know it.
+    pub(super) fn name_of(&self, ReplicaKey { topic, partition }: ReplicaKey) -> String {
+        let name = self
+            .image()
+            .existing_or_kept(topic)
+            .map_or_else(|| topic.to_string(), |it| it.name().to_string());
+        format!("{name}-{partition}")
+    }
+}
+
+impl Partition {
+    pub(super) fn key(&self) -> ReplicaKey {
+        self.replica.key()
+    }
+
+    pub(super) fn view(&self) -> Result<Led> {
+        match &**self.replica.view() {
+            View::Led(led) if led.state.leader_epoch == self.epoch => Ok(led.clone()),
+            _ => Err(Error::Outdated),
+        }
+    }
+
+    /// Like [`Self::view`], but opens the log if necessary.
+    pub(super) async fn open(&self) -> Result<Led> {
+        let deadline = clock::mono().saturating_add(OPEN_WITHIN);
+        while matches!(**self.replica.view(), View::Closed) {
+            if clock::mono() > deadline {
+                return Err(local("its log is not open yet"));
+            }
+            self.replica.ask_open();
+            tokio::time::sleep(OPEN_POLL).await;
+        }
+        self.view()
+    }
+
+    fn log(&self) -> Result<Arc<LogView>> {
+        self.frozen.clone().map_or_else(|| Ok(self.view()?.log), Ok)
+    }
+}
+
+#[async_trait(?Send)]
+impl Source for Partition {
+    async fn excerpt(&self, offsets: Range<i64>) -> Result<Excerpt> {
+        let log = self.log()?;
+        aside(move || {
+            log.excerpt(offset(offsets.start)..offset(offsets.end), CHUNK_BYTES)
+                .map_err(unreadable)
+        })
+        .await
+    }
+
+    fn epoch_at(&self, at: i64) -> i32 {
+        LeaderEpoch::to_wire(self.log().ok().and_then(|log| log.epoch_at(offset(at))))
+    }
+
+    async fn pace(&self, bytes: u64) {
+        transfers::pace(&self.agent.transfers.upload_rate, bytes).await;
+    }
+
+    fn now(&self) -> WallMillis {
+        clock::wall()
+    }
+}
+
+#[async_trait(?Send)]
+impl Leader for Partition {
+    fn directory(&self) -> Directory {
+        Directory::Tier(self.key().topic, self.key().partition)
+    }
+
+    async fn survey(&self) -> Result<Survey> {
+        // Until the replica knows that it is tiered, its own retention may move its start.
+        self.replica
+            .is_tiered()
+            .then_some(())
+            .ok_or(Error::Outdated)?;
+        let (led, ReplicaKey { topic, partition }) = (self.open().await?, self.key());
+        let (image, local_start) = (self.agent.image(), led.log.log_start());
+        let recorded = image.remote().log(topic, partition).copied();
+        let mut survey = Survey {
+            now: clock::wall(),
+            tiering: topic_config(self.agent.broker.here(), &image, topic)
+                .tiering
+                .ok_or(Error::Outdated)?,
+            generation: image.remote().store().map_or(0, |it| it.generation),
+            log: recorded.unwrap_or_else(|| RemoteLog::empty_at(local_start.get())),
+            is_recorded: recorded.is_some(),
+            may_have_forgotten: image.may_have_forgotten_uploads(topic, partition),
+            local_start: local_start.get(),
+            stable_end: led.last_stable_offset().get(),
+            high_watermark: led.high_watermark().get(),
+            segments: Vec::new(),
+            pending: Vec::new(),
+        };
+        if local_start == led.log.log_end() {
+            return Ok(survey);
+        }
+        aside(move || {
+            survey.segments = led
+                .log
+                .outlines(local_start, survey.now)
+                .map_err(unreadable)?;
+            survey.pending = led
+                .log
+                .outlines(offset(survey.log.end), survey.now)
+                .map_err(unreadable)?;
+            Ok(survey)
+        })
+        .await
+    }
+
+    async fn record(&self, wanted: LogChange) -> Result<()> {
+        if let (LogChange::Replace { .. }, Some(connection)) = (&wanted, &self.connection) {
+            self.agent.confirm(connection).await?;
+        }
+        self.agent
+            .record(change(self.key(), self.epoch, wanted))
+            .await
+    }
+
+    fn start_locally_at(&self, start: i64) {
+        // Tiering may have been switched off and on again since the survey.
+        if self
+            .agent
+            .broker
+            .remote
+            .log(self.key())
+            .is_some_and(|it| start <= it.end)
+        {
+            self.replica.start_locally_at(self.epoch, offset(start));
+        }
+    }
+}

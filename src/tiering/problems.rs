@@ -1,0 +1,83 @@
+//! What is failing at the moment. A problem is logged when it begins and when it ends, and is part of the status in between.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_remote::{Error, Result};
+use ottla_storage::time::MonoMillis;
+
+use crate::clock;
+use crate::replica::ReplicaKey;
+
+/// A store that is down fails every partition, so only this many problems are logged and shown.
+const SHOWN_MAX: usize = 10;
+
+/// A failed read is forgotten after this time, because its reader may have gone.
+const READS_REMEMBERED_FOR: Duration = Duration::from_mins(1);
+
+/// The work that has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Subject {
+    Store,
+    Backup,
+    Sweep,
+    Read(ReplicaKey),
+    Upload(ReplicaKey),
+    Retention(ReplicaKey),
+}
+
+#[derive(Default)]
+pub(super) struct Problems(RefCell<BTreeMap<Subject, (String, MonoMillis)>>);
+
+impl Problems {
+    /// Notes the outcome of some work. `introduction` begins the sentence about a failure.
+    pub(super) fn note<T>(
+        &self,
+        subject: Subject,
+        introduction: impl FnOnce() -> String,
+        result: &Result<T>,
+    ) {
+        match result {
+            Ok(_) => self.clear(subject),
+            Err(Error::Outdated) => {}
+            Err(error) => self.set(subject, format!("{}{error}", introduction())),
+        }
+    }
+
+    fn set(&self, subject: Subject, problem: String) {
+        let mut all = self.0.borrow_mut();
+        if !all.contains_key(&subject) && (all.len() < SHOWN_MAX || subject <= Subject::Sweep) {
+            tracing::warn!(
+                problem,
+                "work with the object store has failed, and will be repeated"
+            );
+        }
+        all.insert(subject, (problem, clock::mono()));
+    }
+
+    pub(super) fn clear(&self, subject: Subject) {
+        let mut all = self.0.borrow_mut();
+        if let Some((problem, _)) = all.remove(&subject).filter(|_| all.len() < SHOWN_MAX) {
+            tracing::info!(problem, "a problem with the object store has ended");
+        }
+    }
+
+    pub(super) fn of(&self, subject: Subject) -> Option<String> {
+        self.0.borrow().get(&subject).map(|(text, _)| text.clone())
+    }
+
+    pub(super) fn shown(&self) -> Vec<String> {
+        let (mut all, now) = (self.0.borrow_mut(), clock::mono());
+        all.retain(|subject, (_, at)| {
+            !matches!(subject, Subject::Read(_)) || now.since(*at) < READS_REMEMBERED_FOR
+        });
+        let more = (all.len() > SHOWN_MAX)
+            .then(|| format!("{} more partitions have problems", all.len() - SHOWN_MAX));
+        all.values()
+            .take(SHOWN_MAX)
+            .map(|(text, _)| text.clone())
+            .chain(more)
+            .collect()
+    }
+}

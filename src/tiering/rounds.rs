@@ -1,0 +1,162 @@
+//! Visits the tiered partitions that this broker leads, once in each round.
+//!
+//! A round never waits for the store. It applies what retention can do without it, and starts a task for each partition that needs it.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use futures_util::{StreamExt, stream};
+use ottla_client::remote::BrokerStatus;
+use ottla_remote::Result;
+use ottla_remote::plan::Survey;
+use ottla_remote::tier::{self, Leader};
+use tokio::sync::{Mutex, Semaphore};
+
+use super::partition::Partition;
+use super::problems::Subject;
+use super::{Agent, spawn};
+use crate::replica::ReplicaKey;
+
+/// The partitions that are visited at once, and those that use the store at once.
+const VISITS_MAX: usize = 8;
+const STEPS_MAX: usize = 32;
+
+/// What this broker keeps about its tiered partitions.
+pub(super) struct Lanes {
+    all: RefCell<BTreeMap<ReplicaKey, Rc<Lane>>>,
+    steps: Semaphore,
+}
+
+#[derive(Default)]
+struct Lane {
+    /// Held during a step, so that a backup and a round do not upload the same records.
+    turn: Mutex<()>,
+    /// The segments that are due, by their ends: their sizes, and since when they have been due.
+    waiting: RefCell<BTreeMap<i64, (u64, i64)>>,
+}
+
+impl Default for Lanes {
+    fn default() -> Self {
+        Self {
+            all: RefCell::default(),
+            steps: Semaphore::new(STEPS_MAX),
+        }
+    }
+}
+
+impl Lanes {
+    fn of(&self, key: ReplicaKey) -> Rc<Lane> {
+        self.all.borrow_mut().entry(key).or_default().clone()
+    }
+
+    pub(super) fn report(&self, status: &mut BrokerStatus) {
+        for lane in self.all.borrow().values() {
+            for (bytes, since) in lane.waiting.borrow().values() {
+                status.waiting_segments += 1;
+                status.waiting_bytes += bytes;
+                status.waiting_since_ms = status.waiting_since_ms.into_iter().chain([*since]).min();
+            }
+        }
+    }
+}
+
+impl Lane {
+    fn note(&self, survey: &Survey) {
+        let (before, mut start) = (self.waiting.take(), survey.log.end);
+        let due = survey.due().iter().map(|segment| {
+            // An active segment has grown since it became due.
+            let known = before.range(start + 1..=segment.end.get()).next();
+            start = segment.end.get();
+            (
+                start,
+                (
+                    segment.bytes,
+                    known.map_or(survey.now.as_millis(), |(_, (_, since))| *since),
+                ),
+            )
+        });
+        self.waiting.replace(due.collect());
+    }
+}
+
+pub(super) async fn run(agent: Rc<Agent>) {
+    loop {
+        tokio::time::sleep(agent.broker.config.remote.round_interval).await;
+        let image = agent.image();
+        let mut led = agent.led(&|topic| image.is_tiered(topic.id()));
+        led.sort_unstable_by_key(Partition::key);
+        agent.lanes.all.borrow_mut().retain(|key, lane| {
+            let is_led = led.binary_search_by_key(key, Partition::key).is_ok();
+            if !is_led {
+                lane.waiting.take();
+                agent.problems.clear(Subject::Upload(*key));
+                agent.problems.clear(Subject::Retention(*key));
+            }
+            is_led || Rc::strong_count(lane) > 1
+        });
+        stream::iter(led)
+            .for_each_concurrent(VISITS_MAX, |partition| visit(&agent, partition))
+            .await;
+    }
+}
+
+async fn visit(agent: &Rc<Agent>, partition: Partition) {
+    let (key, agent) = (partition.key(), agent.clone());
+    let (lane, survey) = (agent.lanes.of(key), tier::trim(&partition).await);
+    agent.problems.note(
+        Subject::Retention(key),
+        || format!("retention cannot be applied to {}: ", agent.name_of(key)),
+        &survey,
+    );
+    let Ok(survey) = survey else { return };
+    lane.note(&survey);
+    if !survey.needs_store() {
+        agent.problems.clear(Subject::Upload(key));
+    } else if lane.turn.try_lock().is_ok() && agent.problems.of(Subject::Store).is_none() {
+        spawn(async move {
+            loop {
+                let stepped = step(&agent, &partition, 0).await;
+                agent.problems.note(
+                    Subject::Upload(key),
+                    || format!("{} cannot be uploaded: ", agent.name_of(key)),
+                    &stepped,
+                );
+                if stepped != Ok(true) {
+                    break;
+                }
+            }
+        });
+    }
+}
+
+/// Takes one step, and returns whether another one should follow at once.
+async fn step(agent: &Agent, partition: &Partition, forced_end: i64) -> Result<bool> {
+    let lane = agent.lanes.of(partition.key());
+    let _turn = (lane.turn.lock().await, agent.lanes.steps.acquire().await);
+    let connection = agent.connection()?;
+    let mut partition = partition.clone();
+    partition.connection = Some(connection.clone());
+    let has_stepped = Box::pin(tier::advance(&connection.bucket, &partition, forced_end)).await?;
+    let mut survey = tier::trim(&partition).await?;
+    lane.note(&survey);
+    // With no local retention at all, the active segment is always due. It waits for the next round, or its objects would be tiny.
+    survey.pending.retain(|it| it.is_sealed);
+    Ok(has_stepped && (survey.needs_store() || survey.log.end < forced_end))
+}
+
+/// Moves all stable records of a partition into its tier, so that a backup does not need a second copy of them.
+pub(super) async fn flush(agent: &Agent, partition: &Partition) -> Result<()> {
+    let survey = partition.survey().await?;
+    let is_left = || {
+        agent
+            .broker
+            .remote
+            .log(partition.key())
+            .is_none_or(|it| it.end < survey.stable_end)
+    };
+    if survey.log.end < survey.stable_end || survey.may_have_forgotten {
+        while step(agent, partition, survey.stable_end).await? && is_left() {}
+    }
+    Ok(())
+}

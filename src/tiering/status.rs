@@ -1,0 +1,103 @@
+//! Builds the answer to `DescribeRemote`, which the metrics and the health check use too.
+
+use std::time::Duration;
+
+use ottla_client::remote::{BackupInfo, BackupStatus, BrokerStatus, RemoteStatus};
+
+use super::Agent;
+use super::problems::Subject;
+use super::steps::{Step, parsed};
+use crate::metadata::record::REMOTE_SINCE;
+use crate::metadata::remote::BackupRef;
+use crate::mirror::broker_in_charge;
+
+pub(super) const fn info(backup: &BackupRef) -> BackupInfo {
+    BackupInfo {
+        moment_ms: backup.object.number,
+        bytes: backup.bytes,
+        lacks_secrets: backup.lacks_secrets,
+    }
+}
+
+/// What the metadata and this broker know.
+pub(super) fn of_broker(agent: &Agent) -> RemoteStatus {
+    let (image, config, traffic) = (agent.image(), &agent.broker.config.remote, &agent.traffic);
+    let (remote, store) = (
+        image.remote(),
+        image.remote().store().cloned().unwrap_or_default(),
+    );
+    let mut own = BrokerStatus {
+        broker: agent.broker.id.get(),
+        cache_bytes: agent.broker.remote.cache().bytes(),
+        uploaded_bytes: traffic.uploaded_bytes.get(),
+        downloaded_bytes: traffic.downloaded_bytes.get(),
+        put_requests: traffic.puts.get(),
+        get_requests: traffic.gets.get(),
+        list_requests: traffic.lists.get(),
+        delete_requests: traffic.deletes.get(),
+        failed_requests: traffic.failures.get(),
+        checksum_failures: agent
+            .connection
+            .borrow()
+            .as_ref()
+            .map_or(0, |it| it.bucket.checksum_failures.get()),
+        problems: agent.problems.shown(),
+        ..BrokerStatus::default()
+    };
+    agent.lanes.report(&mut own);
+    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let mut status = RemoteStatus {
+        url: config
+            .url
+            .as_ref()
+            .zip(store.id)
+            .map(|(url, id)| format!("{}/{id}", url.trim_end_matches('/'))),
+        remote_bytes: remote.bytes(),
+        restored_from: store
+            .origin
+            .filter(|_| remote.inherited_bytes() > 0)
+            .map(|it| it.url),
+        inherited_bytes: remote.inherited_bytes(),
+        sweeps_held: store.is_held,
+        backup: BackupStatus {
+            enabled: config.backup.is_enabled,
+            interval_ms: millis(config.backup.interval),
+            retention_ms: config.backup.retention.map(millis),
+            count: remote.backups().count() as u64,
+            oldest: remote.backups().next().map(info),
+            newest: remote.backups().last().map(info),
+            running: false,
+            error: agent.problems.of(Subject::Backup),
+        },
+        brokers: vec![own],
+        ..RemoteStatus::default()
+    };
+    agent.office.report(&mut status);
+    status
+}
+
+/// The status of the broker in charge, with what every other broker does.
+pub(super) async fn of_cluster(agent: &Agent) -> RemoteStatus {
+    let (mut status, ids) = (of_broker(agent), agent.live_brokers());
+    if agent.image().feature_level() < REMOTE_SINCE {
+        return status;
+    }
+    let (mut brokers, mut jobs, mut silent_brokers) = (Vec::new(), Vec::new(), Vec::new());
+    for (id, answer) in ids.iter().zip(agent.ask(&ids, &Step::Status).await) {
+        let Ok(mut other) = answer.and_then(|json| parsed::<RemoteStatus>(&json)) else {
+            silent_brokers.push(id.get());
+            continue;
+        };
+        brokers.append(&mut other.brokers);
+        jobs.append(&mut other.jobs);
+        if broker_in_charge(&agent.image()) == Some(*id) && other.url.is_some() {
+            status = other;
+        }
+    }
+    RemoteStatus {
+        brokers,
+        silent_brokers,
+        jobs,
+        ..status
+    }
+}

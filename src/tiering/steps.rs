@@ -1,0 +1,60 @@
+//! What brokers ask each other in `CoordinateRemote`. Every step is answered quickly, and long work is polled.
+
+use std::rc::Rc;
+
+use futures_util::future::join_all;
+use ottla_remote::Result;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::{Agent, cut, local, status};
+use crate::metadata::BrokerId;
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Step {
+    /// Returns the broker's own `RemoteStatus`.
+    Status,
+    /// Passes an operator's action to the broker in charge, which returns a `Ticket`.
+    Order(String),
+    /// A step of the attempt at a backup that has this id.
+    Backup(u64, cut::Step),
+}
+
+pub(super) fn json(value: &impl Serialize) -> Result<Vec<u8>> {
+    serde_json::to_vec(value).map_err(local)
+}
+
+pub(super) fn parsed<T: DeserializeOwned>(json: &[u8]) -> Result<T> {
+    serde_json::from_slice(json)
+        .map_err(|error| local(format!("a message between brokers cannot be read: {error}")))
+}
+
+pub(super) async fn take(agent: &Rc<Agent>, step: &[u8]) -> Result<Vec<u8>> {
+    match parsed(step)? {
+        Step::Status => json(&status::of_broker(agent)),
+        Step::Order(action) => json(&agent.order(&action)?),
+        Step::Backup(id, step) => json(&cut::take(agent, id, step).await?),
+    }
+}
+
+impl Agent {
+    pub(super) fn live_brokers(&self) -> Vec<BrokerId> {
+        self.image()
+            .brokers()
+            .iter()
+            .filter(|it| !it.is_fenced)
+            .map(|it| it.id)
+            .collect()
+    }
+
+    /// Asks all of the brokers at once.
+    pub(super) async fn ask(&self, brokers: &[BrokerId], step: &Step) -> Vec<Result<Vec<u8>>> {
+        join_all(brokers.iter().map(async |id| {
+            self.broker
+                .coordinate_remote(*id, json(step)?)
+                .await
+                .map_err(|reason| local(format!("broker {id}: {reason}")))
+        }))
+        .await
+    }
+}
