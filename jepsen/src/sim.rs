@@ -8,7 +8,7 @@
 //! - After every step the invariants of ARCHITECTURE.md (R, M, S) and the rules that `check` names are checked; at the end
 //!   everything is healed and has to come together.
 //! - `disks` adds damage to the files, and plays the scrubber and the repair task.
-//! - Outside of it: groups and transactions (which have their own, `groups` and `transactions`), full disks.
+//! - Outside of it: full disks, and `groups`, `transactions` and `tiering`, which have simulators of their own.
 //! - A plan that fails is cut down to the shortest list of events that was found to fail.
 
 mod act;
@@ -43,6 +43,7 @@ mod run;
 mod shrink;
 mod simulated;
 mod table;
+pub mod tiering;
 mod trace;
 pub mod transactions;
 mod world;

@@ -1,4 +1,4 @@
-"""The deterministic simulators of ottla-fault: `sim` (a cluster), `disks` (a cluster with damaged files), `groups` and `transactions`."""
+"""The deterministic simulators of ottla-fault: `sim` (a cluster), `disks` (with damaged files), `groups`, `transactions` and `tiering`."""
 
 import os
 import re

@@ -65,6 +65,8 @@ enum Command {
     List,
     /// Run histories of a simulated cluster and judge each. Exit code 0: all valid, 1: not.
     Sim(SimArguments),
+    /// Run histories of tiered storage and backups over a store that fails and lies. Exit code 0: all valid, 1: not.
+    Tiering(SimArguments),
     /// Run histories of a simulated cluster whose disks also damage files. Exit code 0: all valid, 1: not.
     Disks(SimArguments),
     /// Run histories of simulated consumer groups and judge each. Exit code 0: all valid, 1: not.
@@ -404,6 +406,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Run(arguments) => run_under_faults(arguments),
         Command::List => list(),
         Command::Sim(arguments) => simulate(&arguments, sim::run),
+        Command::Tiering(arguments) => simulate(&arguments, sim::tiering::run),
         Command::Disks(arguments) => simulate(&arguments, sim::disks::run),
         Command::Groups(arguments) => simulate(&arguments, sim::groups::run),
         Command::Transactions(arguments) => simulate(&arguments, sim::transactions::run),

@@ -1,0 +1,342 @@
+//! The checks. They read the store directly, and compare it with the records that were produced.
+//!
+//! Every object is read when a record begins to name it, and must not be deleted while one does. At the end, all are read again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use futures_util::FutureExt as _;
+use ottla::metadata::remote::{BackupRef, RemoteLog};
+use ottla_remote::backup::LogBackup;
+use ottla_remote::name::{Directory, Kind, Name};
+use ottla_remote::{Error, Result};
+
+use super::log::Log;
+use super::world::{Cluster, View};
+
+/// The nonces of some objects.
+type Nonces = BTreeSet<u64>;
+
+#[derive(Default)]
+pub(super) struct Audit {
+    pub(super) ledger: Ledger,
+    /// What each backup must hold, by its moment.
+    pub(super) cuts: BTreeMap<i64, Log>,
+    /// The objects of the recorded backups.
+    pub(super) backups: BTreeMap<i64, Nonces>,
+    /// How many of the store's deletions were checked.
+    deletions: usize,
+}
+
+/// What is known of the present topic.
+#[derive(Default)]
+pub(super) struct Ledger {
+    pub(super) committed_end: i64,
+    pub(super) was_unclean: bool,
+    /// Retention, a client or the operator has allowed the records below this offset to go.
+    released: i64,
+    /// The highest end that the remote log has had, also in a history that a recovery has lost.
+    recorded_end: i64,
+    /// The objects of the remote log.
+    needed: Nonces,
+}
+
+impl Ledger {
+    pub(super) fn release(&mut self, before: i64) {
+        self.released = self.released.max(before);
+    }
+
+    /// Switching tiering off deletes the remote records, which end at `end` or at an end that was forgotten.
+    pub(super) fn give_up_tier(&mut self, end: i64) {
+        self.release(end.max(self.recorded_end));
+        self.needed.clear();
+    }
+}
+
+impl Audit {
+    /// A recovery forgets the later backups, and brings back the records of expired ones without their objects.
+    pub(super) fn forget(&mut self, view: &View) {
+        self.backups.retain(|moment, _| {
+            view.image
+                .remote()
+                .backups()
+                .any(|it| it.object.number == *moment)
+        });
+        self.cuts
+            .retain(|moment, _| self.backups.contains_key(moment));
+    }
+}
+
+/// The result of a call over a direct link.
+pub(super) fn at_once<T>(call: impl Future<Output = Result<T>>) -> Result<T> {
+    call.now_or_never()
+        .unwrap_or_else(|| Err(Error::Local("the audit had to wait".to_owned())))
+}
+
+/// Whether a chunk ends with these records of `expected`.
+pub(super) fn holds(chunk: &[u8], offsets: Range<i64>, expected: &Log) -> bool {
+    let bytes = expected.bytes(offsets);
+    !bytes.is_empty() && chunk.ends_with(&bytes)
+}
+
+impl Cluster {
+    /// Works out, record by record, what retention allows a node to delete now.
+    pub(super) fn note_expired(&mut self, node: usize) {
+        let (log, tiering) = (&self.nodes[node].log, self.shape.tiering);
+        if let Some(size) = tiering.retention_size {
+            self.audit.ledger.release(log.end() - size.cast_signed());
+        }
+        if let Some(age) = tiering.retention {
+            let last = log.entries.iter().rposition(|it| {
+                u128::from(self.sim.now().abs_diff(it.written_ms)) > age.as_millis()
+            });
+            self.audit
+                .ledger
+                .release(last.and_then(|it| i64::try_from(it + 1).ok()).unwrap_or(0));
+        }
+    }
+
+    /// T1: local records go only if the controller has recorded their upload. A node may not know yet that tiering was switched.
+    pub(super) fn audit_local_start(&self, node: usize, start: i64) {
+        let is_current =
+            self.view.is_tiered() && self.nodes[node].view.switches == self.view.switches;
+        let allowed = if is_current {
+            self.view.log().map_or(0, |it| it.end)
+        } else {
+            self.audit.ledger.released
+        };
+        self.sim.check(start <= allowed, "T1", format_args!("node {node} drops its records below {start}, but only those below {allowed} are safe"));
+    }
+
+    /// T4: a new leader has the uploaded records, and no others in their place.
+    pub(super) fn audit_successor(&mut self, node: usize, remote: &RemoteLog) {
+        let log = &self.nodes[node].log;
+        let local = remote.start.max(log.start)..remote.end;
+        let agrees = log.end() >= remote.end && log.slice(local.clone()) == self.led().slice(local);
+        self.sim.check(
+            agrees,
+            "T4",
+            format_args!("node {node} leads with a log that does not continue {remote:?}"),
+        );
+        // Below its start, it serves what the store has.
+        let served = self.led().slice(0..log.start.min(remote.end)).to_vec();
+        self.nodes[node].log.entries.splice(..served.len(), served);
+    }
+
+    pub(super) fn audit_change(&mut self, before: &View) {
+        let Some(log) = self.view.log().filter(|_| !self.view.may_have_forgotten()) else {
+            return;
+        };
+        let (sim, ledger, old) = (
+            &self.sim,
+            &self.audit.ledger,
+            before.log().unwrap_or_default(),
+        );
+        sim.check(
+            log.start <= ledger.released,
+            "retention",
+            format_args!(
+                "the log starts at {}, but the records from {} on must be kept",
+                log.start, ledger.released
+            ),
+        );
+        sim.check(
+            (old.end..=ledger.committed_end).contains(&log.end),
+            "T1",
+            format_args!(
+                "the remote log's end moves from {} to {}, with {} committed",
+                old.end, log.end, ledger.committed_end
+            ),
+        );
+        sim.count_if(
+            log.manifest.is_some() && log.end > old.end,
+            if before.may_have_forgotten() {
+                "forgotten uploads adopted"
+            } else {
+                "upload recorded"
+            },
+        );
+        sim.count_if(log.start > old.start, "start of the remote log moved");
+        sim.count_if(
+            log.start == old.start
+                && log.manifest != old.manifest
+                && log.inherited_bytes < old.inherited_bytes,
+            "inherited chunks copied",
+        );
+        let objects = self.verify((self.view.directory(), log), self.led(), &ledger.needed);
+        sim.count_if(
+            objects
+                .iter()
+                .any(|it| it.kind == Kind::Page && !ledger.needed.contains(&it.nonce)),
+            "page recorded",
+        );
+        let ledger = &mut self.audit.ledger;
+        ledger.needed = objects.iter().map(|it| it.nonce).collect();
+        ledger.recorded_end = ledger.recorded_end.max(log.end);
+    }
+
+    pub(super) fn audit_backups(&mut self) {
+        let mut known = std::mem::take(&mut self.audit.backups);
+        for backup in self.view.image.remote().backups() {
+            let moment = backup.object.number;
+            let verify = || {
+                self.verify_backup(backup, &self.audit.ledger.needed)
+                    .inspect(|_| self.sim.count("backup recorded"))
+            };
+            if let Some(needed) = known.remove(&moment).or_else(verify) {
+                self.audit.backups.insert(moment, needed);
+            }
+        }
+        self.sim.count_if(!known.is_empty(), "backup expired");
+    }
+
+    /// T3. This runs before every change of the metadata, so it judges a deletion by what was needed at its time.
+    pub(super) fn audit_deletions(&mut self) {
+        let deleted = self.prefix.deleted.borrow();
+        for name in deleted[self.audit.deletions..]
+            .iter()
+            .filter_map(|it| Name::parse(it))
+        {
+            let is_needed = self
+                .audit
+                .backups
+                .values()
+                .chain([&self.audit.ledger.needed])
+                .any(|it| it.contains(&name.nonce));
+            self.sim.check(
+                !is_needed,
+                "T3",
+                format_args!("{name} was deleted although it is needed"),
+            );
+            self.sim.count("object swept");
+        }
+        self.audit.deletions = deleted.len();
+    }
+
+    /// The offset up to which a leader that cannot go on asks the operator to delete, provided that those records were released.
+    pub(super) fn expired_gap(&self) -> Option<i64> {
+        let (remote_end, local_start) = (self.view.log()?.end, self.led().start);
+        let is_stuck = remote_end < local_start || self.view.may_have_forgotten();
+        Some(remote_end.max(local_start)).filter(|it| is_stuck && *it <= self.audit.ledger.released)
+    }
+
+    /// Every retained record is readable, and the store holds nothing else.
+    pub(super) fn audit_end(&self) {
+        let (local, none) = (self.led(), Nonces::new());
+        let log = self
+            .view
+            .log()
+            .unwrap_or_else(|| RemoteLog::empty_at(local.start));
+        let is_whole = log.start <= self.audit.ledger.released && local.start <= log.end;
+        self.sim.check(
+            is_whole,
+            "T1",
+            format_args!(
+                "the local log starts at {}, and the remote one is {log:?}",
+                local.start
+            ),
+        );
+        let is_done = !self.view.store().is_held
+            && log.inherited_bytes == 0
+            && (!self.view.is_tiered() || log.end >= local.stable_end);
+        self.sim.check(
+            is_done,
+            "progress",
+            format_args!(
+                "without faults, the cluster stays at {log:?} and {:?}",
+                self.view.store()
+            ),
+        );
+
+        self.origin.objects.take();
+        let mut needed: Nonces = self
+            .verify((self.view.directory(), log), local, &none)
+            .iter()
+            .map(|it| it.nonce)
+            .collect();
+        needed.extend(
+            self.view
+                .image
+                .remote()
+                .backups()
+                .filter_map(|it| self.verify_backup(it, &none))
+                .flatten(),
+        );
+        for name in self.prefix.objects.borrow().keys() {
+            self.sim.check(
+                Name::parse(name).is_some_and(|it| needed.contains(&it.nonce)),
+                "orphans",
+                format_args!("{name} is left after the last sweep"),
+            );
+        }
+    }
+
+    fn verify_backup(&self, stored: &BackupRef, verified: &Nonces) -> Option<Nonces> {
+        let cut = self.audit.cuts.get(&stored.object.number)?;
+        let backup = self
+            .sim
+            .require("T3", at_once(self.bucket(true).backup(stored)))?;
+        let is_whole = backup
+            .logs
+            .iter()
+            .all(|it| (it.copy.start, it.copy.end) == (cut.start, cut.end()));
+        self.sim.check(
+            is_whole,
+            "B1",
+            format_args!("backup {} has other offsets than its cut", backup.moment_ms),
+        );
+        let objects = backup
+            .logs
+            .iter()
+            .flat_map(LogBackup::logs)
+            .flat_map(|it| self.verify(it, cut, verified));
+        Some(
+            objects
+                .map(|it| it.nonce)
+                .chain([stored.object.nonce])
+                .collect(),
+        )
+    }
+
+    /// Checks that the log holds exactly the expected records, and returns its objects.
+    fn verify(
+        &self,
+        (directory, log): (Directory, RemoteLog),
+        expected: &Log,
+        verified: &Nonces,
+    ) -> Vec<Name> {
+        let (bucket, mut next) = (self.bucket(true), log.start);
+        let read = at_once(async {
+            for chunk in bucket
+                .chunks(directory, &log, (next, i64::MIN), usize::MAX)
+                .await?
+            {
+                let is_right = chunk.object.number.max(log.start) == next
+                    && (verified.contains(&chunk.object.nonce)
+                        || holds(
+                            &bucket.get(directory, Kind::Chunk, &chunk.object).await?,
+                            next..chunk.extent.end,
+                            expected,
+                        ));
+                self.sim.check(
+                    is_right,
+                    "T1",
+                    format_args!("{directory} has wrong records at offset {next}"),
+                );
+                next = chunk.extent.end;
+            }
+            self.sim.check(
+                next == log.end,
+                "T1",
+                format_args!("the chunks of {log:?} end at {next}"),
+            );
+            bucket.objects(directory, &log).await
+        });
+        let rule = if matches!(read, Err(Error::Missing(_))) {
+            "T3"
+        } else {
+            "T2"
+        };
+        self.sim.require(rule, read).unwrap_or_default()
+    }
+}

@@ -1,0 +1,160 @@
+//! The tasks that a node runs against the store: uploads, reads, backups and sweeps.
+
+use std::rc::Rc;
+
+use ottla::metadata::remote::{GENERATION_MARGIN, RemoteChange};
+use ottla_remote::backup::{Backup, LogBackup};
+use ottla_remote::copy::{Progress, Wanted};
+use ottla_remote::name::{Directory, Kind};
+use ottla_remote::{Error, Result, sweep, tier};
+use ottla_storage::time::WallMillis;
+
+use super::audit::holds;
+use super::leader::Term;
+use super::world::World;
+
+impl World {
+    pub(super) async fn upload(self, node: usize) -> Result<()> {
+        let (term, bucket) = (
+            Term::of(&self, node).ok_or(Error::Outdated)?,
+            self.bucket_of(node),
+        );
+        while tier::advance(&bucket, &term, 0).await? {}
+        Ok(())
+    }
+
+    /// T2: a read may fail, but it never returns other records than those that were uploaded.
+    pub(super) async fn read(self, node: usize) -> Result<()> {
+        self.cluster.borrow_mut().catch_up(node);
+        let (view, bucket, expected) = (
+            self.view_of(node),
+            self.bucket_of(node),
+            self.cluster.borrow().led().clone(),
+        );
+        let log = view.log().ok_or(Error::Outdated)?;
+        let offset = log.start + self.sim.below(log.end - log.start);
+        for chunk in bucket
+            .chunks(view.directory(), &log, (offset, i64::MIN), 1)
+            .await?
+        {
+            let bytes = bucket
+                .get(view.directory(), Kind::Chunk, &chunk.object)
+                .await?;
+            self.sim.check(
+                holds(&bytes, offset..chunk.extent.end, &expected),
+                "T2",
+                format_args!("a read at offset {offset} has returned wrong records"),
+            );
+            self.sim.count("remote records read");
+        }
+        Ok(())
+    }
+
+    pub(super) async fn back_up(self, node: usize) -> Result<()> {
+        let (moment_ms, view, bucket) = (self.sim.now(), self.view_of(node), self.bucket_of(node));
+        let (generation, as_of) = (view.store().generation, WallMillis::from_millis(moment_ms));
+        let mut earlier = Vec::new();
+        // The history that a recovery has lost may have swept the backups from before it.
+        if let Some(newest) = view
+            .image
+            .remote()
+            .backups()
+            .last()
+            .filter(|it| generation - it.object.generation < GENERATION_MARGIN)
+        {
+            earlier = bucket.backup(newest).await?.logs;
+        }
+        let leader = self.cluster.borrow().leader;
+        self.cluster.borrow_mut().catch_up(leader);
+        let term = Term::of(&self, leader).ok_or(Error::Outdated)?;
+        if self.view_of(leader).is_tiered() {
+            tier::advance(&bucket, &term, i64::MAX).await?;
+        }
+
+        let (view, cut) = term.node().map(|it| (it.view.clone(), it.log.clone()))?;
+        let ((topic, partition), tier) = (view.key(), view.log());
+        if view.may_have_forgotten()
+            || tier.is_some_and(|it| it.inherited_bytes > 0 || it.end < cut.start)
+        {
+            return Err(Error::Outdated);
+        }
+        let start = tier.map_or(cut.start, |it| it.end);
+        let wanted = Wanted {
+            offsets: start..cut.high_watermark.max(start),
+            seen_at: as_of,
+            compaction: None,
+        };
+        let earlier = earlier
+            .iter()
+            .find(|it| it.key() == view.key())
+            .map(|it| Progress {
+                log: it.copy,
+                as_of,
+            });
+        let mut copy = Progress::towards(earlier, &wanted, &cut);
+        self.sim.count_if(
+            copy.log.manifest.is_some(),
+            "backup extends an earlier copy",
+        );
+        while !copy
+            .step(
+                &bucket,
+                (Directory::Copies(topic, partition), generation),
+                &wanted,
+                &cut,
+            )
+            .await?
+        {}
+
+        let logs = vec![LogBackup {
+            topic: topic.to_bytes(),
+            partition: 0,
+            leader_epoch: view.epoch(),
+            tier,
+            copy: copy.log,
+        }];
+        let stored = bucket
+            .put_backup(
+                generation,
+                &Backup::new(moment_ms, String::new(), &view.image, logs, None)?,
+            )
+            .await?;
+        self.cluster
+            .borrow_mut()
+            .audit
+            .cuts
+            .insert(moment_ms, cut.part(wanted.offsets));
+        self.record(node, RemoteChange::AddBackup(stored)).await
+    }
+
+    pub(super) async fn sweep(self, node: usize, is_by_operator: bool) -> Result<()> {
+        let now_ms = self.sim.now();
+        let newest = self
+            .view_of(node)
+            .image
+            .remote()
+            .backups()
+            .last()
+            .map_or(0, |it| it.object.number);
+        let backups_from_ms = newest.min(now_ms - self.cluster.borrow().shape.backup_retention_ms);
+        self.record(
+            node,
+            RemoteChange::BeginSweep {
+                now_ms,
+                backups_from_ms,
+                is_thorough: is_by_operator,
+                ends_hold: is_by_operator,
+            },
+        )
+        .await?;
+        let image = self.view_of(node).image;
+        self.sim.sleep(self.sim.below(1_000)).await;
+        self.sim.count_if(
+            !Rc::ptr_eq(&image, &self.cluster.borrow().view.image),
+            "sweep by a stale image",
+        );
+        sweep::sweep(&self.bucket_of(node), &image, false).await?;
+        self.sim.count("sweep finished");
+        Ok(())
+    }
+}

@@ -1,0 +1,207 @@
+//! A prefix in memory, and the unreliable way to it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use ottla_remote::{Error, Listed, Listing, Result, Store, async_trait};
+
+use super::executor::{Executor, Owner};
+
+const TIMEOUT_MS: i64 = 300;
+/// A late request may be overtaken by several elections and sweeps.
+pub(super) const LATE_MS_MAX: i64 = 5_000;
+
+#[derive(Default)]
+pub(super) struct Prefix {
+    pub(super) objects: RefCell<BTreeMap<String, Bytes>>,
+    /// The names of the deleted objects, oldest first.
+    pub(super) deleted: RefCell<Vec<String>>,
+    /// Whether listings show exactly the objects that exist.
+    pub(super) is_exact: Cell<bool>,
+    /// Whether a cluster was restored from it.
+    pub(super) is_origin: Cell<bool>,
+}
+
+#[derive(Clone)]
+pub(super) struct Link {
+    pub(super) sim: Rc<Executor>,
+    pub(super) prefix: Rc<Prefix>,
+    /// The audit reads without faults and without waiting.
+    pub(super) is_direct: bool,
+}
+
+impl Link {
+    fn fault(&self, kind: &'static str) -> bool {
+        !self.is_direct && self.sim.fault(kind)
+    }
+
+    async fn travel(&self) -> Result<()> {
+        if !self.is_direct {
+            self.sim
+                .sleep(self.sim.below(if self.fault("request delayed") {
+                    TIMEOUT_MS
+                } else {
+                    10
+                }))
+                .await;
+        }
+        if self.fault("request answered with 503") {
+            return Err(Error::Store("503".to_owned()));
+        }
+        if self.fault("request dropped") {
+            self.time_out().await
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn time_out(&self) -> Result<()> {
+        self.sim.sleep(TIMEOUT_MS).await;
+        Err(Error::Store("timeout".to_owned()))
+    }
+
+    fn damage(&self, bytes: Bytes, [cut, flipped]: [&'static str; 2]) -> Bytes {
+        if self.fault(cut) {
+            bytes.slice(..self.sim.index(bytes.len()))
+        } else if !bytes.is_empty() && self.fault(flipped) {
+            let mut copy = bytes.to_vec();
+            copy[self.sim.index(bytes.len())] ^= 1 << self.sim.below(8);
+            copy.into()
+        } else {
+            bytes
+        }
+    }
+
+    /// Changes the prefix now, or after the caller has given up.
+    async fn write(
+        &self,
+        late: &'static str,
+        change: impl FnOnce(&Prefix) + 'static,
+    ) -> Result<()> {
+        self.sim.check(
+            !self.prefix.is_origin.get(),
+            "B2",
+            format_args!("a restored cluster writes to the old prefix"),
+        );
+        self.travel().await?;
+        if !self.fault(late) {
+            change(&self.prefix);
+            return Ok(());
+        }
+        let Self { sim, prefix, .. } = self.clone();
+        self.sim.spawn(Owner::Network, async move {
+            sim.sleep(sim.below(LATE_MS_MAX)).await;
+            change(&prefix);
+        });
+        self.time_out().await
+    }
+
+    fn listing(&self, directory: &str) -> Vec<Result<Listed>> {
+        let objects = self.prefix.objects.borrow();
+        let is_inside = |name: &&String| name.starts_with(directory);
+        let mut names: Vec<_> = objects.keys().filter(is_inside).cloned().collect();
+        if !self.prefix.is_exact.get() && self.fault("listing hides objects") {
+            names.retain(|_| self.sim.below(3) > 0);
+        }
+        if !self.prefix.is_exact.get() && self.fault("listing shows deleted objects") {
+            names.extend(
+                self.prefix
+                    .deleted
+                    .borrow()
+                    .iter()
+                    .filter(is_inside)
+                    .cloned(),
+            );
+        }
+        if self.fault("listing repeats objects out of order") {
+            names.extend_from_within(self.sim.index(names.len())..);
+            names.reverse();
+        }
+        let mut listing: Vec<_> = names
+            .into_iter()
+            .map(|name| Ok(Listed { name, size: 1 }))
+            .collect();
+        if self.fault("listing breaks off") {
+            listing.insert(
+                self.sim.index(listing.len()),
+                Err(Error::Store("reset".to_owned())),
+            );
+        }
+        listing
+    }
+}
+
+#[async_trait(?Send)]
+impl Store for Link {
+    async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+        if self.fault("upload acknowledged but not stored") {
+            return Ok(());
+        }
+        let (name, bytes) = (
+            name.to_owned(),
+            self.damage(bytes, ["upload cut", "bit flipped in an upload"]),
+        );
+        self.write("upload lands late", |prefix| {
+            drop(prefix.objects.borrow_mut().insert(name, bytes))
+        })
+        .await
+    }
+
+    async fn get(&self, name: &str, take: &mut dyn FnMut(Bytes) -> bool) -> Result<()> {
+        self.travel().await?;
+        let bytes = self
+            .prefix
+            .objects
+            .borrow()
+            .get(name)
+            .cloned()
+            .ok_or_else(|| Error::Missing(name.to_owned()))?;
+        let mut bytes = self.damage(bytes, ["download cut", "bit flipped in a download"]);
+        while !bytes.is_empty() && take(bytes.split_to(bytes.len().min(200))) {}
+        Ok(())
+    }
+
+    fn list(&self, directory: &str) -> Listing {
+        let (this, directory) = (self.clone(), format!("{directory}/"));
+        let listing = async move {
+            stream::iter(match this.travel().await {
+                Ok(()) => this.listing(&directory),
+                Err(error) => vec![Err(error)],
+            })
+        };
+        listing.flatten_stream().boxed_local()
+    }
+
+    async fn delete(&self, mut names: Vec<String>) -> Result<()> {
+        let is_partial = self.fault("deletion fails for some objects");
+        names.retain(|_| !is_partial || self.sim.below(2) == 0);
+        let delete = |prefix: &Prefix| {
+            let existing = names
+                .into_iter()
+                .filter(|it| prefix.objects.borrow_mut().remove(it).is_some());
+            prefix.deleted.borrow_mut().extend(existing);
+        };
+        self.write("deletion lands late", delete).await?;
+        if is_partial {
+            self.time_out().await
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn pause(&self, time: Duration) {
+        if !self.is_direct {
+            self.sim
+                .sleep(time.as_millis().try_into().unwrap_or(0))
+                .await;
+        }
+    }
+
+    fn nonce(&self) -> u64 {
+        self.sim.rng.borrow_mut().next_u64()
+    }
+}
