@@ -1,5 +1,6 @@
 """Three nodes with HTTP listeners, for the proofs of monitoring and of the console."""
 
+import json
 import os
 import subprocess
 import sys
@@ -84,6 +85,32 @@ class Lab:
             self.ottla(f"mirror status {name} --wait --within 1m")
             yield source
             self.ottla(f"mirror delete {name} --delete-topics --yes")
+
+    def with_store(self) -> "Lab":
+        """Gives the nodes, which must not run yet, a directory as their object store."""
+        (self.home / "bucket").mkdir()
+        (self.home / "mount").symlink_to("bucket")
+        for node in self.cluster.nodes:
+            node.config += [f"remote.storage.url=file://{self.home}/mount", "remote.log.manager.task.interval.ms=500"]
+        return self
+
+    def tiered_topic(self, name: str) -> int:
+        """Creates a topic whose three records are only in the store, and returns their size."""
+        self.ottla(f"topic create {name} -p 1 -c remote.storage.enable=true -c local.retention.ms=1")
+        self.ottla(f"produce {name}", "cold\n" * 3)
+
+        def described() -> Any:
+            return json.loads(self.ottla(f"topic describe {name} --json"))["topics"][0]
+
+        wait_for("the upload", lambda: described()["partitions"][0]["local_start_offset"] == 3)
+        return int(described()["remote_bytes"])
+
+    @contextmanager
+    def store_outage(self) -> Iterator[None]:
+        """Every request to the store fails, because its path leads nowhere."""
+        (self.home / "bucket").rename(self.home / "away")
+        yield
+        (self.home / "away").rename(self.home / "bucket")
 
 
 def at_source(source: Node, line: str, stdin: str = "") -> None:

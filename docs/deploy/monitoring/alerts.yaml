@@ -129,3 +129,22 @@ groups:
         expr: max by (job, mirror) (ottla_mirror_late_records) > 0
         labels: {severity: critical}
         annotations: {summary: "The source of mirror {{ $labels.mirror }} has {{ $value }} records that the promoted topics lack"}
+      - alert: OttlaUploadsStalled
+        expr: ottla_remote_oldest_waiting_seconds > 60
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "A segment on {{ $labels.instance }} has waited {{ $value | humanizeDuration }} for its upload"}
+      - alert: OttlaRemoteProblem
+        expr: ottla_remote_problems > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has a problem with the object store; `ottla remote status` names it"}
+      - alert: OttlaBackupOverdue
+        expr: max by (job) (ottla_backup_age_seconds > 2 * (ottla_backup_interval_seconds > 0))
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "No backup covers the last {{ $value | humanizeDuration }}; `ottla backup status` says why"}
+      - alert: OttlaBackupLacksSecrets
+        expr: max by (job) (ottla_backup_lacks_secrets) == 1
+        labels: {severity: warning}
+        annotations: {summary: "The newest backup leaves out users and passwords, because backup.passphrase is not set"}

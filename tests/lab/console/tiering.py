@@ -1,0 +1,24 @@
+"""The views of tiered storage and backups, compared with the command line."""
+
+import json
+
+from lab.console.browser import Tab, same, size
+from lab.monitoring import Lab
+
+
+def storage(tab: Tab, lab: Lab) -> None:
+    stored = size(lab.tiered_topic("archive"))
+    tab.open("topics", "archive", "partitions")
+    same("tiers", lambda: tab.rows("Remote size", "Local from offset", "Uploaded below offset"), [(stored, "3", "3")])
+    tab.inspect("tiers")
+    backup = json.loads(lab.ottla("backup now --json"))
+    tab.open("storage")
+    same("figures", lambda: tab.facts("Tiered records", "Backups", "Size"), (stored, "1", size(backup["bytes"])))
+    same("brokers", lambda: tab.rows("Waiting"), [("0 B",)] * 3)
+    tab.inspect("storage")
+    with lab.store_outage():
+        lab.ottla("produce archive", "waits")
+        tab.says(f"broker {lab.leader('archive').number}: ", "[role=alert]")
+        tab.open("overview")
+        tab.says("Problems with tiered storage or backups")
+    lab.ottla("topic delete archive --yes")
