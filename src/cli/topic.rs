@@ -17,6 +17,7 @@ mod trim;
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_config::TopicConfigError;
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
@@ -121,8 +122,15 @@ impl Outcomes {
             .count();
         if failed > 0 {
             let errors: String = self.topics.iter().filter_map(|topic| topic.error).collect();
+            // The broker uses Kafka's sentence, which does not name the way out.
+            let no_store = Some(TopicConfigError::RemoteStorage.to_string());
+            let advice = if self.topics.iter().any(|topic| topic.message == no_store) {
+                "; tiered storage needs remote.storage.url on all ottla brokers"
+            } else {
+                ""
+            };
             bail!(
-                "{failed} of {} topics could not be {action}{}",
+                "{failed} of {} topics could not be {action}{advice}{}",
                 self.topics.len(),
                 if_denied(&errors)
             );

@@ -49,6 +49,7 @@ pub(crate) fn of_backups(status: &RemoteStatus) -> Vec<String> {
     let backup = &status.backup;
     let advice = match &backup.error {
         Some(error) => error.clone(),
+        None if status.inherited_bytes > 0 => "the restored cluster has to copy its tiered records first, as `ottla remote status` shows".to_owned(),
         None if backup.running => "one is running now".to_owned(),
         None if backup.enabled => "run `ottla backup now`".to_owned(),
         None => "run `ottla backup now`, or start all brokers with backup.enable=true".to_owned(),
