@@ -88,10 +88,8 @@ class Lab:
 
     def with_store(self) -> "Lab":
         """Gives the nodes, which must not run yet, a directory as their object store."""
-        (self.home / "bucket").mkdir()
-        (self.home / "mount").symlink_to("bucket")
         for node in self.cluster.nodes:
-            node.config += [f"remote.storage.url=file://{self.home}/mount", "remote.log.manager.task.interval.ms=500"]
+            node.config += [f"remote.storage.url=file://{self.home}/bucket", "remote.log.manager.task.interval.ms=500"]
         return self
 
     def tiered_topic(self, name: str) -> int:
@@ -107,10 +105,11 @@ class Lab:
 
     @contextmanager
     def store_outage(self) -> Iterator[None]:
-        """Every request to the store fails, because its path leads nowhere."""
-        (self.home / "bucket").rename(self.home / "away")
+        """Hides the cluster's mark, so that the brokers take the store for a volume that is not mounted."""
+        [mark] = self.home.glob("bucket/*/owner")
+        hidden = mark.rename(self.home / "owner")
         yield
-        (self.home / "away").rename(self.home / "bucket")
+        hidden.rename(mark)
 
 
 def at_source(source: Node, line: str, stdin: str = "") -> None:
