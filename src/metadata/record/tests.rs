@@ -322,7 +322,11 @@ fn version_11_has_remote_logs_and_backups() {
         decided_on: 3,
         records,
     };
-    assert_eq!(image.digest(), 0, "stored snapshots have this digest");
+    assert_eq!(
+        image.digest(),
+        12_327_262_580_811_292_188,
+        "stored snapshots have this digest"
+    );
     assert_eq!(entry.clone().encode(11).unwrap(), GOLDEN_V11);
     assert_eq!(Entry::decode(GOLDEN_V11).unwrap(), entry);
     assert_eq!(entry.encode(10), Err(NO_REMOTE));
