@@ -123,6 +123,11 @@ impl SegmentFile {
         self.lock().open.clone()
     }
 
+    /// Whether the segment has left its log, so that its files may be gone.
+    pub(super) fn has_left(&self) -> bool {
+        self.lock().name != Name::Kept
+    }
+
     fn use_if_open(&self) -> Option<Arc<dyn File>> {
         let mut state = self.lock();
         state.is_used = true;

@@ -91,6 +91,8 @@ impl<'a> IndexFiles<'a> {
         let reason = match opened {
             Ok((file, true)) => return Some(file),
             Ok((_, false)) => crate::checksums::mismatch(),
+            // An old view may still read a segment that retention has removed.
+            Err(_) if self.segment.file.has_left() => return None,
             Err(error) => error,
         };
         // Anything else may not happen again.
