@@ -43,6 +43,11 @@ impl HttpService for Transport {
             && [".chunk", ".backup"]
                 .iter()
                 .any(|it| request.uri().path().ends_with(it));
+        let is_batch = request.uri().query().is_some_and(|it| {
+            it.split('&')
+                .any(|it| ["delete", "comp=batch"].contains(&it))
+        });
+        let batch = is_batch.then(|| request.body().as_bytes().cloned().unwrap_or_default());
         let request =
             reqwest::Request::try_from(request.map(reqwest::Body::wrap)).map_err(failed)?;
         let response = hyper::Response::from(self.0.execute(request).await.map_err(failed)?);
@@ -51,13 +56,37 @@ impl HttpService for Transport {
         } else {
             ANSWER_BYTES_MAX
         };
-        Ok(response.map(|body| {
+        let response = response.map(|body| {
             let body = Limited::new(body.map_err(http::HttpError::from), limit);
             HttpResponseBody::new(
                 body.map_err(|error| HttpError::new_boxed(HttpErrorKind::Interrupted, error)),
             )
-        }))
+        });
+        let Some(batch) = batch.filter(|_| response.status().is_success()) else {
+            return Ok(response);
+        };
+        let (head, body) = response.into_parts();
+        let answer = body.bytes().await?;
+        check_batch(
+            &String::from_utf8_lossy(&batch),
+            &String::from_utf8_lossy(&answer),
+        )
+        .map_err(|text| HttpError::new_boxed(HttpErrorKind::Decode, text.into()))?;
+        Ok(HttpResponse::from_parts(head, answer.into()))
     }
+}
+
+/// `object_store` panics if the answer to a deletion of several objects reports on one that the request has not named.
+fn check_batch(request: &str, answer: &str) -> Result<(), String> {
+    let is_id = |line: &&str| line.to_ascii_lowercase().starts_with("content-id:");
+    let has_other_id = answer
+        .lines()
+        .filter(is_id)
+        .any(|id| !request.lines().any(|it| it.eq_ignore_ascii_case(id)));
+    if has_other_id || (answer.contains("<DeleteResult") && answer.contains("<Error")) {
+        return Err(format!("the store has not deleted all objects{answer}"));
+    }
+    Ok(())
 }
 
 /// Every request that may be retried is idempotent, so all failures get the kind that `object_store` always retries.
