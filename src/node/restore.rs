@@ -7,11 +7,13 @@ mod choice;
 mod image;
 mod logs;
 mod report;
+mod skipped;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use ottla_cli::import::Finding;
 use ottla_cli::restore::{Progress, RestoreOutcome, RestoreReport, RestoreRequest};
 use ottla_remote::backup::Backup;
 use siphasher::sip128::SipHasher13;
@@ -60,7 +62,8 @@ async fn restore(
     progress: Progress,
 ) -> Result<RestoreReport> {
     let config = &request.config;
-    let chosen = choice::choose(request).await?;
+    let mut chosen = choice::choose(request).await?;
+    let skipped = skipped::empty(&mut chosen.backup, &request.skipped_topics)?;
     let secrets = secrets(request, &chosen.backup)?;
     let plan = image::Plan {
         backup: &chosen.backup,
@@ -72,10 +75,12 @@ async fn restore(
     };
     let image = plan.image()?;
     check_own_store(config, &image, &chosen)?;
-    let incarnation = incarnation(&plan, &image);
+    let incarnation = incarnation(&plan, &image, &skipped);
     let jobs = logs::find(&chosen.backup, &image, config)?;
     let mut report = report::of(&plan, &image, config, &jobs)?;
     report.restore_id = cluster_id(incarnation);
+    report.left_out.extend(skipped);
+    report.choices = request.choices();
 
     if request.is_dry_run {
         let lack = target.lack_of_room(jobs.iter().map(|it| it.log.copy.bytes).sum());
@@ -176,7 +181,7 @@ fn check_own_store(config: &NodeConfig, image: &MetadataImage, chosen: &Chosen) 
 }
 
 /// An id that is equal on all nodes that were restored in the same way. Its generation is 0, so no node of the old cluster can rejoin.
-fn incarnation(plan: &image::Plan<'_>, image: &MetadataImage) -> Uuid {
+fn incarnation(plan: &image::Plan<'_>, image: &MetadataImage, skipped: &[Finding]) -> Uuid {
     // The image's digest would do, but it depends on the secrets.
     let origin = if image.remote().inherited_bytes() > 0 {
         plan.url
@@ -187,6 +192,7 @@ fn incarnation(plan: &image::Plan<'_>, image: &MetadataImage) -> Uuid {
         plan.backup.cluster_id,
         plan.backup.moment_ms,
         origin,
+        skipped.iter().map(|it| &it.name).collect::<Vec<_>>(),
         plan.nodes,
         plan.secrets.is_some(),
         plan.keeps_records

@@ -32,7 +32,7 @@ pub(crate) use compression::Packer;
 pub use compression::{
     CompressError, Compression, CompressionLevels, DecompressError, UnknownCompression,
 };
-pub(crate) use filler::{SPAN_MAX, filler, is_filler, is_placeholder, placeholder};
+pub(crate) use filler::{SPAN_MAX, filler, is_filler, is_placeholder, placeholder, rest_of_filler};
 pub(crate) use filter::{emptied, retained};
 pub(crate) use header::CRC_START;
 pub use header::{Attributes, BatchHeader, HEADER_SIZE, LENGTH_PREFIX_SIZE, TimestampType};

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use crate::lab::run::{Done, finish};
-use crate::lab::{IDS, Lab, assert_says, until, until_answer};
+use crate::lab::{IDS, Lab, assert_says, copy_directory, until, until_answer};
 
 const SETTINGS: [&str; 5] = [
     "remote.storage.url=file://{}/store",
@@ -103,12 +103,12 @@ fn b1_three_nodes_go_on_from_the_backup_of_one_without_its_open_transaction() {
     new.run("cluster health --wait --brokers 3", "");
 
     assert_eq!(read(&new, "orders --isolation read_committed"), "b\nc\n");
-    for command in [
-        "topic offsets emptied",
-        "topic offsets unwritten",
-        "group export-offsets billing",
-    ] {
-        assert_eq!(new.run(command, ""), old.run(command, ""));
+    let offsets = "group export-offsets billing";
+    assert_eq!(new.run(offsets, ""), old.run(offsets, ""));
+    for (topic, offset) in [("emptied", 2), ("unwritten", 0)] {
+        new.run(&format!("produce {topic}"), "z\n");
+        let record: Value = serde_json::from_str(&read(&new, &format!("{topic} --json"))).unwrap();
+        assert_eq!(record["offset"], offset);
     }
     new.run("produce orders", "d\n");
     assert_eq!(read(&new, "orders"), "b\nopen\nc\nd\n");
@@ -137,6 +137,14 @@ fn b2_tiered_records_are_copied_out_of_a_prefix_that_is_only_read() {
     let (chunk, bytes) = object(&old, ".chunk");
     fs::remove_file(&chunk).unwrap();
     restore(&old, &new, 1, &own).assert_failed(&["cold-0", "does not exist"]);
+    fs::write(&chunk, "").unwrap();
+    restore(&old, &new, 1, &own).assert_failed(&["checksum", "--skip-topic cold:0"]);
+    restore(&old, &new, 1, "--skip-topic cold:1").assert_failed(&["does not have"]);
+    let report = restore(&old, &new, 2, &format!("{own} --skip-topic cold:0")).succeeded();
+    assert!(
+        report.contains("left out: the offsets 0 to 1 of cold-0"),
+        "{report}"
+    );
     assert!(!new.data(1).exists());
     fs::write(chunk, bytes).unwrap();
     restore(&old, &new, 1, &own).succeeded();
@@ -205,14 +213,35 @@ fn another_backup_than_the_newest_is_taken_only_by_its_id() {
     let (newest, bytes) = object(&old, ".backup");
     fs::write(&newest, &bytes[1..]).unwrap();
     restore(&old, &new, 1, "").assert_failed(&["checksum", "--backup"]);
+    fs::write(&newest, &bytes).unwrap();
     let other = old.path("store/other/backups");
     fs::create_dir_all(&other).unwrap();
     fs::write(other.join(newest.file_name().unwrap()), bytes).unwrap();
-    restore(&old, &new, 1, "").assert_failed(&["several clusters", "store/other"]);
+    restore(&old, &new, 1, "").assert_failed(&["several clusters", "store/other", "in 0 topics"]);
     restore(&old, &new, 1, "--backup 7").assert_failed(&["--list"]);
     assert!(
         restore(&old, &new, 1, &format!("--backup {first}"))
             .succeeded()
             .contains("ottla node start")
     );
+}
+
+/// The store was written at feature level 11, and is never written again. It has a tiered topic, a plain one, and an encrypted user.
+#[test]
+fn the_objects_of_format_version_1_stay_readable() {
+    let mut lab = Lab::alone();
+    copy_directory(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/whole/restore/golden-v1"),
+        &lab.path("store"),
+    );
+    let flags = format!(
+        "-c backup.passphrase=sesame -c remote.storage.url=file://{}",
+        lab.path("store").display()
+    );
+    restore(&lab, &lab, 1, &flags).succeeded();
+    lab.listen("PLAINTEXT", &SETTINGS);
+    assert_eq!(read(&lab, "cold"), "a\naborted\nb\n");
+    assert_eq!(read(&lab, "cold --isolation read_committed"), "a\nb\n");
+    assert_eq!(read(&lab, "plain"), "c\nd\n");
+    assert!(lab.run("user list", "").contains("alice"));
 }

@@ -5,7 +5,7 @@ mod report;
 use anyhow::{Result, ensure};
 use ottla_config::NodeConfig;
 
-pub use self::report::{FoundBackup, RestoreOutcome, RestoreReport, RestoredTopic};
+pub use self::report::{BackupContent, FoundBackup, RestoreOutcome, RestoreReport, RestoredTopic};
 use crate::node::Start;
 use crate::output::{OutputFormat, print};
 use crate::value::bytes;
@@ -33,6 +33,10 @@ pub(crate) struct Options {
     /// Set retention.ms=-1 on all topics, so that the records of an old backup do not expire at the start
     #[arg(long)]
     keep_records: bool,
+    /// Restore a topic or one partition without its records, for example because the store has lost some
+    /// of them (repeatable)
+    #[arg(long, value_name = "TOPIC[:PARTITION]")]
+    skip_topic: Vec<String>,
     /// Download and check this node's part of the backup, show what would be restored, and write nothing
     #[arg(long)]
     dry_run: bool,
@@ -60,7 +64,28 @@ pub struct RestoreRequest {
     pub only_lists: bool,
     pub omits_secrets: bool,
     pub keeps_records: bool,
+    pub skipped_topics: Vec<String>,
     pub is_dry_run: bool,
+}
+
+impl RestoreRequest {
+    /// The optional flags that all nodes must have in common.
+    pub fn choices(&self) -> Vec<String> {
+        let switches = [
+            self.omits_secrets.then_some("--without-secrets"),
+            self.keeps_records.then_some("--keep-records"),
+        ];
+        let skipped = self
+            .skipped_topics
+            .iter()
+            .map(|it| format!("--skip-topic {it}"));
+        switches
+            .into_iter()
+            .flatten()
+            .map(str::to_owned)
+            .chain(skipped)
+            .collect()
+    }
 }
 
 /// Is called from time to time with the bytes that are downloaded, and the bytes of all downloads.
@@ -80,6 +105,7 @@ pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
         only_lists: options.list,
         omits_secrets: options.without_secrets,
         keeps_records: options.keep_records,
+        skipped_topics: options.skip_topic,
         is_dry_run: options.dry_run,
     };
     let outcome = (server.restore_cluster)(&request, |done, all| {

@@ -1,10 +1,12 @@
 //! Finds the backup to restore. An older backup, or one of several clusters, is taken only if the operator names it.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use anyhow::{Result, anyhow, bail, ensure};
-use ottla_cli::restore::{FoundBackup, RestoreRequest};
-use ottla_remote::backup::Backup;
+use ottla_cli::restore::{BackupContent, FoundBackup, RestoreRequest};
+use ottla_remote::backup::{Backup, LogBackup};
 use ottla_remote::name::{Directory, Kind, Name};
 use ottla_remote::{Bucket, Cloud, Error, Limits};
 
@@ -28,12 +30,62 @@ pub(super) fn bucket_at(cloud: &Cloud) -> Bucket {
     Bucket::new(Rc::new(cloud.clone()), None, Limits::default())
 }
 
+impl Listed {
+    async fn read(&self) -> Result<Chosen, Error> {
+        let (bucket, mut failure) = (
+            bucket_at(&self.cloud),
+            Error::Missing(self.found.url.clone()),
+        );
+        for name in &self.names {
+            match bucket.listed_backup(name).await {
+                Ok(backup) => {
+                    return Ok(Chosen {
+                        found: self.found.clone(),
+                        backup,
+                        generation: name.generation,
+                        cloud: self.cloud.clone(),
+                    });
+                }
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+}
+
+/// Reads the newest backup of each cluster, so that the operator can tell the clusters apart.
+async fn describe(all: Vec<Listed>) -> Vec<FoundBackup> {
+    let mut found: Vec<FoundBackup> = Vec::new();
+    for mut listed in all {
+        if found.last().is_none_or(|it| it.url != listed.found.url) {
+            listed.found.content =
+                listed
+                    .read()
+                    .await
+                    .ok()
+                    .map(|Chosen { backup, .. }| BackupContent {
+                        topics: backup
+                            .logs
+                            .iter()
+                            .map(|it| it.topic)
+                            .collect::<BTreeSet<_>>()
+                            .len(),
+                        bytes: backup
+                            .logs
+                            .iter()
+                            .flat_map(LogBackup::logs)
+                            .map(|(_, log)| log.bytes)
+                            .sum(),
+                        cluster_id: backup.cluster_id,
+                    });
+        }
+        found.push(listed.found);
+    }
+    found
+}
+
 pub(super) async fn list(request: &RestoreRequest) -> Result<Vec<FoundBackup>> {
-    Ok(find(request)
-        .await?
-        .into_iter()
-        .map(|it| it.found)
-        .collect())
+    Ok(describe(find(request).await?).await)
 }
 
 pub(super) async fn choose(request: &RestoreRequest) -> Result<Chosen> {
@@ -41,45 +93,23 @@ pub(super) async fn choose(request: &RestoreRequest) -> Result<Chosen> {
     all.retain(|it| request.backup.is_none_or(|id| id == it.found.moment_ms));
     all.dedup_by(|older, newer| older.found.url == newer.found.url);
     if all.len() > 1 {
-        let lines: Vec<_> = all.iter().map(|it| it.found.to_string()).collect();
+        let lines: Vec<_> = describe(all)
+            .await
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         bail!(
             "{from} holds the backups of several clusters, so give --from one of these directories:\n  {}",
             lines.join("\n  ")
         );
     }
-    let Some(Listed {
-        found,
-        names,
-        cloud,
-    }) = all.pop()
-    else {
+    let Some(listed) = all.pop() else {
         bail!("{from} has no backup with this id; --list shows the ones that it has");
     };
-    let (bucket, mut failure) = (bucket_at(&cloud), Error::Missing(found.url.clone()));
-    for name in &names {
-        match bucket.listed_backup(name).await {
-            Ok(backup) => {
-                return Ok(Chosen {
-                    found,
-                    backup,
-                    generation: name.generation,
-                    cloud,
-                });
-            }
-            Err(error) => failure = error,
-        }
-    }
-    Err(explain(failure))
-}
-
-/// Adds the way out to an error that repeating the command is unlikely to cure.
-pub(super) fn explain(error: Error) -> anyhow::Error {
-    match error {
-        Error::Missing(_) | Error::Damaged(_) => anyhow!(
-            "{error}. To restore another backup, choose one from --list and give it as --backup on every node"
-        ),
-        error => error.into(),
-    }
+    listed.read().await.map_err(|error| match error {
+Error::Missing(_) | Error::Damaged(_) => anyhow!("{error}. To restore another backup, choose one from --list and give it as --backup on every node"),
+error => error.into(),
+})
 }
 
 /// The backups in `--from`, or else in the directories below it. Those of one directory follow each other, with the newest first.
@@ -106,15 +136,18 @@ async fn find(request: &RestoreRequest) -> Result<Vec<Listed>> {
 }
 
 async fn backups_in(cloud: &Cloud) -> Result<Vec<Listed>> {
-    let names = bucket_at(cloud)
+    let mut names = bucket_at(cloud)
         .list(Directory::Backups, Kind::Backup)
         .await?;
+    // Unlike a moment, a generation does not depend on a clock that may have been wrong.
+    names.sort_by_key(|it| Reverse(it.generation));
     let backups = names
         .chunk_by(|one, other| one.number == other.number)
         .map(|names| Listed {
             found: FoundBackup {
                 url: cloud.url().to_owned(),
                 moment_ms: names[0].number,
+                content: None,
             },
             names: names.to_vec(),
             cloud: cloud.clone(),

@@ -5,13 +5,13 @@
 
 use std::cell::Cell;
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use ottla_cli::restore::Progress;
 use ottla_remote::backup::{Backup, LogBackup};
@@ -24,7 +24,7 @@ use ottla_storage::{Excerpt, Offset};
 use tokio::sync::Semaphore;
 use tokio::task::{spawn_blocking, spawn_local};
 
-use super::choice::{Chosen, bucket_at, explain};
+use super::choice::{Chosen, bucket_at};
 use crate::clock;
 use crate::config::{Layers, NodeConfig, TopicConfig};
 use crate::metadata::{MetadataImage, TopicId};
@@ -150,6 +150,18 @@ pub(super) async fn restore(
 }
 
 impl Job<'_> {
+    /// Adds the way out to an error that repeating the command is unlikely to cure.
+    fn explain(&self, error: Error) -> anyhow::Error {
+        match error {
+            Error::Missing(_) | Error::Damaged(_) => anyhow!(
+                "{error}. Put the object back, or try another --backup. To restore everything except this partition's records, add `--skip-topic {}:{}` on every node",
+                self.options.topic,
+                self.log.partition
+            ),
+            error => error.into(),
+        }
+    }
+
     fn name(&self) -> String {
         format!("{}-{}", self.options.topic, self.log.partition)
     }
@@ -171,22 +183,21 @@ struct Downloads<'a> {
 impl Downloads<'_> {
     /// Returns `None` if no file was written.
     async fn restore(&self, job: &Job<'_>) -> Result<Option<LogState>> {
-        self.check_tier(job.log).await.map_err(explain)?;
+        self.check_tier(job.log)
+            .await
+            .map_err(|error| job.explain(error))?;
         let ((topic, partition), copy) = (job.log.key(), &job.log.copy);
         let directory = Directory::Copies(topic, partition);
         let chunks = self
             .bucket
             .chunks(directory, copy, (copy.start, i64::MIN), usize::MAX)
             .await
-            .map_err(explain)?;
-        let mut writer = None;
-        if let Some(target) = self.target.filter(|_| copy.end > 0) {
-            let (path, options) = (
-                target.dirs[job.directory].path.join(job.name()),
-                job.options.clone(),
-            );
-            writer = Some(spawn_blocking(move || RestoredLog::create(&path, options)).await??);
-        }
+            .map_err(|error| job.explain(error))?;
+        let target = self.target.filter(|_| copy.end > 0);
+        let path = target.map(|it| it.dirs[job.directory].path.join(job.name()));
+        let options = job.options.clone();
+        let mut log =
+            spawn_blocking(move || RestoredLog::create(path.as_deref(), options)).await??;
         // Each download is a task, so that it goes on while this one waits for the disk.
         let started = stream::iter(chunks).then(|chunk| {
             let bucket = self.bucket.clone();
@@ -201,19 +212,15 @@ impl Downloads<'_> {
         });
         let mut downloaded = pin!(started.buffered(self.window));
         while let Some((bytes, _permit)) = downloaded.try_next().await? {
-            let bytes = bytes.map_err(explain)?;
+            let bytes = bytes.map_err(|error| job.explain(error))?;
             let records = bytes.slice_ref(
                 Excerpt::records(&bytes)
                     .context("its records are in a format that this release does not know")?,
             );
             self.count(records.len() as u64);
-            if let Some(mut log) = writer.take() {
-                writer = Some(spawn_blocking(move || log.append(&records).map(|()| log)).await??);
-            }
+            log = spawn_blocking(move || log.append(&records).map(|()| log)).await??;
         }
-        Ok(spawn_blocking(move || writer.map(RestoredLog::finish))
-            .await?
-            .transpose()?)
+        Ok(spawn_blocking(move || log.finish()).await??)
     }
 
     async fn check_tier(&self, log: &LogBackup) -> Result<(), Error> {
@@ -222,18 +229,23 @@ impl Downloads<'_> {
         };
         let (topic, partition) = log.key();
         let directory = Directory::Tier(topic, partition);
-        let mut missing: BTreeSet<_> = self
+        let mut missing: BTreeMap<_, _> = self
             .bucket
             .objects(directory, &tier)
             .await?
             .iter()
-            .map(ToString::to_string)
+            .map(|(name, size)| (name.to_string(), *size))
             .collect();
         let mut listing = self.cloud.list(&directory.to_string());
         while let Some(listed) = listing.try_next().await? {
-            missing.remove(&listed.name);
+            if missing
+                .remove(&listed.name)
+                .is_some_and(|size| size != listed.size)
+            {
+                return Err(Error::Damaged(listed.name));
+            }
         }
-        missing.first().map_or(Ok(()), |name| {
+        missing.keys().next().map_or(Ok(()), |name| {
             Err(Error::Missing(format!("{}/{name}", self.cloud.url())))
         })
     }

@@ -33,6 +33,7 @@ pub(super) fn of(
         backup: FoundBackup {
             url: plan.url.to_owned(),
             moment_ms: plan.backup.moment_ms,
+            content: None,
         },
         cluster_id: image
             .cluster_id()
@@ -129,6 +130,12 @@ fn warnings(plan: &Plan<'_>, image: &MetadataImage, config: &NodeConfig) -> Resu
         |it| matches!(it, Record::Partition { state, .. } if replication_factor(state) > count),
     ) {
         warnings.push(format!("replication factors are reduced to {count}, the number of brokers. After you have added brokers, raise them with `ottla reassign`."));
+    }
+    if count > 1 && config.peers.is_empty() && config.membership.join.is_empty() {
+        warnings.push(
+            "the cluster has several nodes, so `ottla node start` needs --peers or --join."
+                .to_owned(),
+        );
     }
     if config.rack.is_some() && count > 1 {
         warnings.push("replicas are placed without regard to racks. Spread them with `ottla reassign` after the start.".to_owned());

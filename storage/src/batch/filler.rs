@@ -17,6 +17,14 @@ pub(crate) fn filler(offsets: &Range<Offset>, epoch: Option<LeaderEpoch>) -> [u8
     encode(offsets, epoch, |crc| crc)
 }
 
+/// A repaired log may have one filler where its copy, which ends at `end`, has some of the records. The rest of the filler can follow them.
+pub(crate) fn rest_of_filler(batch: &BatchView<'_>, end: Offset) -> Option<[u8; HEADER_SIZE]> {
+    let header = batch.header();
+    let does_straddle = header.base_offset() < end && end <= header.last_offset();
+    (does_straddle && is_filler(header) && batch.is_crc_valid())
+        .then(|| filler(&(end..header.next_offset()), header.leader_epoch()))
+}
+
 /// A placeholder for `offsets`, with the same limits as [`filler`].
 pub(crate) fn placeholder(
     offsets: &Range<Offset>,

@@ -13,6 +13,7 @@ use super::Replay;
 use super::files::{GAP_MAX, NewLog};
 use crate::batch::{
     BatchBuilder, BatchHeader, BatchView, Batches, EndTxnMarker, LogOrder, ProducerStamp, SPAN_MAX,
+    rest_of_filler,
 };
 use crate::directory::Fault;
 use crate::ids::{LeaderEpoch, LogId, Offset};
@@ -47,7 +48,7 @@ pub struct RestoreOptions {
 /// A log that is being written. After an error, the caller removes its directory.
 pub struct RestoredLog {
     options: RestoreOptions,
-    new: NewLog,
+    new: Option<NewLog>,
     replay: Replay,
     active: Option<Active>,
 }
@@ -55,18 +56,21 @@ pub struct RestoredLog {
 struct Active {
     base: Offset,
     first_timestamp: WallMillis,
-    file: BufWriter<File>,
+    file: Option<BufWriter<File>>,
     segment: Growing,
 }
 
 impl RestoredLog {
-    /// Creates the directory `dir`.
+    /// Creates the directory `dir`. Without one, the batches are only checked.
     ///
     /// # Errors
     /// It exists, or cannot be written.
-    pub fn create(dir: &Path, options: RestoreOptions) -> io::Result<Self> {
+    pub fn create(dir: Option<&Path>, options: RestoreOptions) -> io::Result<Self> {
         let start = options.offsets.start;
-        let new = NewLog::create(dir, options.id).map_err(io::Error::other)?;
+        let new = dir
+            .map(|dir| NewLog::create(dir, options.id))
+            .transpose()
+            .map_err(io::Error::other)?;
         Ok(Self {
             options,
             new,
@@ -82,7 +86,11 @@ impl RestoredLog {
     pub fn append(&mut self, records: &[u8]) -> io::Result<()> {
         for batch in Batches::new(records) {
             let batch = batch.map_err(|_| self.invalid())?;
-            if self.active.is_some() || batch.header().last_offset() >= self.options.offsets.start {
+            if let Some(rest) = rest_of_filler(&batch, self.replay.order.next_offset()) {
+                self.append(&rest)?;
+            } else if self.active.is_some()
+                || batch.header().last_offset() >= self.options.offsets.start
+            {
                 self.add(&batch)?;
             }
         }
@@ -93,7 +101,7 @@ impl RestoredLog {
     ///
     /// # Errors
     /// The batches do not end where the backup says, or a write fails.
-    pub fn finish(mut self) -> io::Result<LogState> {
+    pub fn finish(mut self) -> io::Result<Option<LogState>> {
         if self.replay.order.next_offset() != self.options.offsets.end {
             return Err(self.invalid());
         }
@@ -104,7 +112,8 @@ impl RestoredLog {
             self.seal(active)?;
         }
         self.new
-            .finish(&self.options.topic, Offset::MAX, self.replay)
+            .map(|new| new.finish(&self.options.topic, Offset::MAX, self.replay))
+            .transpose()
             .map_err(io::Error::other)
     }
 
@@ -136,7 +145,8 @@ impl RestoredLog {
         }
         observe(&mut active.segment.index, None, header, active.segment.size);
         active.segment.size += header.size() as u64;
-        self.active.insert(active).file.write_all(batch.bytes())
+        let file = self.active.insert(active).file.as_mut();
+        file.map_or(Ok(()), |file| file.write_all(batch.bytes()))
     }
 
     fn fits(&self, active: &Active, header: &BatchHeader) -> bool {
@@ -156,10 +166,15 @@ impl RestoredLog {
             _ => return Err(self.invalid()),
         }
         let base = self.replay.order.next_offset();
+        let file = self
+            .new
+            .as_ref()
+            .map(|new| new.create_segment(base))
+            .transpose()?;
         Ok(Active {
             base,
             first_timestamp: header.max_timestamp(),
-            file: BufWriter::with_capacity(BUFFER_BYTES, self.new.create_segment(base)?),
+            file: file.map(|file| BufWriter::with_capacity(BUFFER_BYTES, file)),
             segment: Growing::new(base, &SegmentConfig::default()),
         })
     }
@@ -168,8 +183,10 @@ impl RestoredLog {
         self.replay
             .producers
             .expire(self.options.moment, self.options.producer_expiry);
-        self.new
-            .seal(&active.file.into_inner()?, active.base, active.segment)
+        let (Some(new), Some(file)) = (&mut self.new, active.file) else {
+            return Ok(());
+        };
+        new.seal(&file.into_inner()?, active.base, active.segment)
             .map_err(Fault::into_source)
     }
 

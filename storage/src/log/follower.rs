@@ -12,7 +12,7 @@ use super::roll::Incoming;
 use super::truncate::TruncateError;
 use crate::batch::{
     BatchError, BatchHeader, BatchView, Batches, CheckError, HEADER_SIZE, LogOrder, filler,
-    is_filler,
+    rest_of_filler,
 };
 use crate::ids::{LeaderEpoch, Offset};
 use crate::producer_state::AppendOrigin;
@@ -89,7 +89,9 @@ impl PartitionLog {
         now: WallMillis,
     ) -> Result<FollowerAppend, FollowerAppendError> {
         self.check_writable(AppendOrigin::Client)?;
-        if let Some(rest) = self.rest_of_filler(records) {
+        if let Ok(first) = BatchView::parse(records)
+            && let Some(rest) = rest_of_filler(&first, self.bounds.log_end)
+        {
             return self.append_as_follower(&rest, now);
         }
         let first = self.make_room_for_straddling(records, now)?;
@@ -218,15 +220,6 @@ impl PartitionLog {
         let own = epochs.find(|it| it.epoch.get() >= first_epoch);
         self.producers
             .forget_foreign(own.map_or(self.bounds.log_end, |it| it.start), first_id);
-    }
-
-    /// A leader that was repaired may have one filler where this log has some of the records. The rest of the filler can follow them.
-    fn rest_of_filler(&self, records: &[u8]) -> Option<[u8; HEADER_SIZE]> {
-        let (batch, end) = (BatchView::parse(records).ok()?, self.bounds.log_end);
-        let header = batch.header();
-        let does_straddle = header.base_offset() < end && end <= header.last_offset();
-        (does_straddle && is_filler(header) && batch.is_crc_valid())
-            .then(|| filler(&(end..header.next_offset()), header.leader_epoch()))
     }
 
     /// Where the next batch has to begin: at the log's end, or where the first batch of an empty log does that holds it.

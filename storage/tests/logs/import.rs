@@ -232,7 +232,11 @@ fn preallocated_zeros_are_not_an_old_format() {
 #[test]
 fn a_restored_log_keeps_its_start_and_its_gaps_through_a_scan() {
     const FAR: u32 = 3_000_000_000;
-    for (log_start, segment_bytes) in [(1, 1), (5, 200), (11, 1 << 20)] {
+    // A repair can leave a filler that overlaps the records which an earlier backup has copied. This one is for the offsets 6 to 9.
+    let imported = Site::new();
+    imported.import().unwrap();
+    let filler = fs::read(imported.file("data/orders-0", 6)).unwrap();
+    for (log_start, segment_bytes) in [(1, 1), (4, 200), (11, 1 << 20)] {
         let site = Site::new();
         let options = RestoreOptions {
             topic: TOPIC.to_owned(),
@@ -244,20 +248,23 @@ fn a_restored_log_keeps_its_start_and_its_gaps_through_a_scan() {
             segment_age: Duration::MAX,
             producer_expiry: Duration::MAX,
         };
-        let incomplete = RestoredLog::create(&site.root.path().join("other"), options.clone());
+        let incomplete = RestoredLog::create(None, options.clone());
         assert!(incomplete.unwrap().finish().is_err());
 
         let mut log =
-            RestoredLog::create(&site.root.path().join("data/orders-0"), options).unwrap();
+            RestoredLog::create(Some(&site.root.path().join("data/orders-0")), options).unwrap();
         let mut expected = Vec::new();
-        for base in [0, 10, 20, FAR] {
+        for base in [0, 5, 10, 20, FAR] {
             log.append(&segment(base)).unwrap();
+            if base == 5 {
+                log.append(&filler).unwrap();
+            }
             expected.extend((base.max(log_start)..base + 3).map(i64::from));
         }
         let (_bench, log) = site.open(Some(LogState {
             recovery_point: offset(log_start),
             is_dirty: true,
-            ..log.finish().unwrap()
+            ..log.finish().unwrap().unwrap()
         }));
         assert_eq!(
             (log.log_start(), offsets(&log)),

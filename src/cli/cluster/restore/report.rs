@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use serde::Serialize;
 
 use crate::import::Finding;
-use crate::output::{Report, Table, joined, printable};
+use crate::output::{Report, Table, counted, joined, optional, printable};
 use crate::value::{age_ms, bytes, cell_bytes, rfc3339, span};
 
 /// The result of `ottla cluster restore`.
@@ -23,6 +23,17 @@ pub struct FoundBackup {
     /// The directory of its cluster.
     pub url: String,
     pub moment_ms: i64,
+    /// A listing has it for the newest backup of each cluster, if that can be read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub content: Option<BackupContent>,
+}
+
+/// What tells one cluster's backup from another's.
+#[derive(Clone, Debug, Serialize)]
+pub struct BackupContent {
+    pub cluster_id: String,
+    pub topics: usize,
+    pub bytes: u64,
 }
 
 /// The restore of one node.
@@ -35,6 +46,9 @@ pub struct RestoreReport {
     pub node: i32,
     pub nodes: Vec<i32>,
     pub restore_id: String,
+    /// See [`super::RestoreRequest::choices`].
+    #[serde(skip)]
+    pub choices: Vec<String>,
     pub topics: Vec<RestoredTopic>,
     /// The size of the cluster's tiered records, which stay in the old directory for now.
     pub inherited_bytes: u64,
@@ -67,7 +81,16 @@ impl fmt::Display for FoundBackup {
             self.url,
             self.moment_ms,
             rfc3339(self.moment_ms)
-        )
+        )?;
+        self.content.as_ref().map_or(Ok(()), |it| {
+            write!(
+                f,
+                ": {} in {}, cluster {}",
+                bytes(it.bytes),
+                counted(it.topics, "topic"),
+                it.cluster_id
+            )
+        })
     }
 }
 
@@ -76,12 +99,23 @@ impl Report for RestoreOutcome {
         match self {
             Self::Restored(report) => report.write(out),
             Self::Listed { backups } => {
-                let mut table = Table::new(&["BACKUP", "MOMENT", "AGE", "FROM"]);
-                for FoundBackup { url, moment_ms } in backups {
+                let mut table = Table::new(&[
+                    "BACKUP", "MOMENT", "AGE", "TOPICS", "SIZE", "CLUSTER", "FROM",
+                ]);
+                for FoundBackup {
+                    url,
+                    moment_ms,
+                    content,
+                } in backups
+                {
+                    let content = content.as_ref();
                     table.row([
                         moment_ms,
                         &rfc3339(*moment_ms),
                         &span(age_ms(*moment_ms)),
+                        &optional(content.map(|it| it.topics)),
+                        &optional(content.map(|it| cell_bytes(it.bytes))),
+                        &optional(content.map(|it| &it.cluster_id)),
                         url,
                     ]);
                 }
@@ -151,7 +185,7 @@ impl RestoreReport {
         if self.inherited_bytes > 0 {
             writeln!(
                 out,
-                "warning: {} of tiered records are still read from {url}. Keep that directory until `ottla remote status` shows that the new cluster has copied them.",
+                "warning: {} of tiered records are still read from {url}. Keep that directory until `ottla backup status` shows a backup of the new cluster.",
                 bytes(self.inherited_bytes)
             )?;
         }
@@ -169,7 +203,9 @@ impl RestoreReport {
             writeln!(
                 out,
                 "Node {node} is restored. Restore the other nodes with `--backup {id} --nodes {}`, and then run `ottla node start` with each node's flags.",
-                joined(&self.nodes)
+                [vec![joined(&self.nodes)], self.choices.clone()]
+                    .concat()
+                    .join(" ")
             )
         }
     }
