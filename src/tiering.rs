@@ -5,6 +5,7 @@
 //! - Each broker uploads the partitions that it leads (`rounds`), and downloads what its readers want (`downloads`). One broker
 //!   also directs backups and sweeps (`office`).
 
+mod agreement;
 mod backup;
 mod connection;
 mod cut;
@@ -18,14 +19,16 @@ mod steps;
 mod transfers;
 
 use std::cell::RefCell;
+use std::io;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use futures_util::FutureExt;
 use ottla_client::remote::RemoteStatus;
 use ottla_remote::{Error, Result, Traffic};
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 
@@ -105,12 +108,12 @@ impl Service {
         });
         spawn(connection::keep(agent.clone()));
         spawn(rounds::run(agent.clone()));
+        spawn(transfers::follow_settings(agent.clone()));
         spawn(downloads::run(agent.clone()));
         spawn(office::run(agent.clone()));
         let reporter = agent.clone();
         spawn(async move {
             loop {
-                reporter.follow_settings();
                 reporter.cuts.forget_abandoned();
                 self.status.store(
                     has_store(&reporter.broker).then(|| Arc::new(status::of_broker(&reporter))),
@@ -138,11 +141,17 @@ fn spawn(task: impl Future<Output = ()> + 'static) {
     spawn_local(task.boxed_local());
 }
 
-/// Runs work that waits for a disk, or takes long, on another thread.
+/// Runs work that waits for a disk, or takes long, on another thread. It has a pool of its own, because a `file://` store that
+/// hangs takes all threads of the runtime's pool.
 async fn aside<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    static POOL: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+        Builder::new_current_thread()
+            .thread_name("tiering-files")
+            .build()
+    });
     let (done, result) = tokio::sync::oneshot::channel();
     let work: Box<dyn FnOnce() + Send> = Box::new(move || drop(done.send(work())));
-    tokio::task::spawn_blocking(work);
+    POOL.as_ref().map_err(local)?.spawn_blocking(work);
     result.await.map_err(|_| local("this node is stopping"))?
 }
 

@@ -237,7 +237,7 @@ fn create_and_lead(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage)
         }
     }
     if !changes.is_empty() {
-        here.replicas.apply_with_tiers(changes, image.remote());
+        here.replicas.apply_with_tiers(changes, image);
     }
 }
 
@@ -335,6 +335,11 @@ fn configure(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
             let topic = topic.id();
             here.replicas
                 .configure(ReplicaKey { topic, partition }, config);
+            if config.tiering.is_some()
+                && let Some(replica) = here.replicas.find(topic, partition)
+            {
+                replica.learn_of_tier(image);
+            }
         }
     }
 }

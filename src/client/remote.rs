@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 /// The action of `ManageRemote` that starts a backup. Like the other actions, it returns a [`Ticket`] at once.
 pub const BACKUP: &str = "backup";
 
+/// The action that starts a backup which reuses no copy of an earlier one.
+pub const FULL_BACKUP: &str = "full-backup";
+
 /// The action that starts a sweep. It is refused while sweeps are held.
 pub const SWEEP: &str = "sweep";
 

@@ -165,10 +165,7 @@ pub enum LogChange {
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum RemoteChange {
     /// Names the cluster's directory, unless it has one. In that case the answer only confirms that the broker's image is current.
-    Claim {
-        id: String,
-        now_ms: i64,
-    },
+    Claim { id: String, now_ms: i64 },
     /// Gives up the directory of this name if nothing is stored in it, because `remote.storage.url` now leads elsewhere.
     Disown(String),
     Log {
@@ -177,7 +174,13 @@ pub enum RemoteChange {
         leader_epoch: i32,
         change: LogChange,
     },
-    AddBackup(BackupRef),
+    /// Records a backup that builds on the one with the moment `basis`.
+    AddBackup {
+        backup: BackupRef,
+        basis: Option<i64>,
+    },
+    /// Forgets the backup of this moment, whose object is gone.
+    DropBackup(i64),
     BeginSweep {
         now_ms: i64,
         /// Backups of earlier moments have expired.

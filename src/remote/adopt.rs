@@ -1,6 +1,6 @@
 //! Finds the uploads that the metadata have forgotten in a recovery of the quorum.
 //!
-//! A manifest is written only after its chunks were verified, so any whose end agrees with the local log names the right records. But the
+//! A manifest is written only after its chunks were verified, so any that the local log does not contradict names the right records. But the
 //! lost history has also swept: expired chunks, the manifest that the metadata still name, and parts of uploads that were never recorded.
 //! A manifest therefore counts only above its last missing object.
 
@@ -14,7 +14,7 @@ use crate::plan::Survey;
 use crate::tier::Leader;
 use crate::{Bucket, Error, Result};
 
-/// The remote log that reaches the local one, and goes back furthest.
+/// The remote log that reaches the local one, and goes back furthest. It may end above the local log, if that was behind.
 pub(crate) async fn adopt(
     bucket: &Bucket,
     leader: &dyn Leader,
@@ -72,25 +72,33 @@ async fn search(
         },
     );
 
-    let mut best = Some(survey.log).filter(|it| it.start == joint);
+    let local_end = survey
+        .segments
+        .last()
+        .map_or(survey.local_start, |it| it.end.get());
+    let mut best: Option<RemoteLog> = None;
     for name in names.iter().filter(|it| it.number >= joint) {
         let Some(named) = remains.log_of(name).await? else {
             continue;
         };
-        if named.end > survey.local_start && leader.epoch_at(named.end - 1) != named.last_epoch {
+        // After an unclean election, a later leader may have replaced the records of an upload that was never recorded.
+        let shared_end = named.end.min(local_end);
+        if shared_end > joint && leader.epoch_at(shared_end - 1) > named.last_epoch {
             continue;
         }
         let named = named.starting_at(lowest);
         let start = remains.whole_from(&named).await?;
-        // A later start would delete local records.
-        if start <= joint && best.is_none_or(|it| start < it.start) {
+        // Missing objects justify the deletion of local records only if the manifest has others that the local log lacks.
+        let has_more = named.end > local_end || leader.epoch_at(named.end - 1) != named.last_epoch;
+        let is_usable = start <= joint.max(named.start) || (has_more && start < named.end);
+        if is_usable && best.is_none_or(|it| start < it.start) {
             best = Some(named.starting_at(start));
         }
-        if start == named.start && best.is_some() {
+        if start == named.start {
             break;
         }
     }
-    Ok(best)
+    Ok(best.or_else(|| Some(survey.log).filter(|it| it.start == joint)))
 }
 
 /// What the sweeps have left of a directory.
@@ -104,11 +112,19 @@ struct Remains<'a> {
 impl Remains<'_> {
     /// `None` if the manifest was swept, or is what a failed upload has left.
     async fn log_of(&self, name: &Name) -> Result<Option<RemoteLog>> {
-        let bytes = match self.bucket.get_listed(name).await {
+        let mut read = self.bucket.get_listed(name).await;
+        if matches!(read, Err(Error::Damaged(_))) {
+            // Passing over a good manifest can cost the whole tier, so a bad moment of the store must not decide that.
+            read = self.bucket.get_listed(name).await;
+        }
+        let bytes = match read {
             Err(Error::Damaged(_) | Error::Missing(_)) => return Ok(None),
             bytes => bytes?,
         };
         let manifest = Manifest::decode(name, &bytes)?;
+        if manifest.end() != name.number {
+            return Err(Error::Damaged(name.to_string()));
+        }
         Ok(Some(RemoteLog {
             end: manifest.end(),
             last_epoch: manifest.last_epoch,

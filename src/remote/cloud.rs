@@ -95,13 +95,19 @@ impl Cloud {
             .collect())
     }
 
-    /// Removes the temporary files that killed processes have left in a file system. `object_store` neither lists nor deletes them.
+    /// Removes the temporary files that killed processes have left in a file system, and its empty directories.
+    /// `object_store` neither lists nor deletes them.
     pub async fn remove_unfinished(&self, fence: u64) {
         let Some(root) = self.files.clone() else {
             return;
         };
         let removal = tokio::task::spawn_blocking(move || {
-            for entry in walkdir::WalkDir::new(&root).into_iter().flatten() {
+            for entry in walkdir::WalkDir::new(&root)
+                .min_depth(2)
+                .contents_first(true)
+                .into_iter()
+                .flatten()
+            {
                 let name = entry
                     .path()
                     .strip_prefix(&root)
@@ -110,6 +116,8 @@ impl Cloud {
                 if name.is_some_and(|it| it.generation < fence) {
                     // The next sweep tries again.
                     let _ = std::fs::remove_file(entry.path());
+                } else if entry.file_type().is_dir() {
+                    let _ = std::fs::remove_dir(entry.path());
                 }
             }
         });

@@ -30,4 +30,5 @@ pub mod upload;
 pub use async_trait::async_trait;
 pub use bucket::{Bucket, Limits};
 pub use cloud::{Cloud, Traffic};
+pub use seal::fingerprint;
 pub use store::{Error, Listed, Listing, Result, Store};

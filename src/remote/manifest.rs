@@ -172,21 +172,20 @@ impl Bucket {
         Ok(found)
     }
 
-    /// The names of all objects that the log needs.
-    pub async fn objects(&self, directory: Directory, log: &RemoteLog) -> Result<Vec<Name>> {
+    /// The names and sizes of all objects that the log needs.
+    pub async fn objects(&self, directory: Directory, log: &RemoteLog) -> Result<Vec<(Name, u64)>> {
+        let sized = |kind, object: &ObjectRef| (directory.name(kind, object), object.size);
         let manifest = self.manifest(directory, log).await?;
         let pages = above(&manifest.pages, log.start)
             .iter()
-            .map(|it| directory.name(Kind::Page, &it.object));
+            .map(|it| sized(Kind::Page, &it.object));
         let chunks = self
             .chunks(directory, log, (log.start, i64::MIN), usize::MAX)
             .await?;
-        let chunks = chunks
-            .iter()
-            .map(|it| directory.name(Kind::Chunk, &it.object));
+        let chunks = chunks.iter().map(|it| sized(Kind::Chunk, &it.object));
         Ok(pages
             .chain(chunks)
-            .chain(log.manifest.map(|it| directory.name(Kind::Manifest, &it)))
+            .chain(log.manifest.map(|it| sized(Kind::Manifest, &it)))
             .collect())
     }
 

@@ -34,7 +34,8 @@ impl Survey {
         age.is_some_and(|age| time.saturating_add(age) < self.now)
     }
 
-    /// Whether offsets are missing between the two tiers. Only a loss of metadata can cause that.
+    /// Whether offsets are missing between the two tiers. Unless metadata were lost, this replica's own retention deleted them just
+    /// before the topic became tiered, and the uploads of its predecessor are older still.
     pub fn has_gap(&self) -> bool {
         self.log.end < self.local_start
     }
@@ -121,7 +122,7 @@ impl Survey {
     }
 
     /// Whether the first remote chunk has expired or was deleted, so that the manifest is worth reading.
-    pub(crate) fn has_expired_chunk(&self) -> bool {
+    pub fn has_expired_chunk(&self) -> bool {
         let RemoteLog {
             start,
             end,

@@ -8,7 +8,7 @@ use aws_lc_rs::{pbkdf2, rand};
 const SALT_BYTES: usize = 16;
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
 
-fn key(passphrase: &str, salt: &[u8]) -> Option<RandomizedNonceKey> {
+fn derived(passphrase: &str, salt: &[u8]) -> [u8; 32] {
     let mut key = [0; 32];
     pbkdf2::derive(
         pbkdf2::PBKDF2_HMAC_SHA256,
@@ -17,7 +17,16 @@ fn key(passphrase: &str, salt: &[u8]) -> Option<RandomizedNonceKey> {
         passphrase.as_bytes(),
         &mut key,
     );
-    RandomizedNonceKey::new(&AES_256_GCM, &key).ok()
+    key
+}
+
+fn key(passphrase: &str, salt: &[u8]) -> Option<RandomizedNonceKey> {
+    RandomizedNonceKey::new(&AES_256_GCM, &derived(passphrase, salt)).ok()
+}
+
+/// A value by which the brokers of the cluster with this directory can compare their passphrases. It is as slow to guess from as a backup.
+pub fn fingerprint(passphrase: &str, directory: &str) -> [u8; 32] {
+    derived(passphrase, format!("fingerprint of {directory}").as_bytes())
 }
 
 /// The salt, the nonce, and the ciphertext with its tag.

@@ -30,17 +30,19 @@ pub struct Swept {
     pub deleted: Tally,
     /// The topics that have lost tiered records although they have no remote log.
     pub abandoned: BTreeSet<TopicId>,
-    /// How many needed objects each directory lacks.
+    /// How many needed objects each directory lacks, or has with a wrong size.
     pub missing: BTreeMap<Directory, usize>,
     /// The directories that were left alone, because a list of their objects could not be read.
     pub skipped: BTreeMap<Directory, Error>,
+    /// The backups that cannot be read, by their moments. Nothing was deleted, because they may need any object.
+    pub unreadable: BTreeMap<i64, Error>,
 }
 
 /// What the records say about one directory.
 #[derive(Default)]
 struct Named {
-    /// The nonces of the objects that they name directly.
-    nonces: BTreeSet<u64>,
+    /// The nonces and sizes of the objects that they name directly.
+    nonces: BTreeMap<u64, u64>,
     /// Logs that together lead to every other needed object.
     logs: Vec<RemoteLog>,
     /// How many objects are needed, once the logs have been read.
@@ -53,7 +55,7 @@ impl Named {
     /// the cost of a sweep hardly depends on the number of backups.
     fn add(&mut self, log: RemoteLog) {
         let Some(manifest) = log.manifest else { return };
-        self.nonces.insert(manifest.nonce);
+        self.nonces.insert(manifest.nonce, manifest.size);
         if let [.., first, middle] = self.logs.as_slice()
             && [first.lineage, middle.lineage] == [log.lineage; 2]
             && [
@@ -71,14 +73,18 @@ impl Named {
         self.logs.push(log);
     }
 
-    async fn needed(&mut self, bucket: &Bucket, directory: Directory) -> Result<BTreeSet<u64>> {
+    async fn needed(
+        &mut self,
+        bucket: &Bucket,
+        directory: Directory,
+    ) -> Result<BTreeMap<u64, u64>> {
         let mut nonces = self.nonces.clone();
         for log in &self.logs {
-            for name in bucket.objects(directory, log).await? {
+            for (name, size) in bucket.objects(directory, log).await? {
                 if bucket.is_inherited(name.generation) {
                     nonces.remove(&name.nonce)
                 } else {
-                    nonces.insert(name.nonce)
+                    nonces.insert(name.nonce, size)
                 };
             }
         }
@@ -94,10 +100,15 @@ pub async fn sweep(bucket: &Bucket, image: &MetadataImage, is_dry_run: bool) -> 
     } else {
         image.remote().store().map_or(0, |it| it.fence)
     };
-    let mut all = named(bucket, image).await?;
     let mut swept = Swept::default();
+    let mut all = named(bucket, image, &mut swept).await?;
+    let fence = if swept.unreadable.is_empty() {
+        fence
+    } else {
+        0
+    };
     // Stores list a directory's objects together, so only one directory's names are in memory at a time.
-    let (mut current, mut needed) = (None, BTreeSet::new());
+    let (mut current, mut needed) = (None, BTreeMap::new());
     for root in Directory::ROOTS {
         let (mut listing, mut doomed) = (bucket.store.list(root), Vec::new());
         while let Some(listed) = listing.try_next().await? {
@@ -111,8 +122,8 @@ pub async fn sweep(bucket: &Bucket, image: &MetadataImage, is_dry_run: bool) -> 
                     Err(error) => drop(swept.skipped.insert(name.directory, error)),
                 }
             }
-            let is_needed = needed.contains(&name.nonce);
-            named.seen += usize::from(is_needed);
+            let is_needed = needed.contains_key(&name.nonce);
+            named.seen += usize::from(needed.get(&name.nonce) == Some(&listed.size));
             let stays = is_needed
                 || name.generation >= fence
                 || swept.skipped.contains_key(&name.directory);
@@ -155,20 +166,25 @@ pub async fn sweep(bucket: &Bucket, image: &MetadataImage, is_dry_run: bool) -> 
     Ok(swept)
 }
 
-async fn named(bucket: &Bucket, image: &MetadataImage) -> Result<BTreeMap<Directory, Named>> {
+async fn named(
+    bucket: &Bucket,
+    image: &MetadataImage,
+    swept: &mut Swept,
+) -> Result<BTreeMap<Directory, Named>> {
     let mut all: BTreeMap<Directory, Named> = BTreeMap::new();
     for backup in image.remote().backups() {
         all.entry(Directory::Backups)
             .or_default()
             .nonces
-            .insert(backup.object.nonce);
-        for (directory, log) in bucket
-            .backup(backup)
-            .await?
-            .logs
-            .iter()
-            .flat_map(LogBackup::logs)
-        {
+            .insert(backup.object.nonce, backup.object.size);
+        let logs = match bucket.backup(backup).await {
+            Err(error @ (Error::Missing(_) | Error::Damaged(_))) => {
+                swept.unreadable.insert(backup.object.number, error);
+                continue;
+            }
+            read => read?.logs,
+        };
+        for (directory, log) in logs.iter().flat_map(LogBackup::logs) {
             all.entry(directory).or_default().add(log);
         }
     }

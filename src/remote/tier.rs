@@ -28,8 +28,21 @@ pub trait Leader: Source {
 /// Deletes what can be deleted without asking the store, and returns the survey on which the last decision was made.
 pub async fn trim(leader: &dyn Leader) -> Result<Survey> {
     let mut survey = leader.survey().await?;
-    if survey.may_have_forgotten || survey.has_gap() {
+    if survey.may_have_forgotten {
         return Ok(survey);
+    }
+    if survey.has_gap() {
+        let log = Box::new(ottla_metadata::remote::RemoteLog::empty_at(
+            survey.local_start,
+        ));
+        leader
+            .record(LogChange::Replace {
+                base: survey.log.manifest,
+                generation: survey.generation,
+                log,
+            })
+            .await?;
+        survey = leader.survey().await?;
     }
     let start = survey.start_due_without_store();
     if start > survey.log.start {
@@ -87,6 +100,13 @@ pub async fn advance(bucket: &Bucket, leader: &dyn Leader, forced_end: i64) -> R
             Ok(log)
         };
         match longer {
+            // A partition that always has something to upload must still get away from the old prefix.
+            Ok(longer) if longer.end > log.end && longer.inherited_bytes > 0 => {
+                log = bucket
+                    .copy_inherited((directory, generation), &longer, leader)
+                    .await
+                    .unwrap_or(longer);
+            }
             Ok(longer) => log = longer,
             // A store that is full takes no uploads until expired records have left it.
             Err(_) if log != survey.log => {}

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use async_trait::async_trait;
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_metadata::remote::{Extent, RemoteLog};
 use ottla_storage::Excerpt;
@@ -131,13 +131,24 @@ impl Bucket {
         let copies = inherited.take(self.limits.step_chunks).map(async |chunk| {
             let _permit = self.uploads.acquire().await;
             source.pace(chunk.extent.bytes).await;
-            let bytes = self.get(place.0, Kind::Chunk, &chunk.object).await?;
+            let bytes = self
+                .get(place.0, Kind::Chunk, &chunk.object)
+                .await
+                .map_err(|error| {
+                    Error::Store(format!(
+                        "its offsets {} to {} cannot be copied from the old prefix: {error}",
+                        chunk.object.number,
+                        chunk.extent.end - 1
+                    ))
+                })?;
             chunk.object = self
                 .put(place, Kind::Chunk, chunk.object.number, bytes)
                 .await?;
             chunk.generation = place.1;
             Ok(())
         });
-        try_join_all(copies).await.map(drop)
+        // The others are kept if one fails, or a lost chunk would have them uploaded again and again.
+        let results: Vec<Result<()>> = join_all(copies).await;
+        results.into_iter().reduce(Result::or).unwrap_or(Ok(()))
     }
 }

@@ -351,7 +351,7 @@ impl Driver {
                 deadline,
                 by,
             }) => {
-                if !self.may_write(batch.writer) {
+                if !self.may_write(batch.writer) || self.awaits_adoption() {
                     return by.tell(Err(Refusal::NotLeader.into()));
                 }
                 let ticket = self.ticket(by, Some(batch));

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ottla_config::{StorageConfig, TopicConfig};
+use ottla_metadata::MetadataImage;
 use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
-use ottla_metadata::image::RemoteImage;
 use ottla_metadata::{
     BrokerId, CowMap, ImageVersion, PartitionImage, PartitionIndex, RecoveryState, TopicId,
 };
@@ -35,7 +35,6 @@ use super::settings::PartitionConfig;
 use super::view::View;
 use super::worker::WorkQueue;
 use super::{Replica, ReplicaKey};
-use crate::tiered::{Floor, Told};
 
 /// A change copies only the chunks that it touches. The order is that of the keys, so that a history can be repeated.
 type Map = CowMap<ReplicaKey, Arc<Replica>>;
@@ -296,11 +295,11 @@ impl Replicas {
 
     /// Makes the replicas that are new and tells each what the metadata says of it.
     pub fn apply(&self, changes: Vec<PartitionChange<'_>>) {
-        self.apply_with_tiers(changes, &RemoteImage::default());
+        self.apply_with_tiers(changes, &MetadataImage::default());
     }
 
     /// Like [`Self::apply`], for partitions that may have remote logs.
-    pub fn apply_with_tiers(&self, changes: Vec<PartitionChange<'_>>, remote: &RemoteImage) {
+    pub fn apply_with_tiers(&self, changes: Vec<PartitionChange<'_>>, image: &MetadataImage) {
         let new: Vec<_> = {
             let map = self.map.all.load();
             changes
@@ -318,8 +317,8 @@ impl Replicas {
         }
         for change in changes {
             if let Some(replica) = self.map.find(change.key) {
-                if let Some(log) = remote.log(change.key.topic, change.key.partition) {
-                    replica.tell(Told::Floor(Floor::of(log)));
+                if change.config.tiering.is_some() {
+                    replica.learn_of_tier(image);
                 }
                 self.play(replica, change.partition);
             }

@@ -1,11 +1,12 @@
 //! What tiered storage asks of a replica (decision 0039). The replica's log start is only the start of its local records.
 
+use ottla_metadata::MetadataImage;
 use ottla_metadata::remote::RemoteLog;
 use ottla_storage::producer_state::ProducerStates;
 use ottla_storage::{LeaderEpoch, Offset};
 
-use crate::Replica;
 use crate::driver::Event;
+use crate::{Replica, ReplicaKey};
 
 /// The end of a partition's remote log. T4: a leader's log must continue from there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +45,8 @@ impl Floor {
 pub(crate) enum Told {
     /// It comes before the order to lead.
     Floor(Floor),
+    /// The store may already have other records at the next offsets, so the leader of this epoch must not write.
+    NoWrites(LeaderEpoch),
     StartAt(LeaderEpoch, Offset),
     Producers(ProducerStates),
 }
@@ -64,7 +67,23 @@ impl Replica {
         self.tell(Told::Producers(earlier));
     }
 
-    pub(crate) fn tell(&self, told: Told) {
+    /// Passes on what the metadata say about the partition's remote log.
+    pub fn learn_of_tier(&self, image: &MetadataImage) {
+        let ReplicaKey { topic, partition } = self.key();
+        if let Some(log) = image.remote().log(topic, partition) {
+            self.tell(Told::Floor(Floor::of(log)));
+        }
+        if image.may_have_forgotten_uploads(topic, partition)
+            && let Some(state) = image
+                .topics()
+                .by_id(topic)
+                .and_then(|it| it.partition(partition))
+        {
+            self.tell(Told::NoWrites(state.leader_epoch));
+        }
+    }
+
+    fn tell(&self, told: Told) {
         self.post(Event::Tiered(Box::new(told)));
     }
 }

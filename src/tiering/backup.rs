@@ -17,7 +17,7 @@ use ottla_remote::backup::{Backup, LogBackup};
 use ottla_remote::{Error, Result};
 use tokio::time::sleep;
 
-use super::cut::{Outcome, Step};
+use super::cut::{Anew, Outcome, Step};
 use super::steps::{self, parsed};
 use super::{Agent, aside, local};
 use crate::clock;
@@ -38,8 +38,7 @@ pub(super) fn awaits_copies(image: &MetadataImage) -> bool {
         })
 }
 
-/// `broken` lists the partitions that have to be copied anew.
-pub(super) async fn make(agent: &Agent, broken: &[([u8; 16], i32)]) -> Result<BackupRef> {
+pub(super) async fn make(agent: &Agent, anew: &Anew) -> Result<BackupRef> {
     let mut pauses = PAUSES.into_iter();
     loop {
         let attempt = Attempt {
@@ -47,7 +46,7 @@ pub(super) async fn make(agent: &Agent, broken: &[([u8; 16], i32)]) -> Result<Ba
             id: uuid::Uuid::new_v4().as_u64_pair().0,
             brokers: agent.live_brokers(),
         };
-        let result = attempt.run(broken).await;
+        let result = attempt.run(anew).await;
         // A broker that misses this forgets the attempt by itself.
         drop(attempt.ask(Step::Forget).await);
         match (result, pauses.next()) {
@@ -66,7 +65,7 @@ struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    async fn run(&self, broken: &[([u8; 16], i32)]) -> Result<BackupRef> {
+    async fn run(&self, anew: &Anew) -> Result<BackupRef> {
         let (agent, connection, first) = (self.agent, self.agent.connection()?, self.agent.image());
         let generation = first.remote().store().map_or(0, |it| it.generation);
         check_ready(&first)?;
@@ -74,7 +73,7 @@ impl Attempt<'_> {
         self.work(Step::Prepare {
             version: first.version().0,
             generation,
-            broken: broken.to_vec(),
+            anew: anew.clone(),
         })
         .await?;
 
@@ -100,7 +99,12 @@ impl Attempt<'_> {
         })
         .await?;
         let stored = connection.bucket.put_backup(generation, &backup).await?;
-        agent.record(RemoteChange::AddBackup(stored)).await?;
+        agent
+            .record(RemoteChange::AddBackup {
+                backup: stored,
+                basis: first.remote().backups().last().map(|it| it.object.number),
+            })
+            .await?;
         tracing::info!(
             id = moment_ms,
             partitions = backup.logs.len(),

@@ -26,6 +26,7 @@ const CHECKED: &str = "remote-store";
 const FIRST_CHECK_WITHIN: Duration = Duration::from_mins(1);
 const CHECK_EVERY: Duration = Duration::from_secs(15);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+const OUTDATED_PAUSE: Duration = Duration::from_millis(50);
 
 /// The cluster's directory in the store.
 pub(super) struct Connection {
@@ -34,6 +35,8 @@ pub(super) struct Connection {
     pub(super) bucket: Bucket,
     /// The permits that `bucket.uploads` has been given.
     pub(super) upload_permits: Cell<usize>,
+    /// The fingerprint of this broker's passphrase, once it has been needed.
+    pub(super) fingerprint: tokio::sync::OnceCell<Option<[u8; 32]>>,
 }
 
 /// Fails if this node has never used the configured store, and cannot write, read and list it. A store that has worked before
@@ -59,13 +62,13 @@ pub(crate) fn check_new_url(config: &NodeConfig, disk: &dyn Fs) -> Result<()> {
         return Ok(());
     }
     let probe = || {
-        Cloud::create_directory(url)?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
             .map_err(local)?;
         let result = runtime.block_on(async {
             let cloud = Cloud::open(url, &config.remote, Rc::default())?;
+            cloud.check_parent()?;
             tokio::time::timeout(FIRST_CHECK_WITHIN, cloud.probe())
                 .await
                 .map_err(|_| local(format!("{url} does not answer")))?
@@ -92,15 +95,33 @@ pub(super) async fn keep(agent: Rc<Agent>) {
     let (mut candidate, mut is_probed) = (None, false);
     loop {
         let result = if has_store(&agent.broker) {
-            Box::pin(check(&agent, &mut candidate, &mut is_probed)).await
+            let mut checking = Box::pin(check(&agent, &mut candidate, &mut is_probed));
+            if let Ok(result) = tokio::time::timeout(CHECK_EVERY, &mut checking).await {
+                result
+            } else {
+                // With all of its attempts, the check can take minutes.
+                agent.problems.note::<()>(
+                    Subject::Store,
+                    String::new,
+                    &Err(local("the object store does not answer")),
+                );
+                checking.await
+            }
         } else {
             Ok(())
         };
         agent.problems.note(Subject::Store, String::new, &result);
-        tokio::time::sleep(if result.is_ok() {
-            CHECK_EVERY
-        } else {
-            RETRY_AFTER
+        if result.is_ok() {
+            agent.problems.note(
+                Subject::Settings,
+                String::new,
+                &super::agreement::check(&agent).await,
+            );
+        }
+        tokio::time::sleep(match result {
+            Ok(()) => CHECK_EVERY,
+            Err(Error::Outdated) => OUTDATED_PAUSE,
+            Err(_) => RETRY_AFTER,
         })
         .await;
     }
@@ -116,7 +137,12 @@ async fn check(agent: &Agent, candidate: &mut Option<String>, is_probed: &mut bo
         };
     };
     if image.feature_level() < REMOTE_SINCE {
-        return Err(local(RemoteError::Level));
+        // A new cluster raises its level by itself, once all of its nodes are there.
+        return Err(if clock::uptime() < CHECK_EVERY {
+            Error::Outdated
+        } else {
+            local(RemoteError::Level)
+        });
     }
     if image.remote().store().is_none_or(|it| it.id.is_none()) {
         // The mark comes first, so every broker that learns the name can find it.
@@ -145,6 +171,7 @@ async fn check(agent: &Agent, candidate: &mut Option<String>, is_probed: &mut bo
     if matches!(marked, Err(Error::Missing(_)))
         && agent.is_in_charge()
         && !image.remote().is_in_use()
+        && image.remote().store().is_some_and(|it| !it.is_held)
     {
         agent
             .record(RemoteChange::Disown(connection.id.clone()))
@@ -166,7 +193,7 @@ async fn check(agent: &Agent, candidate: &mut Option<String>, is_probed: &mut bo
 fn explained(error: Error) -> Error {
     match error {
         Error::Missing(_) => local(format!(
-            "{error}, so this is not the store that the cluster uses: give all brokers the same remote.storage.url, and make sure that a file:// directory is mounted and shared between them"
+            "{error}, so this is not the store that the cluster uses: give all brokers the same remote.storage.url, and make sure that a file:// directory is mounted and shared between them. If the store itself was lost, see docs/backup.md"
         )),
         error => error,
     }
@@ -177,10 +204,7 @@ impl Agent {
     pub(super) fn connection(&self) -> Result<Rc<Connection>> {
         let (image, config) = (self.image(), &self.broker.config.remote);
         let url = config.url.as_ref().ok_or_else(|| {
-            local(format!(
-                "broker {} has no remote.storage.url: set it on all brokers, and restart them",
-                self.broker.id
-            ))
+            local("remote.storage.url is not set: set it on all brokers, and restart them")
         })?;
         let store = image
             .remote()
@@ -205,14 +229,17 @@ impl Agent {
             None => None,
         };
         let bucket = Bucket::new(Rc::new(cloud.clone()), origin, Limits::default());
+        let uploads = self.broker.live.borrow().remote.uploads;
+        bucket.uploads.add_permits(uploads);
         let connection = Rc::new(Connection {
             id: id.clone(),
             cloud,
             bucket,
-            upload_permits: Cell::new(0),
+            upload_permits: Cell::new(uploads),
+            fingerprint: tokio::sync::OnceCell::new(),
         });
         self.connection.replace(Some(connection.clone()));
-        self.follow_settings();
+
         Ok(connection)
     }
 

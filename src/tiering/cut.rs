@@ -30,13 +30,21 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 const PARTITIONS_AT_ONCE: usize = 16;
 
+/// The copies that must not build on those of the last backup.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Anew {
+    /// When a full backup was ordered, if this is one. Its attempts still build on each other.
+    pub(super) all: Option<i64>,
+    pub(super) partitions: Vec<([u8; 16], i32)>,
+}
+
 #[derive(Serialize, Deserialize)]
 pub(super) enum Step {
-    /// Begins an attempt, once the broker's image has this version. The copies of the `broken` partitions begin anew.
+    /// Begins an attempt, once the broker's image has this version.
     Prepare {
         version: u64,
         generation: u64,
-        broken: Vec<([u8; 16], i32)>,
+        anew: Anew,
     },
     /// Asks whether `Prepare` or `Finish` has ended.
     Poll,
@@ -65,8 +73,8 @@ pub(super) struct Cuts {
     attempt: RefCell<Option<Rc<Attempt>>>,
     /// The latest copy of each partition. It outlasts a failed attempt.
     copies: RefCell<BTreeMap<ReplicaKey, Progress>>,
-    /// The generation and the newest backup for which `copies` is valid. A sweep deletes the copies that no backup names.
-    basis: Cell<Option<(u64, Option<BackupRef>)>>,
+    /// The generation, the newest backup and the [`Anew::all`] for which `copies` is valid. A sweep deletes the copies that no backup names.
+    basis: Cell<Option<(u64, Option<BackupRef>, Option<i64>)>>,
 }
 
 #[derive(Default)]
@@ -126,8 +134,8 @@ pub(super) async fn take(agent: &Rc<Agent>, id: u64, step: Step) -> Result<Outco
         Step::Prepare {
             version,
             generation,
-            broken,
-        } => attempt.start(prepare(agent.clone(), version, generation, broken).boxed_local()),
+            anew,
+        } => attempt.start(prepare(agent.clone(), version, generation, anew).boxed_local()),
         Step::Poll => attempt.failure.take().map_or(Ok(()), Err)?,
         Step::Hold => {
             let held = agent.broker.hold_markers().await.ok_or_else(|| {
@@ -267,19 +275,14 @@ impl Cut {
     }
 }
 
-async fn prepare(
-    agent: Rc<Agent>,
-    version: u64,
-    generation: u64,
-    broken: Vec<([u8; 16], i32)>,
-) -> Result<()> {
+async fn prepare(agent: Rc<Agent>, version: u64, generation: u64, anew: Anew) -> Result<()> {
     agent.reach(version).await?;
     let (connection, newest) = (
         agent.connection()?,
         agent.image().remote().backups().last().copied(),
     );
     agent.confirm(&connection).await?;
-    if agent.cuts.basis.get() != Some((generation, newest)) {
+    if agent.cuts.basis.get() != Some((generation, newest, anew.all)) {
         let mut copies = BTreeMap::new();
         // A history that was lost with the quorum may have swept the objects of the backups before it.
         if let Some(newest) =
@@ -290,7 +293,9 @@ async fn prepare(
                 backup => backup?.logs,
             };
             for log in logs.iter().filter(|it| {
-                it.copy.manifest.is_some() && !broken.contains(&(it.topic, it.partition))
+                it.copy.manifest.is_some()
+                    && anew.all.is_none()
+                    && !anew.partitions.contains(&(it.topic, it.partition))
             }) {
                 let (topic, partition) = log.key();
                 copies.insert(
@@ -303,7 +308,7 @@ async fn prepare(
             }
         }
         agent.cuts.copies.replace(copies);
-        agent.cuts.basis.set(Some((generation, newest)));
+        agent.cuts.basis.set(Some((generation, newest, anew.all)));
     }
     let led = stream::iter(agent.led(&|topic| &**topic.name() != TRANSACTION_TOPIC)).map(Ok);
     led.try_for_each_concurrent(PARTITIONS_AT_ONCE, async |partition| {

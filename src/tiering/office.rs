@@ -10,12 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::remote::{self as orders, Job, RemoteStatus, SweepReport, Ticket};
-use ottla_remote::Result;
 use ottla_remote::name::Directory;
 use ottla_remote::sweep::{Swept, sweep};
+use ottla_remote::{Error, Result};
 use ottla_storage::time::{MonoMillis, WallMillis};
 use tokio::sync::Notify;
 
+use super::cut::Anew;
 use super::problems::Subject;
 use super::steps::Step;
 use super::{Agent, backup, local, status};
@@ -36,9 +37,12 @@ const RETRY_AFTER: Duration = Duration::from_mins(1);
 const JOBS_MAX: usize = 16;
 const NAMED_MAX: usize = 20;
 
+const PUT_OFF_INTERVALS: u32 = 24;
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Work {
     Backup,
+    FullBackup,
     PeriodicSweep,
     Sweep { ends_hold: bool },
     DryRun,
@@ -90,6 +94,7 @@ impl Agent {
     pub(super) fn order(&self, action: &str) -> Result<Ticket> {
         let work = match action {
             orders::BACKUP => Work::Backup,
+            orders::FULL_BACKUP => Work::FullBackup,
             orders::SWEEP => Work::Sweep { ends_hold: false },
             orders::SWEEP_AND_RESUME => Work::Sweep { ends_hold: true },
             orders::SWEEP_DRY_RUN => Work::DryRun,
@@ -168,7 +173,13 @@ fn is_due(agent: &Agent, work: Work, interval: Duration) -> bool {
             && past.last().is_none_or(has_passed)
             && !backup::awaits_copies(&image)
     } else {
-        !store.is_held
+        // A sweep would delete the uploads of a failed backup, on which the next attempt can build.
+        let is_put_off = agent.problems.of(Subject::Backup).is_some()
+            && now
+                < WallMillis::from_millis(store.swept_at_ms)
+                    .saturating_add(interval.saturating_mul(PUT_OFF_INTERVALS));
+        !is_put_off
+            && !store.is_held
             && (has_passed(store.swept_at_ms)
                 || store.swept_at_ms > now.saturating_add(interval).as_millis())
     }
@@ -176,10 +187,13 @@ fn is_due(agent: &Agent, work: Work, interval: Duration) -> bool {
 
 async fn carry_out(agent: &Agent, work: Work) -> Job {
     let office = &agent.office;
-    let job = if work == Work::Backup {
-        let broken = office.broken.borrow().clone();
+    let job = if matches!(work, Work::Backup | Work::FullBackup) {
+        let anew = Anew {
+            all: (work == Work::FullBackup).then(|| clock::wall().as_millis()),
+            partitions: office.broken.borrow().clone(),
+        };
         office.is_backing_up.set(true);
-        let made = Box::pin(backup::make(agent, &broken)).await.map_err(local);
+        let made = Box::pin(backup::make(agent, &anew)).await.map_err(local);
         office.is_backing_up.set(false);
         // Nothing repeats a failed `ottla backup now`, and its operator has seen the error.
         if agent.broker.config.remote.backup.is_enabled {
@@ -257,8 +271,23 @@ async fn run_sweep(agent: &Agent, work: Work) -> Result<SweepReport> {
             .replace_witnesses(witnesses, &store_of(agent.image()))
             .await?;
     }
-    let image = agent.image();
-    let swept = sweep(&connection.bucket, &image, dry_run).await?;
+    let (image, swept) = loop {
+        let image = agent.image();
+        let swept = sweep(&connection.bucket, &image, dry_run).await?;
+        let gone: Vec<_> = swept
+            .unreadable
+            .iter()
+            .filter(|(_, error)| matches!(error, Error::Missing(_)))
+            .map(|(moment, _)| *moment)
+            .collect();
+        if gone.is_empty() || !matches!(work, Work::Sweep { .. }) {
+            break (image, swept);
+        }
+        for id in gone {
+            agent.record(RemoteChange::DropBackup(id)).await?;
+            tracing::warn!(id, "gave up a backup whose object is gone");
+        }
+    };
     let report = report(agent, &swept, dry_run);
     if !dry_run {
         connection
@@ -301,7 +330,7 @@ fn report(agent: &Agent, swept: &Swept, dry_run: bool) -> SweepReport {
     };
     let missing = swept.missing.iter().map(|(directory, count)| {
         format!(
-            "{} lack {count} of their objects in {directory}",
+            "{} lack {count} of their objects in {directory}: see \"Lost objects\" in docs/backup.md",
             owner(directory)
         )
     });
@@ -309,6 +338,7 @@ fn report(agent: &Agent, swept: &Swept, dry_run: bool) -> SweepReport {
         .skipped
         .iter()
         .map(|(directory, error)| format!("{} were not swept: {error}", owner(directory)));
+    let unreadable = swept.unreadable.iter().map(|(id, error)| format!("nothing was deleted, because backup {id} cannot be read: {error}; once that object is gone, `ottla remote sweep` gives the backup up"));
     let image = agent.image();
     SweepReport {
         finished_at_ms: clock::wall().as_millis(),
@@ -327,6 +357,10 @@ fn report(agent: &Agent, swept: &Swept, dry_run: bool) -> SweepReport {
             })
             .collect(),
         missing_objects: swept.missing.values().sum::<usize>() as u64,
-        problems: missing.chain(skipped).take(NAMED_MAX).collect(),
+        problems: unreadable
+            .chain(missing)
+            .chain(skipped)
+            .take(NAMED_MAX)
+            .collect(),
     }
 }

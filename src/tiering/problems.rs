@@ -20,6 +20,7 @@ const READS_REMEMBERED_FOR: Duration = Duration::from_mins(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Subject {
     Store,
+    Settings,
     Backup,
     Sweep,
     Read(ReplicaKey),

@@ -22,6 +22,8 @@ use crate::replica::ReplicaKey;
 const VISITS_MAX: usize = 8;
 const STEPS_MAX: usize = 32;
 
+const URGENT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
+
 /// What this broker keeps about its tiered partitions.
 pub(super) struct Lanes {
     all: RefCell<BTreeMap<ReplicaKey, Rc<Lane>>>,
@@ -82,7 +84,15 @@ impl Lane {
 
 pub(super) async fn run(agent: Rc<Agent>) {
     loop {
-        tokio::time::sleep(agent.broker.config.remote.round_interval).await;
+        // After a recovery of the quorum, producers wait for the next round.
+        let is_urgent = agent.image().remote().store().is_some_and(|it| it.is_held);
+        let interval = agent.broker.config.remote.round_interval;
+        tokio::time::sleep(if is_urgent {
+            interval.min(URGENT_INTERVAL)
+        } else {
+            interval
+        })
+        .await;
         let image = agent.image();
         let mut led = agent.led(&|topic| image.is_tiered(topic.id()));
         led.sort_unstable_by_key(Partition::key);
@@ -113,7 +123,9 @@ async fn visit(agent: &Rc<Agent>, partition: Partition) {
     lane.note(&survey);
     if !survey.needs_store() {
         agent.problems.clear(Subject::Upload(key));
-    } else if lane.turn.try_lock().is_ok() && agent.problems.of(Subject::Store).is_none() {
+    } else if lane.turn.try_lock().is_ok()
+        && (survey.has_expired_chunk() || agent.problems.of(Subject::Store).is_none())
+    {
         spawn(async move {
             loop {
                 let stepped = step(&agent, &partition, 0).await;

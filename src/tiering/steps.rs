@@ -14,6 +14,8 @@ use crate::metadata::BrokerId;
 pub(super) enum Step {
     /// Returns the broker's own `RemoteStatus`.
     Status,
+    /// Returns the broker's backup settings, in a form that can only be compared.
+    Settings,
     /// Passes an operator's action to the broker in charge, which returns a `Ticket`.
     Order(String),
     /// A step of the attempt at a backup that has this id.
@@ -32,6 +34,7 @@ pub(super) fn parsed<T: DeserializeOwned>(json: &[u8]) -> Result<T> {
 pub(super) async fn take(agent: &Rc<Agent>, step: &[u8]) -> Result<Vec<u8>> {
     match parsed(step)? {
         Step::Status => json(&status::of_broker(agent)),
+        Step::Settings => json(&super::agreement::settings(agent).await?),
         Step::Order(action) => json(&agent.order(&action)?),
         Step::Backup(id, step) => json(&cut::take(agent, id, step).await?),
     }

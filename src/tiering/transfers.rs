@@ -1,10 +1,11 @@
 //! Limits how many chunks travel at once, and how fast. The limits can change while the node runs.
 
 use std::cell::Cell;
+use std::rc::Rc;
 
 use tokio::sync::Semaphore;
 
-use super::Agent;
+use super::{Agent, spawn};
 use crate::clock;
 use crate::throttle::Throttle;
 
@@ -26,33 +27,46 @@ impl Default for Transfers {
     }
 }
 
-impl Agent {
-    pub(super) fn follow_settings(&self) {
-        let (settings, transfers) = (self.broker.live.borrow().remote, &self.transfers);
-        transfers.upload_rate.set(settings.upload_rate);
-        transfers.download_rate.set(settings.download_rate);
-        resize(
-            &transfers.downloads,
-            &transfers.download_permits,
-            settings.downloads,
-        );
-        if let Some(connection) = &*self.connection.borrow() {
+pub(super) async fn follow_settings(agent: Rc<Agent>) {
+    let mut live = agent.broker.live.subscribe();
+    loop {
+        let (settings, agent) = (live.borrow_and_update().remote, agent.clone());
+        agent.transfers.upload_rate.set(settings.upload_rate);
+        agent.transfers.download_rate.set(settings.download_rate);
+        if let Some(connection) = agent.connection.borrow().clone() {
+            spawn(async move {
+                resize(
+                    &connection.bucket.uploads,
+                    &connection.upload_permits,
+                    settings.uploads,
+                )
+                .await;
+            });
+        }
+        spawn(async move {
             resize(
-                &connection.bucket.uploads,
-                &connection.upload_permits,
-                settings.uploads,
-            );
+                &agent.transfers.downloads,
+                &agent.transfers.download_permits,
+                settings.downloads,
+            )
+            .await;
+        });
+        if live.changed().await.is_err() {
+            return;
         }
     }
 }
 
-/// Permits that are in use cannot be taken back, so a later call finishes a reduction.
-fn resize(semaphore: &Semaphore, permits: &Cell<usize>, wanted: usize) {
-    let missing = wanted.saturating_sub(permits.get());
-    semaphore.add_permits(missing);
-    permits.set(
-        permits.get() + missing - semaphore.forget_permits(permits.get().saturating_sub(wanted)),
-    );
+/// A reduction waits in line for the permits that it takes away.
+async fn resize(semaphore: &Semaphore, permits: &Cell<usize>, wanted: usize) {
+    let before = permits.replace(wanted);
+    semaphore.add_permits(wanted.saturating_sub(before));
+    if let Ok(surplus) = semaphore
+        .acquire_many(u32::try_from(before.saturating_sub(wanted)).unwrap_or(0))
+        .await
+    {
+        surplus.forget();
+    }
 }
 
 /// Waits until `bytes` may pass.

@@ -283,12 +283,23 @@ fn t4_uploaded_records_survive_an_unclean_election() {
 
 #[test]
 fn t3_after_a_recovery_forgotten_uploads_are_found_and_sweeps_wait() {
+    recover_with_stale("raft");
+}
+
+/// Such a node once rejected every manifest, because they all end above its log.
+#[test]
+fn t4_a_recovered_node_whose_log_is_stale_too_continues_behind_the_uploads() {
+    recover_with_stale("");
+}
+
+/// Puts a part of the data directory back to its state before an upload and a sweep, and recovers the quorum.
+fn recover_with_stale(part: &str) {
     let mut lab = Lab::with(&SETTINGS);
     create(&lab, &[1], &ALL_REMOTE);
     lab.run("produce t", "0\n");
     until_local_start(&lab, 1, 1);
     lab.stop(1);
-    let metadata = lab.data(1).join("raft");
+    let metadata = lab.data(1).join(part);
     copy_directory(&metadata, &lab.path("stale"));
     lab.start_all();
     lab.run("produce t", "1\n");
@@ -300,15 +311,21 @@ fn t3_after_a_recovery_forgotten_uploads_are_found_and_sweeps_wait() {
     lab.run("quorum recover --data data-1 --adopt-all --yes", "");
 
     lab.start_all();
-    assert_eq!(consumed(&lab), [0, 1]);
-    lab.try_run("remote sweep", "").assert_failed(&["--yes"]);
+    lab.run("produce t", "2\n");
+    until_local_start(&lab, 1, 3);
+    assert_eq!(consumed(&lab), [0, 1, 2]);
+    assert!(
+        lab.try_run("remote sweep", "")
+            .stderr()
+            .contains("add --yes")
+    );
     lab.run("remote sweep --yes", "");
     assert_eq!(
         (
             chunks(&lab).len(),
             &lab.json("remote status")["sweeps_held"]
         ),
-        (2, &false.into())
+        (3, &false.into())
     );
 }
 
@@ -350,8 +367,79 @@ fn a_cluster_and_a_copy_of_its_disks_stop_sweeping_once_one_notices_the_other() 
         )],
     );
     for cluster in [&copy, &lab] {
-        cluster
-            .try_run("remote sweep", "")
-            .assert_failed(&["a sweep that this cluster has not made"]);
+        let error = cluster.try_run("remote sweep", "").stderr();
+        assert!(
+            error.contains("a sweep that this cluster has not made"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn a_backup_that_cannot_be_read_stops_deletions_until_it_is_given_up() {
+    let lab = Lab::with(&SETTINGS);
+    create(&lab, &[1], &[]);
+    lab.run("produce t", "0\n");
+    lab.run("backup now", "");
+    let backup = files(&lab.path("store"))
+        .into_keys()
+        .find(|it| it.extension().is_some_and(|it| it == "backup"))
+        .unwrap();
+    fs::write(&backup, "damaged").unwrap();
+    let report = lab.try_run("remote sweep --json", "").stdout();
+    assert!(
+        report.contains("nothing was deleted") && chunks(&lab).len() == 1,
+        "{report}"
+    );
+    fs::remove_file(backup).unwrap();
+    lab.run("remote sweep", "");
+    assert_eq!(chunks(&lab).len(), 0);
+}
+
+/// The library panics on these values, which would abort the node.
+#[test]
+fn settings_that_fit_no_request_are_refused() {
+    let lab = Lab::alone();
+    let endpoint = format!("http://{}", crate::lab::free_address());
+    for (endpoint, region, key, word) in [
+        ("http://127.0.0.1:90000", "r", "k", "endpoint"),
+        (&endpoint, "r\u{1}", "k", "region"),
+        (&endpoint, "r", "k\u{1}k", "control character"),
+    ] {
+        let settings = format!(
+            "-c remote.storage.url=s3://b -c remote.storage.endpoint={endpoint} -c remote.storage.region={region}x -c remote.storage.access.key={key} -c remote.storage.secret.key=s"
+        );
+        lab.try_run(
+            &format!("cluster restore --list --from s3://b {settings}"),
+            "",
+        )
+        .assert_failed(&[word]);
+    }
+}
+
+#[test]
+fn a_broker_with_another_passphrase_says_so() {
+    let mut lab = Lab::three();
+    lab.listen("PLAINTEXT", &SETTINGS);
+    lab.stop(2);
+    lab.commands[1] = lab.commands[1]
+        .clone()
+        .arguments(["--config", "backup.passphrase=sesame"]);
+    lab.start_all();
+    until_status_says(&lab, "broker 1 differ in backup.passphrase:");
+}
+
+#[test]
+fn only_a_full_backup_uploads_old_records_again() {
+    let lab = Lab::with(&SETTINGS);
+    create(&lab, &[1], &[]);
+    lab.run("produce t", "0\n");
+    for (command, count) in [
+        ("backup now", 1),
+        ("backup now", 1),
+        ("backup now --full", 2),
+    ] {
+        lab.run(command, "");
+        assert_eq!(chunks(&lab).len(), count);
     }
 }

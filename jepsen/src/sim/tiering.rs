@@ -6,7 +6,8 @@
 //! - `audit` has the checks of T1 to T4 and of retention. At the end the faults stop, and a sweep must leave no orphan.
 //!
 //! After a recovery of the quorum, only the store and the local log know what was uploaded. Listings are therefore right while sweeps
-//! are held, and the quorum is not recovered once the topic has had an unclean election.
+//! are held, and the quorum is not recovered once the topic has had an unclean election. A node that is behind is the only survivor
+//! only if no sweep was partial, and its log has no uncommitted record of a later epoch than the committed one at that offset.
 
 mod acts;
 mod audit;

@@ -14,6 +14,8 @@ pub enum RemoteError {
     Outdated,
     #[error("the change contradicts itself")]
     Invalid,
+    #[error("the clock of the broker in charge is behind all backups: correct it")]
+    Clock,
     #[error(
         "sweeps are held since the quorum was recovered: check `ottla remote sweep --dry-run`, and then run `ottla remote sweep`"
     )]

@@ -58,14 +58,50 @@ fn facts(image: &MetadataImage, change: &RemoteChange) -> Result<Vec<Record>, Re
                 key,
                 changed_log(image, &store, key, *leader_epoch, change)?,
             ));
+            // The remote log may now end above the leader's log, which has taken no writes. A new epoch makes it continue from there (T4).
+            if matches!(change, LogChange::Replace { .. })
+                && image.may_have_forgotten_uploads(key.0, key.1)
+            {
+                let partition = image
+                    .topics()
+                    .by_id(key.0)
+                    .and_then(|it| it.partition(key.1));
+                records.push(Record::PartitionChange(
+                    partition
+                        .and_then(|it| {
+                            let mut change = super::isr::next_epoch(key.0, key.1, it)?;
+                            change.leader_epoch = it.leader_epoch.next()?.get();
+                            Some(change)
+                        })
+                        .ok_or(RemoteError::Invalid)?,
+                ));
+            }
         }
-        RemoteChange::AddBackup(backup) => {
-            // A backup also names older objects, which any sweep since its beginning may have found unused.
-            if backup.object.generation != store.generation {
+        RemoteChange::AddBackup { backup, basis } => {
+            let moments = || image.remote().backups().map(|it| it.object.number);
+            // A backup also names older objects, which any sweep since its beginning may have found unused. And sweeps rely on
+            // each backup building on the one before.
+            if backup.object.generation != store.generation || moments().last() != *basis {
                 return Err(RemoteError::Outdated);
+            }
+            // Backups with later moments are older in truth, so a clock was wrong. If that is all of them, it is probably this one's.
+            records.extend(
+                moments()
+                    .filter(|it| *it > backup.object.number)
+                    .map(|moment_ms| Record::Backup {
+                        moment_ms,
+                        value: None,
+                    }),
+            );
+            if records.len() > 1 && records.len() == moments().count() {
+                return Err(RemoteError::Clock);
             }
             records.push(Record::of_backup(*backup));
         }
+        RemoteChange::DropBackup(moment_ms) => records.push(Record::Backup {
+            moment_ms: *moment_ms,
+            value: None,
+        }),
         RemoteChange::BeginSweep {
             now_ms,
             backups_from_ms,

@@ -77,6 +77,7 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
         // A follower that saw the new leader without the record of its election would refuse to follow it.
         (Record::PartitionChange(_), Record::UncleanElection { .. })
         | (Record::Mirror { .. }, Record::Acl { .. } | Record::Quota { .. })
+        | (Record::RemoteLog { .. }, Record::PartitionChange(_))
         | (Record::Administrator { .. }, Record::Credential { .. }) => true,
         _ => false,
     }

@@ -13,20 +13,21 @@ const OWNER: &str = "owner";
 const PROBES: &str = "probes";
 
 impl Cloud {
-    /// Creates the directory of a `file://` URL. Only a node's first use of the URL may do that, because a directory that is
-    /// missing later is more likely a volume that is not mounted.
-    pub fn create_directory(url: &str) -> Result<()> {
-        let Some(path) = url
-            .strip_prefix("file:///")
-            .and_then(|it| object_store::path::Path::from_url_path(it).ok())
-        else {
-            return Ok(());
-        };
-        let created = ottla_storage::fs::Fs::create_dir(
-            &ottla_storage::fs::StdFs,
-            format!("/{path}").as_ref(),
-        );
-        created.map_err(|error| Error::Store(format!("cannot create {url}: {error}")))
+    /// Fails if a `file://` store would need more than its own directory to be created, which suggests a typo or a missing mount.
+    pub fn check_parent(&self) -> Result<()> {
+        match self
+            .files
+            .as_ref()
+            .and_then(|it| it.parent())
+            .filter(|it| !it.is_dir())
+        {
+            Some(parent) => Err(Error::Store(format!(
+                "cannot use {}: {} is not a directory",
+                self.url,
+                parent.display()
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Writes, reads, lists and deletes an object.

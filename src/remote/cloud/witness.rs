@@ -54,8 +54,11 @@ impl Cloud {
 
     /// Replaces the earlier objects with the one of the sweep that `store` shows.
     pub async fn replace_witnesses(&self, earlier: Vec<String>, store: &RemoteStore) -> Result<()> {
-        self.leave(&name(store.generation, store)).await?;
-        self.delete(earlier).await
+        match self.leave(&name(store.generation, store)).await {
+            Ok(()) => self.delete(earlier).await,
+            // A store that is full must still be swept.
+            Err(_) => Ok(()),
+        }
     }
 
     async fn leave(&self, name: &str) -> Result<()> {

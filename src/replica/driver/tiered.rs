@@ -16,6 +16,7 @@ use crate::tiered::{Floor, Told};
 #[derive(Debug, Default)]
 pub(super) struct Tiered {
     floor: Option<Floor>,
+    no_writes_in: Option<ottla_storage::LeaderEpoch>,
     producers: Option<ProducerStates>,
 }
 
@@ -23,6 +24,7 @@ impl Driver {
     pub(super) fn hear_of_tier(&mut self, now: MonoMillis, told: Told) {
         match told {
             Told::Floor(floor) => self.tiered.get_or_insert_default().floor = Some(floor),
+            Told::NoWrites(epoch) => self.tiered.get_or_insert_default().no_writes_in = Some(epoch),
             Told::Producers(earlier) => {
                 self.tiered.get_or_insert_default().producers = Some(earlier);
             }
@@ -77,6 +79,12 @@ impl Driver {
         self.opened_high_watermark = floor.end;
         self.decide(now, effect::Event::Restarted(after));
         Some(after)
+    }
+
+    /// Whether this leader must not write yet, because it does not know where the remote log ends.
+    pub(super) fn awaits_adoption(&self) -> bool {
+        let epoch = self.tiered.as_ref().and_then(|it| it.no_writes_in);
+        epoch.is_some_and(|epoch| matches!(self.core.standing(), Standing::Leads(state) if state.leader_epoch <= epoch))
     }
 
     /// Whether the order to lead waits for [`Self::reach_floor`].

@@ -47,6 +47,7 @@ impl World {
         for act in [
             Act::Commit(None),
             Act::Round,
+            Act::Round,
             Act::CatchUp(0),
             Act::Backup(0),
             Act::Sweep {
@@ -78,7 +79,8 @@ impl World {
                 node,
                 may_be_unclean,
             } => {
-                if may_be_unclean || cluster().is_in_sync(node) {
+                let is_settled = !cluster().view.may_have_forgotten();
+                if (may_be_unclean && is_settled) || cluster().is_in_sync(node) {
                     cluster().elect(node);
                 }
             }
@@ -147,7 +149,7 @@ impl Cluster {
             .nodes
             .iter_mut()
             .enumerate()
-            .filter(|(at, it)| it.view.is_led_by(*at))
+            .filter(|(at, it)| it.view.is_led_by(*at) && !it.view.may_have_forgotten())
         {
             let entry = Entry {
                 epoch: node.view.epoch(),
@@ -238,6 +240,11 @@ impl Cluster {
         } else {
             "election, unclean"
         });
+        self.lead(node, is_clean && self.audit.ledger.lost.is_none());
+    }
+
+    /// Begins a leader epoch.
+    pub(super) fn lead(&mut self, node: usize, is_clean: bool) {
         if let Some(remote) = self.view.log() {
             let log = &self.nodes[node].log;
             if Floor::of(&remote).is_missed_by(offset(log.end()), |at| {
@@ -250,12 +257,17 @@ impl Cluster {
                 );
                 self.sim
                     .count("leader continues behind the uploaded records");
-                self.nodes[node].log = self.led().part(remote.end..remote.end);
+                self.nodes[node].log = self.uploaded().part(remote.end..remote.end);
             }
             self.audit_successor(node, &remote);
         }
         self.leader = node;
         self.catch_up(node);
+        // After an unclean election, a former leader may come back with what it had committed.
+        self.audit.ledger.committed_end = self
+            .led()
+            .high_watermark
+            .max(self.audit.ledger.committed_end);
         if !is_clean {
             (
                 self.audit.ledger.committed_end,
@@ -265,7 +277,7 @@ impl Cluster {
     }
 
     fn switch(&mut self, is_on: bool) {
-        if is_on != self.view.is_tiered() {
+        if is_on != self.view.is_tiered() && !self.view.may_have_forgotten() {
             self.sim.count(if is_on {
                 "tiering switched on"
             } else {
@@ -349,10 +361,33 @@ impl Cluster {
         self.history.clear();
         self.sim.kill(|_| true);
         self.audit.forget(&self.view);
+        self.keep_only(self.sim.index(NODE_COUNT));
         for node in 0..NODE_COUNT {
             self.kill(node);
         }
         Some(())
+    }
+
+    /// Loses all other nodes if this one is behind, unless that leads to a case which the simulator leaves out.
+    fn keep_only(&mut self, survivor: usize) {
+        let log = self.nodes[survivor].log.clone();
+        let has_abandoned_epoch = log
+            .entries
+            .iter()
+            .zip(&self.led().entries)
+            .any(|(own, led)| own.epoch > led.epoch);
+        if self.is_in_sync(survivor)
+            || has_abandoned_epoch
+            || self.prefix.has_leftovers.get()
+            || !self.view.is_tiered()
+        {
+            return;
+        }
+        self.sim.count("quorum recovered on a node that was behind");
+        self.audit.ledger.lost = Some(self.led().clone());
+        for node in &mut self.nodes {
+            node.log.clone_from(&log);
+        }
     }
 
     /// Replaces the cluster with a new one that has its own prefix.

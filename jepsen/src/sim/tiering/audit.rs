@@ -20,6 +20,8 @@ type Nonces = BTreeSet<u64>;
 #[derive(Default)]
 pub(super) struct Audit {
     pub(super) ledger: Ledger,
+    /// The moments at which backups were begun. Each is used once.
+    pub(super) moments: BTreeSet<i64>,
     /// What each backup must hold, by its moment.
     pub(super) cuts: BTreeMap<i64, Log>,
     /// The objects of the recorded backups.
@@ -33,6 +35,8 @@ pub(super) struct Audit {
 pub(super) struct Ledger {
     pub(super) committed_end: i64,
     pub(super) was_unclean: bool,
+    /// The log of the leader that a recovery has lost, until the survivor has searched the store.
+    pub(super) lost: Option<Log>,
     /// Retention, a client or the operator has allowed the records below this offset to go.
     released: i64,
     /// The highest end that the remote log has had, also in a history that a recovery has lost.
@@ -112,15 +116,27 @@ impl Cluster {
     pub(super) fn audit_successor(&mut self, node: usize, remote: &RemoteLog) {
         let log = &self.nodes[node].log;
         let local = remote.start.max(log.start)..remote.end;
-        let agrees = log.end() >= remote.end && log.slice(local.clone()) == self.led().slice(local);
+        let agrees =
+            log.end() >= remote.end && log.slice(local.clone()) == self.uploaded().slice(local);
         self.sim.check(
             agrees,
             "T4",
             format_args!("node {node} leads with a log that does not continue {remote:?}"),
         );
         // Below its start, it serves what the store has.
-        let served = self.led().slice(0..log.start.min(remote.end)).to_vec();
+        let served = self.uploaded().slice(0..log.start.min(remote.end)).to_vec();
         self.nodes[node].log.entries.splice(..served.len(), served);
+    }
+
+    /// T4: what the lost history has uploaded is found again, unless it was released or the leader has it.
+    pub(super) fn audit_adoption(&self) {
+        let ledger = &self.audit.ledger;
+        let rest = self.view.log().map_or(0, |it| it.end).max(ledger.released)..ledger.recorded_end;
+        self.sim.check(
+            self.led().slice(rest.clone()) == self.uploaded().slice(rest.clone()),
+            "T4",
+            format_args!("the uploaded offsets {rest:?} are lost in a recovery"),
+        );
     }
 
     pub(super) fn audit_change(&mut self, before: &View) {
@@ -141,7 +157,7 @@ impl Cluster {
             ),
         );
         sim.check(
-            (old.end..=ledger.committed_end).contains(&log.end),
+            (old.end..=ledger.committed_end).contains(&log.end) || ledger.lost.is_some(),
             "T1",
             format_args!(
                 "the remote log's end moves from {} to {}, with {} committed",
@@ -163,7 +179,15 @@ impl Cluster {
                 && log.inherited_bytes < old.inherited_bytes,
             "inherited chunks copied",
         );
-        let objects = self.verify((self.view.directory(), log), self.led(), &ledger.needed);
+        sim.count_if(
+            before.log().is_some() && !before.may_have_forgotten() && old.end < self.led().start,
+            "gap of expired records closed by the leader",
+        );
+        let objects = self.verify(
+            (self.view.directory(), log),
+            self.uploaded(),
+            &ledger.needed,
+        );
         sim.count_if(
             objects
                 .iter()
@@ -216,7 +240,7 @@ impl Cluster {
     /// The offset up to which a leader that cannot go on asks the operator to delete, provided that those records were released.
     pub(super) fn expired_gap(&self) -> Option<i64> {
         let (remote_end, local_start) = (self.view.log()?.end, self.led().start);
-        let is_stuck = remote_end < local_start || self.view.may_have_forgotten();
+        let is_stuck = self.view.may_have_forgotten();
         Some(remote_end.max(local_start)).filter(|it| is_stuck && *it <= self.audit.ledger.released)
     }
 
@@ -330,7 +354,8 @@ impl Cluster {
                 "T1",
                 format_args!("the chunks of {log:?} end at {next}"),
             );
-            bucket.objects(directory, &log).await
+            let objects = bucket.objects(directory, &log).await?;
+            Ok(objects.into_iter().map(|(name, _)| name).collect())
         });
         let rule = if matches!(read, Err(Error::Missing(_))) {
             "T3"

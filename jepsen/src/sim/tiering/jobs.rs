@@ -29,7 +29,7 @@ impl World {
         let (view, bucket, expected) = (
             self.view_of(node),
             self.bucket_of(node),
-            self.cluster.borrow().led().clone(),
+            self.cluster.borrow().uploaded().clone(),
         );
         let log = view.log().ok_or(Error::Outdated)?;
         let offset = log.start + self.sim.below(log.end - log.start);
@@ -51,7 +51,22 @@ impl World {
     }
 
     pub(super) async fn back_up(self, node: usize) -> Result<()> {
-        let (moment_ms, view, bucket) = (self.sim.now(), self.view_of(node), self.bucket_of(node));
+        let (view, bucket) = (self.view_of(node), self.bucket_of(node));
+        let skew = if self.sim.fault("backup dated in the future") {
+            self.sim.below(10_000)
+        } else {
+            0
+        };
+        let moment_ms = self.sim.now() + skew;
+        if !self.cluster.borrow_mut().audit.moments.insert(moment_ms) {
+            return Err(Error::Outdated);
+        }
+        let basis = view
+            .image
+            .remote()
+            .backups()
+            .last()
+            .map(|it| it.object.number);
         let (generation, as_of) = (view.store().generation, WallMillis::from_millis(moment_ms));
         let mut earlier = Vec::new();
         // The history that a recovery has lost may have swept the backups from before it.
@@ -124,7 +139,14 @@ impl World {
             .audit
             .cuts
             .insert(moment_ms, cut.part(wanted.offsets));
-        self.record(node, RemoteChange::AddBackup(stored)).await
+        self.record(
+            node,
+            RemoteChange::AddBackup {
+                backup: stored,
+                basis,
+            },
+        )
+        .await
     }
 
     pub(super) async fn sweep(self, node: usize, is_by_operator: bool) -> Result<()> {

@@ -49,7 +49,14 @@ impl Source for Term {
     }
 
     fn epoch_at(&self, offset: i64) -> i32 {
-        self.node().map_or(-1, |it| it.log.epoch_at(offset))
+        // A leader notes its epoch at the end of its log before it has written anything.
+        self.node().map_or(-1, |it| {
+            if offset < it.log.end() {
+                it.log.epoch_at(offset)
+            } else {
+                it.view.epoch()
+            }
+        })
     }
 
     async fn pace(&self, bytes: u64) {

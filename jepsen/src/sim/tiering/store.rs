@@ -22,6 +22,8 @@ pub(super) struct Prefix {
     pub(super) deleted: RefCell<Vec<String>>,
     /// Whether listings show exactly the objects that exist.
     pub(super) is_exact: Cell<bool>,
+    /// Whether a sweep has passed over some of the objects that it should have deleted.
+    pub(super) has_leftovers: Cell<bool>,
     /// Whether a cluster was restored from it.
     pub(super) is_origin: Cell<bool>,
 }
@@ -76,6 +78,18 @@ impl Link {
         }
     }
 
+    fn confuse(&self, bytes: Bytes) -> Bytes {
+        if !self.fault("download returns another object") {
+            return bytes;
+        }
+        let objects = self.prefix.objects.borrow();
+        let alike: Vec<_> = objects
+            .values()
+            .filter(|it| it.len() == bytes.len())
+            .collect();
+        alike[self.sim.index(alike.len())].clone()
+    }
+
     /// Changes the prefix now, or after the caller has given up.
     async fn write(
         &self,
@@ -106,6 +120,7 @@ impl Link {
         let mut names: Vec<_> = objects.keys().filter(is_inside).cloned().collect();
         if !self.prefix.is_exact.get() && self.fault("listing hides objects") {
             names.retain(|_| self.sim.below(3) > 0);
+            self.prefix.has_leftovers.set(true);
         }
         if !self.prefix.is_exact.get() && self.fault("listing shows deleted objects") {
             names.extend(
@@ -160,7 +175,10 @@ impl Store for Link {
             .get(name)
             .cloned()
             .ok_or_else(|| Error::Missing(name.to_owned()))?;
-        let mut bytes = self.damage(bytes, ["download cut", "bit flipped in a download"]);
+        let mut bytes = self.damage(
+            self.confuse(bytes),
+            ["download cut", "bit flipped in a download"],
+        );
         while !bytes.is_empty() && take(bytes.split_to(bytes.len().min(200))) {}
         Ok(())
     }
@@ -179,6 +197,7 @@ impl Store for Link {
     async fn delete(&self, mut names: Vec<String>) -> Result<()> {
         let is_partial = self.fault("deletion fails for some objects");
         names.retain(|_| !is_partial || self.sim.below(2) == 0);
+        self.prefix.has_leftovers.update(|it| it || is_partial);
         let delete = |prefix: &Prefix| {
             let existing = names
                 .into_iter()

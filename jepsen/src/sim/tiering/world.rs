@@ -202,6 +202,15 @@ impl Cluster {
         &self.nodes[self.leader].log
     }
 
+    /// A log that has all uploaded records.
+    pub(super) fn uploaded(&self) -> &Log {
+        self.audit
+            .ledger
+            .lost
+            .as_ref()
+            .unwrap_or_else(|| self.led())
+    }
+
     pub(super) fn catch_up(&mut self, node: usize) {
         self.nodes[node].view = self.view.clone();
     }
@@ -248,6 +257,11 @@ impl Cluster {
             RemoteChange::Log { .. } => self.audit_change(&before),
             _ => self.audit_backups(),
         }
+        if self.view.epoch() > before.epoch() {
+            self.audit_adoption();
+            self.lead(self.leader, self.audit.ledger.lost.is_none());
+            self.audit.ledger.lost = None;
+        }
         true
     }
 
@@ -261,7 +275,7 @@ impl Cluster {
                 ..
             } if *generation < self.view.store().fence => "record refused, fenced by a sweep",
             RemoteChange::Log { .. } if self.view.is_tiered() => "record refused, other manifest",
-            RemoteChange::AddBackup(_) => "backup refused",
+            RemoteChange::AddBackup { .. } => "backup refused",
             RemoteChange::BeginSweep { .. } => "sweep held",
             _ => return,
         });

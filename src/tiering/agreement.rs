@@ -1,0 +1,59 @@
+//! Compares this broker's backup settings with those of the broker in charge. A difference would otherwise show only after a
+//! failover, or when a backup cannot be decrypted.
+
+use ottla_remote::{Error, Result};
+
+use super::steps::{Step, parsed};
+use super::{Agent, aside, local};
+use crate::mirror::broker_in_charge;
+
+/// The names of the settings, each with a text that is equal where the values are.
+pub(super) async fn settings(agent: &Agent) -> Result<Vec<(String, String)>> {
+    let (config, connection) = (&agent.broker.config.remote.backup, agent.connection()?);
+    let (passphrase, id) = (config.passphrase.clone(), connection.id.clone());
+    let fingerprint = connection
+        .fingerprint
+        .get_or_try_init(|| {
+            aside(move || Ok(passphrase.map(|it| ottla_remote::fingerprint(it.expose(), &id))))
+        })
+        .await?;
+    let all: [(&str, &dyn std::fmt::Debug); 4] = [
+        ("backup.enable", &config.is_enabled),
+        ("backup.interval.ms", &config.interval.as_millis()),
+        (
+            "backup.retention.ms",
+            &config.retention.map(|it| it.as_millis()),
+        ),
+        ("backup.passphrase", fingerprint),
+    ];
+    Ok(all
+        .map(|(name, value)| (name.to_owned(), format!("{value:?}")))
+        .into())
+}
+
+pub(super) async fn check(agent: &Agent) -> Result<()> {
+    let Some(other) = broker_in_charge(&agent.image())
+        .filter(|it| *it != agent.broker.id && agent.connection().is_ok())
+    else {
+        return Ok(());
+    };
+    let own = settings(agent).await?;
+    let answer = agent
+        .ask(&[other], &Step::Settings)
+        .await
+        .pop()
+        .and_then(Result::ok);
+    let theirs: Vec<(String, String)> = parsed(&answer.ok_or(Error::Outdated)?)?;
+    let differing: Vec<_> = own
+        .iter()
+        .filter(|it| !theirs.contains(it))
+        .map(|(name, _)| name.as_str())
+        .collect();
+    if differing.is_empty() {
+        return Ok(());
+    }
+    Err(local(format!(
+        "this broker and broker {other} differ in {}: give all brokers the same backup settings, because any of them may have to make the backups",
+        differing.join(", ")
+    )))
+}
