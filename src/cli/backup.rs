@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use ottla_client::remote::{BACKUP, BackupInfo, BackupStatus};
+use ottla_client::remote::{BACKUP, BackupInfo, BackupStatus, FULL_BACKUP};
 use serde::Serialize;
 
 use crate::output::{Report, print, printable};
@@ -16,12 +16,15 @@ use crate::{Reporting, say, value};
 pub(super) enum Command {
     /// Make a backup, and wait until it is complete
     Now(Options),
-    /// Show the age of the newest backup (exit code 1 if it is missing, overdue or incomplete)
+    /// Show the age of the newest backup (exit code 1 if it is missing, overdue or incomplete, or the store has a problem)
     Status(Reporting),
 }
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
+    /// Upload all records that are not tiered again, instead of building on the previous backup
+    #[arg(long)]
+    full: bool,
     /// How long to wait for the backup to finish
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = value::duration)]
     within: Duration,
@@ -48,17 +51,24 @@ pub(super) async fn run(command: Command) -> Result<()> {
 
 async fn now(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
-    let job = calls::run_job(&mut client, BACKUP, "backup", options.within).await?;
+    let action = if options.full { FULL_BACKUP } else { BACKUP };
+    let job = calls::run_job(&mut client, action, "backup", options.within).await?;
     let backup = job.backup.context("the broker did not report the backup")?;
     if backup.lacks_secrets {
         say(&format!("warning: {}", problems::LACKS_SECRETS));
+    }
+    let known = problems::failures(&calls::status(&mut client).await.unwrap_or_default());
+    for problem in known {
+        say(&format!(
+            "warning: a problem with the store may affect this backup: {problem}"
+        ));
     }
     print(&backup, options.reporting.format())
 }
 
 async fn status(reporting: Reporting) -> Result<()> {
     let all = calls::status(&mut reporting.connect.client()?).await?;
-    let problems = problems::of_backups(&all);
+    let problems = [problems::of_backups(&all), problems::failures(&all)].concat();
     let report = Assessed {
         url: all.url,
         age_ms: all.backup.newest.as_ref().map(|it| age_ms(it.moment_ms)),
@@ -103,8 +113,11 @@ impl Report for Assessed {
         if status.running {
             writeln!(out, "note: a backup is running")?;
         }
-        if let Some(error) = &status.error {
-            writeln!(out, "note: {}", printable(error))?;
+        if status.count > 2 {
+            writeln!(
+                out,
+                "note: `ottla cluster restore --list --from STORE` lists all backups"
+            )?;
         }
         Ok(())
     }

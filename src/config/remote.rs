@@ -200,6 +200,8 @@ mod tests {
             "remote.storage.endpoint=http://me:hunter2@127.0.0.1",
             "remote.storage.cache.bytes=1MiB",
             "backup.enable=true",
+            "backup.interval.ms=1",
+            "backup.retention.ms=7",
             "remote.log.storage.system.enable=false remote.storage.url=file:///a",
         ] {
             let refusal = load(settings).unwrap_err().to_string();

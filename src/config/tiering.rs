@@ -39,6 +39,11 @@ impl Tiering {
         overrides.get(TIERING).is_some_and(|value| value == "true")
     }
 
+    /// Whether a topic key is a limit that only a tiered topic obeys.
+    pub fn is_limit(key: &str) -> bool {
+        key.starts_with("local.retention.") || key.starts_with("remote.copy.lag.")
+    }
+
     pub(super) fn resolve(layers: &Layers<'_>) -> Option<Self> {
         layers.topic.filter(|topic| Self::is_enabled(topic))?;
         let typed = Typed(layers);

@@ -323,6 +323,7 @@ impl TopicConfig {
     pub fn unused(overrides: &Overrides) -> impl Iterator<Item = &str> {
         overrides.keys().map(String::as_str).filter(|name| {
             topic_keys::find(name).is_none_or(|entry| entry.key.effect == Effect::Unused)
+                || (Tiering::is_limit(name) && !Tiering::is_enabled(overrides))
         })
     }
 }

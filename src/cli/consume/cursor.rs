@@ -1,10 +1,15 @@
 //! Where the reading of one partition is.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_client::At;
+use ottla_storage::time::MonoMillis;
 
 use super::patience::Patience;
+
+/// How long a leader may send none of the records that it has before the user is told, and until the next reminder.
+const WITHHELD_MAX: Duration = Duration::from_secs(10);
 
 /// A partition, by name and number.
 pub(super) type Key = (Arc<str>, i32);
@@ -21,6 +26,7 @@ pub(super) struct Cursor {
     /// Nothing is fetched before.
     pub(super) waits_for: Option<Wait>,
     pub(super) trouble: Patience,
+    withheld_since: Option<MonoMillis>,
 }
 
 /// What comes before the next fetch of a partition that could not be read.
@@ -48,7 +54,16 @@ impl Cursor {
             served: 0,
             waits_for: None,
             trouble: Patience::default(),
+            withheld_since: None,
         }
+    }
+
+    /// Notes whether a fetch came back without records although the log has some. Returns whether a warning is due.
+    pub(super) fn note_fetch(&mut self, is_withheld: bool, now: MonoMillis) -> bool {
+        let since = self.withheld_since.unwrap_or(now);
+        let is_due = is_withheld && now.since(since) >= WITHHELD_MAX;
+        self.withheld_since = (is_withheld && !is_due).then_some(since);
+        is_due
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -76,6 +91,20 @@ mod tests {
     use super::*;
 
     const SPAN: Span = Span { start: 10, end: 20 };
+
+    #[test]
+    fn only_an_unbroken_wait_for_existing_records_causes_a_warning() {
+        let mut cursor = Cursor::new(0, None);
+        let warnings = [(true, 0), (false, 9), (true, 11), (true, 21), (true, 22)].map(
+            |(is_withheld, second)| {
+                cursor.note_fetch(
+                    is_withheld,
+                    MonoMillis::ZERO.saturating_add(Duration::from_secs(second)),
+                )
+            },
+        );
+        assert_eq!(warnings, [false, false, false, true, false]);
+    }
 
     #[test]
     fn a_log_that_was_cut_under_a_reader_is_read_on_from_the_nearest_offset() {

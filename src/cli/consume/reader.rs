@@ -307,6 +307,9 @@ impl Reader {
         let mut served = Vec::new();
         self.rounds += 1;
         let rounds = self.rounds;
+        // In a response with records, an empty partition may only have found no room.
+        let mut all = response.responses.iter().flat_map(|it| &it.partitions);
+        let is_empty = all.all(|data| bytes_of(data).is_empty());
         for topic in &response.responses {
             for data in &topic.partitions {
                 // What was not asked for is not looked at.
@@ -323,6 +326,13 @@ impl Reader {
                 cursor.is_proven = true;
                 cursor.trouble.over();
                 let bytes = bytes_of(data);
+                let is_withheld = is_empty && wanted.position < data.last_stable_offset;
+                if cursor.note_fetch(is_withheld, clock::mono()) {
+                    say(&format!(
+                        "warning: still waiting for offset {} of {wanted}; if the topic is tiered, `ottla remote status` may say why",
+                        wanted.position
+                    ));
+                }
                 if bytes.is_empty() {
                     continue;
                 }

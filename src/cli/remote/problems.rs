@@ -15,19 +15,24 @@ pub(crate) fn is_configured(status: &RemoteStatus) -> bool {
     status.url.is_some() || status.brokers.iter().any(|it| !it.problems.is_empty())
 }
 
+/// What the brokers and the last sweep report. Backups share their objects with each other and with tiered topics, so any of this
+/// may keep a backup from being restored.
+pub(crate) fn failures(status: &RemoteStatus) -> Vec<String> {
+    let of_brokers = status.brokers.iter().flat_map(|one| {
+        one.problems
+            .iter()
+            .map(|it| format!("broker {}: {it}", one.broker))
+    });
+    let of_sweep = status.last_sweep.iter().flat_map(|it| it.problems.clone());
+    of_brokers.chain(of_sweep).collect()
+}
+
 /// The problems of transfers and sweeps.
 pub(crate) fn of_store(status: &RemoteStatus) -> Vec<String> {
     if !is_configured(status) {
         return vec![NO_STORE.to_owned()];
     }
-    let mut found = Vec::new();
-    for one in &status.brokers {
-        found.extend(
-            one.problems
-                .iter()
-                .map(|it| format!("broker {}: {it}", one.broker)),
-        );
-    }
+    let mut found = failures(status);
     found.extend(
         status
             .silent_brokers
@@ -37,22 +42,23 @@ pub(crate) fn of_store(status: &RemoteStatus) -> Vec<String> {
     if status.sweeps_held {
         found.push("nothing has been deleted from the store since the quorum was recovered: check `ottla remote sweep --dry-run`, then run `ottla remote sweep`".to_owned());
     }
-    found.extend(status.last_sweep.iter().flat_map(|it| it.problems.clone()));
     found
 }
 
-/// Why a restore would lose more than the operator expects.
+/// What the newest backup lacks, apart from [`failures`].
 pub(crate) fn of_backups(status: &RemoteStatus) -> Vec<String> {
     if !is_configured(status) {
         return vec![NO_STORE.to_owned()];
     }
     let backup = &status.backup;
     let advice = match &backup.error {
-        Some(error) => error.clone(),
-        None if status.inherited_bytes > 0 => "the restored cluster has to copy its tiered records first, as `ottla remote status` shows".to_owned(),
-        None if backup.running => "one is running now".to_owned(),
-        None if backup.enabled => "run `ottla backup now`".to_owned(),
-        None => "run `ottla backup now`, or start all brokers with backup.enable=true".to_owned(),
+        Some(_) => "the last attempt has failed",
+        None if status.inherited_bytes > 0 => {
+            "the restored cluster has to copy its tiered records first, as `ottla remote status` shows"
+        }
+        None if backup.running => "one is running now",
+        None if backup.enabled => "run `ottla backup now`",
+        None => "run `ottla backup now`, or start all brokers with backup.enable=true",
     };
     let Some(newest) = &backup.newest else {
         return vec![format!("there is no backup yet; {advice}")];

@@ -37,20 +37,19 @@ impl Report for Assessed {
         let Some(url) = &status.url else {
             return Ok(());
         };
-        let ago = |at: Option<i64>| {
-            at.map_or_else(
-                || "none".to_owned(),
-                |at| format!("{} ago", span(age_ms(at))),
-            )
-        };
+        let ago = |at: i64| format!("{} ago", span(age_ms(at)));
         writeln!(out, "store           {}", printable(url))?;
         writeln!(out, "tiered records  {}", bytes(status.remote_bytes))?;
         if let Some(old) = &status.restored_from {
             let (old, left) = (printable(old), bytes(status.inherited_bytes));
             writeln!(out, "still needs     {old} ({left} left to copy)")?;
         }
-        let backup = ago(status.backup.newest.as_ref().map(|it| it.moment_ms));
-        let sweep = ago(status.last_sweep.as_ref().map(|it| it.finished_at_ms));
+        let backup = status.backup.newest.as_ref().map(|it| ago(it.moment_ms));
+        let backup = backup.as_deref().unwrap_or("none");
+        let sweep = status.last_sweep.as_ref().map(|it| ago(it.finished_at_ms));
+        let sweep = sweep
+            .as_deref()
+            .unwrap_or("none since the last restart or failover");
         writeln!(out, "newest backup   {backup}\nlast sweep      {sweep}\n")?;
         let mut table = Table::new(&[
             "BROKER",

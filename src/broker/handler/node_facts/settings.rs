@@ -1,7 +1,7 @@
 //! The settings of a node and of its cluster that do not do what they seem to do. No value that may be a secret is repeated (A3).
 
 use ottla_config::layers::MIN_INSYNC_REPLICAS;
-use ottla_config::{NodeConfig, Overrides, TopicConfig, broker_keys};
+use ottla_config::{NodeConfig, Overrides, Tiering, TopicConfig, broker_keys};
 use ottla_metadata::MetadataImage;
 use ottla_security::access::is_enforced;
 use ottla_telemetry::facts::IdleSetting;
@@ -30,7 +30,13 @@ pub(super) fn idle(cx: &Context) -> Vec<IdleSetting> {
         visible
             .take(TOPIC_SETTINGS_MAX)
             .map(|(topic, key)| IdleSetting {
-                problem: format!("{key} of topic {topic} has no effect in ottla"),
+                problem: if Tiering::is_limit(key) {
+                    format!(
+                        "{key} of topic {topic} has no effect without remote.storage.enable=true"
+                    )
+                } else {
+                    format!("{key} of topic {topic} has no effect in ottla")
+                },
                 cure: format!("remove it with `ottla topic alter {topic} --delete {key}`"),
             }),
     );

@@ -22,7 +22,7 @@ export async function storeStatus() {
   const status = await run("remote status");
   const isUsed = status.url !== null || status.brokers.some((one) => one.problems.length > 0);
   const ofBackups = isUsed && status.backup.enabled ? (await run("backup status")).problems : [];
-  return { ...status, problems: isUsed ? [...status.problems, ...ofBackups] : [] };
+  return { ...status, problems: isUsed ? [...new Set([...status.problems, ...ofBackups])] : [] };
 }
 
 /** @param {Place} place */
@@ -53,7 +53,7 @@ export function storage(place) {
     sizes.set({
       "Tiered records": bytes(status.remote_bytes),
       "Waiting segments": count(status.brokers.reduce((total, one) => total + one.waiting_segments, 0)),
-      "Last sweep": ago(status.last_sweep?.finished_at_ms),
+      "Last sweep": status.last_sweep ? ago(status.last_sweep.finished_at_ms) : "unknown",
     });
     list.set(status.brokers);
     backups.set({
