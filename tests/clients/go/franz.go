@@ -263,7 +263,11 @@ func (f *franz) consume(ctx context.Context, r request) (answer, error) {
 	if timestamp != nil {
 		at = kgo.NewOffset().AfterMilli(*timestamp)
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(f.bootstrap...), kgo.FetchMaxWait(50*time.Millisecond),
+	isolation := kgo.ReadUncommitted()
+	if r.Committed {
+		isolation = kgo.ReadCommitted()
+	}
+	client, err := kgo.NewClient(kgo.SeedBrokers(f.bootstrap...), kgo.FetchMaxWait(50*time.Millisecond), kgo.FetchIsolationLevel(isolation),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{r.Topic: {r.Partition: at}}))
 	if err != nil {
 		return nil, err

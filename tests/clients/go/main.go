@@ -29,6 +29,7 @@ type request struct {
 	At         json.RawMessage   `json:"at"`
 	From       json.RawMessage   `json:"from"`
 	Until      int64             `json:"until"`
+	Committed  bool              `json:"committed"`
 	File       string            `json:"file"`
 	Out        string            `json:"out"`
 	Codec      string            `json:"codec"`

@@ -1,5 +1,6 @@
 """The confluent-kafka-python column of the table."""
 
+import functools
 import sys
 import time
 
@@ -18,9 +19,12 @@ class Client:
     def __init__(self, bootstrap):
         self.bootstrap = bootstrap
         self.client = AdminClient({"bootstrap.servers": bootstrap})
-        self.consumer = Consumer({
-            "bootstrap.servers": bootstrap, "group.id": "assign-only", "enable.auto.commit": False,
-            "fetch.wait.max.ms": 50, "check.crcs": True,
+
+    @functools.cache
+    def reader(self, committed):
+        return Consumer({
+            "bootstrap.servers": self.bootstrap, "group.id": "assign-only", "enable.auto.commit": False,
+            "fetch.wait.max.ms": 50, "check.crcs": True, "isolation.level": "read_committed" if committed else "read_uncommitted",
         })
 
     def hello(self):
@@ -103,28 +107,28 @@ class Client:
             raise RuntimeError(f"{left} never reported, failed: {failed[:3]}")
         return {"offsets": [offsets[place] for place in sorted(offsets)]}
 
-    def consume(self, topic, partition, until, out, **at):
-        start = at["from"]
+    def consume(self, topic, partition, until, out, committed=True, **at):
+        consumer, start = self.reader(committed), at["from"]
         if start == "beginning":
             start = confluent_kafka.OFFSET_BEGINNING
         elif isinstance(start, dict):
             asked = [TopicPartition(topic, partition, start["timestamp"])]
-            start = self.consumer.offsets_for_times(asked, timeout=TIMEOUT)[0].offset
-        self.consumer.assign([TopicPartition(topic, partition, start)])
+            start = consumer.offsets_for_times(asked, timeout=TIMEOUT)[0].offset
+        consumer.assign([TopicPartition(topic, partition, start)])
         read, position, deadline = 0, -1, time.monotonic() + TIMEOUT
         try:
             with open(out, "w") as file:
                 while position < until:
-                    for message in self.consumer.consume(500, timeout=0.2):
+                    for message in consumer.consume(500, timeout=0.2):
                         if message.error():
                             raise RuntimeError(str(message.error()))
                         file.write(line(message.partition(), message.offset(), message.timestamp()[1],
                                         message.key(), message.value(), message.headers()))
-                        read, position = read + 1, message.offset() + 1
+                        read, position, deadline = read + 1, message.offset() + 1, time.monotonic() + TIMEOUT
                     if time.monotonic() > deadline:
                         raise RuntimeError(f"read {read} records, next offset {position} of {until}, then nothing")
         finally:
-            self.consumer.unassign()
+            consumer.unassign()
         return {"read": read}
 
 

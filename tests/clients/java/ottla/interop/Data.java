@@ -9,6 +9,7 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Base64;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
@@ -28,7 +29,8 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /** Produces a file of records to one partition, and reads a partition into a file. */
 final class Data {
     private final String bootstrap;
-    private KafkaConsumer<byte[], byte[]> consumer;
+    /** One consumer for each isolation level. */
+    private final Map<String, KafkaConsumer<byte[], byte[]>> consumers = new HashMap<>();
 
     Data(String bootstrap) {
         this.bootstrap = bootstrap;
@@ -75,7 +77,8 @@ final class Data {
     void consume(JsonNode request, ObjectNode answer) throws Exception {
         TopicPartition partition =
                 new TopicPartition(request.get("topic").asText(), request.get("partition").asInt());
-        KafkaConsumer<byte[], byte[]> consumer = consumer();
+        String isolation = request.path("committed").asBoolean(false) ? "read_committed" : "read_uncommitted";
+        KafkaConsumer<byte[], byte[]> consumer = consumers.computeIfAbsent(isolation, this::consumer);
         consumer.assign(List.of(partition));
         JsonNode from = request.get("from");
         if (from.isTextual()) {
@@ -100,6 +103,7 @@ final class Data {
                     out.write(Driver.JSON.writeValueAsString(json(record)));
                     out.newLine();
                     read++;
+                    deadline = System.currentTimeMillis() + 15_000;
                 }
             }
         } finally {
@@ -108,16 +112,14 @@ final class Data {
         answer.put("read", read);
     }
 
-    private KafkaConsumer<byte[], byte[]> consumer() {
-        if (consumer == null) {
-            Properties config = new Properties();
-            config.put("bootstrap.servers", bootstrap);
-            config.put("enable.auto.commit", "false");
-            config.put("fetch.max.wait.ms", "50");
-            config.put("max.poll.records", "1000");
-            consumer = new KafkaConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer());
-        }
-        return consumer;
+    private KafkaConsumer<byte[], byte[]> consumer(String isolation) {
+        Properties config = new Properties();
+        config.put("bootstrap.servers", bootstrap);
+        config.put("enable.auto.commit", "false");
+        config.put("fetch.max.wait.ms", "50");
+        config.put("max.poll.records", "1000");
+        config.put("isolation.level", isolation);
+        return new KafkaConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer());
     }
 
     static ObjectNode json(ConsumerRecord<byte[], byte[]> record) {
