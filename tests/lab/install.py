@@ -1,6 +1,6 @@
 """Installs foreign clients and tools into tests/.work, each once per version. By hand: `tests/prove --install PART...`.
 
-Missing programs come from Debian's packages, and everything else comes from the registry of its language.
+Missing programs come from Debian's packages or from conda-forge, and everything else comes from the registry of its language.
 """
 
 import fcntl
@@ -19,7 +19,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from lab import CLIENTS, ROOT, WORK
-from lab.proof import check, output
+from lab.proof import check, left_out, output
 
 VERSIONS = dict(re.findall(r"^(\w+)=(.*)$", (CLIENTS / "versions").read_text(), re.MULTILINE))
 #: The interpreter that has the Python clients.
@@ -106,6 +106,16 @@ def venv(name: str, *requirements: Path | str) -> Path:
         output(WORK / name / "bin/pip", "install", "-q", *(f"-r{one}" if isinstance(one, Path) else one for one in requirements))
     once(name, requirements, make)
     return WORK / name / "bin/python"
+
+
+def conda(name: str, *packages: str) -> None:
+    """Installs programs from conda-forge into tests/.work/NAME/bin. Without micromamba the proof is left out."""
+    def create() -> None:
+        if not shutil.which("micromamba"):
+            left_out(f"micromamba is needed to install {name} from conda-forge")
+        shutil.rmtree(WORK / name, ignore_errors=True)
+        output("micromamba", "create", "-q", "-y", "-p", WORK / name, "--override-channels", "-c", "conda-forge", *packages)
+    once(name, packages, create)
 
 
 def use_python(interpreter: Path) -> None:
@@ -212,6 +222,8 @@ PARTS: dict[str, Callable[[], None]] = {
     "streams": streams,
     "mirror-maker": lambda: jars(CLIENTS / "mirror-maker/pom.xml", "mirror-maker"),
     "stepwise": stepwise,
+    "seaweedfs": lambda: conda("seaweedfs", "seaweedfs=4.18"),
+    "kafka-tiered": lambda: jars(CLIENTS / "kafka-tiered/pom.xml", "kafka-tiered"),
 }
 
 

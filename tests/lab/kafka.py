@@ -40,19 +40,23 @@ RELEASES = {"4": "kafka", "3.9": "kafka-3", "2.8": "kafka-2"}
 class Kafka(Server):
     kind = "kafka"
 
-    def __init__(self, data: Path | str, config: Sequence[str] = (), *, jvm: Sequence[str] = SMALL_JVM, release: str = "4", **server: Any) -> None:
+    def __init__(self, data: Path | str, config: Sequence[str] = (), *, jvm: Sequence[str] = SMALL_JVM, release: str = "4",
+                 plugins: Sequence[str] = (), **server: Any) -> None:
         super().__init__(data, config, **server)
         self.jvm, self.release = list(jvm), release
         self.properties = self.data / "server.properties"
         #: Further options of `kafka-storage format`.
         self.format_options: list[str] = []
-        install(RELEASES[release])
+        #: The parts of `lab.install` whose jars are on the class path.
+        self.parts = [RELEASES[release], *plugins]
+        install(*self.parts)
 
     def data_directories(self) -> list[Path]:
         return [self.data / name for name in self.directories or ["logs"]]
 
     def java(self, *words: str) -> list[str]:
-        return ["java", *self.jvm, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{WORK / RELEASES[self.release]}/*", *words]
+        class_path = ":".join(f"{WORK / part}/*" for part in self.parts)
+        return ["java", *self.jvm, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", class_path, *words]
 
     def prepare(self) -> None:
         """Writes the configuration, in which a later line overrides an earlier one, and formats new data directories."""

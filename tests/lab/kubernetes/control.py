@@ -4,7 +4,6 @@ import base64
 import http.client
 import json
 import secrets
-import shutil
 import ssl
 import subprocess
 from contextlib import closing
@@ -14,8 +13,8 @@ from typing import Any
 from lab import WORK
 from lab.containers import NETWORK
 from lab.credentials import ELLIPTIC, RSA, openssl
-from lab.install import once
-from lab.proof import Failed, left_out, output, wait_for
+from lab.install import conda
+from lab.proof import Failed, output, wait_for
 
 Object = dict[str, Any]
 
@@ -30,12 +29,7 @@ CORE = f"/api/v1/namespaces/{NAMESPACE}"
 
 
 def install_programs() -> None:
-    def create() -> None:
-        if not shutil.which("micromamba"):
-            left_out("micromamba is needed to install Helm and Kubernetes from conda-forge")
-        shutil.rmtree(PROGRAMS.parent, ignore_errors=True)
-        output("micromamba", "create", "-q", "-y", "-p", PROGRAMS.parent, "--override-channels", "-c", "conda-forge", *PACKAGES)
-    once("kubernetes", PACKAGES, create)
+    conda("kubernetes", *PACKAGES)
 
 
 class Gone(Failed):

@@ -17,7 +17,7 @@ from lab.proof import PATIENCE, check, wait_for
 from lab.transactions.traffic import Background
 
 #: The key and value of a topic's records, by partition and offset.
-Records = dict[tuple[int, int], tuple[bytes, bytes | None]]
+Records = dict[tuple[int, int], tuple[bytes | None, bytes | None]]
 
 COMPACT = ["cleanup.policy=compact", "segment.ms=1000", "min.cleanable.dirty.ratio=0.01"]
 #: The topics with their settings.
@@ -55,11 +55,13 @@ def retried(call: Callable[[float], object]) -> None:
 class Sender:
     """An idempotent or transactional producer of librdkafka."""
 
-    def __init__(self, site: Site, ledger: Ledger, codec: str = "none", transactional_id: str = "") -> None:
+    def __init__(self, site: Site, ledger: Ledger, codec: str = "none", transactional_id: str = "", padding: int = 0) -> None:
         transactional = {"transactional.id": transactional_id, "transaction.timeout.ms": 300_000} if transactional_id else {}
         self.producer = Producer({"bootstrap.servers": site.bootstrap, "enable.idempotence": True, "compression.codec": codec,
                                   "log_level": 0, "reconnect.backoff.max.ms": 500, **transactional})
         self.ledger, self.is_transactional = ledger, bool(transactional_id)
+        #: The number of random bytes at the end of each value.
+        self.padding = padding
         self.known: set[str] = set()
         self.reports: list[tuple[KafkaError | None, Message]] = []
         if transactional_id:
@@ -67,15 +69,14 @@ class Sender:
 
     def send(self, *topics: str, partitions: int = PARTITIONS) -> None:
         """Writes some records to each partition. A transactional producer leaves their transaction open."""
-        if self.is_transactional:
+        if self.is_transactional and not self.reports:
             self.producer.begin_transaction()
         for topic, partition, _ in itertools.product(topics, range(partitions), range(8)):
             number = next(NUMBERS)
             # A few keys are never written again, so compaction leaves single records between its gaps.
             key = f"once-{number}" if number % 29 == 0 else f"key-{random.randrange(12)}"
-            value = None if number % 11 == 0 else f"value {number} " * 12
-            self.producer.produce(topic, value, key, partition, headers={"number": str(number)},
-                                  on_delivery=lambda error, message: self.reports.append((error, message)))
+            value = None if number % 11 == 0 else f"value {number} ".encode() * 12 + random.randbytes(self.padding)
+            self.producer.produce(topic, value, key, partition, headers={"number": str(number)}, on_delivery=self.delivered)
         # Otherwise librdkafka looks for a new topic at its next scan, up to a second later.
         for topic in set(topics) - self.known:
             self.producer.list_topics(topic, PATIENCE)
@@ -85,6 +86,9 @@ class Sender:
             check(not error, f"{message.topic()} refused a record: {error}")
         if not self.is_transactional:
             self.book(self.ledger.committed)
+
+    def delivered(self, error: KafkaError | None, message: Message) -> None:
+        self.reports.append((error, message))
 
     def commit(self) -> None:
         retried(self.producer.commit_transaction)
@@ -103,15 +107,15 @@ class Sender:
 class Repeated(Background):
     """Calls `write` with the number of the round until it is stopped."""
 
-    def __init__(self, write: Callable[[int], None]) -> None:
-        self.write, self.rounds = write, 0
+    def __init__(self, write: Callable[[int], None], pause: float = 0.25) -> None:
+        self.write, self.pause, self.rounds = write, pause, 0
         super().__init__()
 
     def run(self) -> None:
         while not self.is_over:
             self.write(self.rounds)
             self.rounds += 1
-            time.sleep(0.25)
+            time.sleep(self.pause)
 
 
 def write_plain(senders: list[Sender], number: int) -> None:
@@ -126,14 +130,11 @@ def write_transaction(sender: Sender, number: int) -> None:
         sender.commit()
 
 
-class Load:
-    """Writes to all of `TOPICS`. Two transactional producers interleave, and have the same ids in every cluster."""
+class Writers:
+    """Threads that advance and stop together."""
 
-    def __init__(self, site: Site, ledger: Ledger) -> None:
-        with ThreadPoolExecutor() as pool:
-            tellers = pool.map(lambda codec: Sender(site, ledger, codec, f"teller-{codec}"), ("none", "zstd"))
-            senders = list(pool.map(lambda codec: Sender(site, ledger, codec), CODECS))
-        self.threads = [Repeated(partial(write_plain, senders)), *(Repeated(partial(write_transaction, teller)) for teller in tellers)]
+    def __init__(self, threads: list[Repeated]) -> None:
+        self.threads = threads
 
     def advance(self, rounds: int = len(CODECS)) -> None:
         """Waits for further rounds, by default enough to use every codec, to commit and to abort."""
@@ -151,3 +152,13 @@ class Load:
         for thread in self.threads:
             thread.stop()
             thread.raise_failure()
+
+
+class Load(Writers):
+    """Writes to all of `TOPICS`. Two transactional producers interleave, and have the same ids in every cluster."""
+
+    def __init__(self, site: Site, ledger: Ledger) -> None:
+        with ThreadPoolExecutor() as pool:
+            tellers = pool.map(lambda codec: Sender(site, ledger, codec, f"teller-{codec}"), ("none", "zstd"))
+            senders = list(pool.map(lambda codec: Sender(site, ledger, codec), CODECS))
+        super().__init__([Repeated(partial(write_plain, senders)), *(Repeated(partial(write_transaction, teller)) for teller in tellers)])

@@ -148,8 +148,8 @@ class Site:
     def batches(self, partition: Partition) -> list[Batch]:
         """What consumers get from the log start to the high watermark."""
         def fetch(client: wire.Client) -> tuple[int, list[Batch]]:
-            # Version 10 is the first that may return zstd.
-            client.send(1, 10, struct.pack(">iiiibii", -1, 0, 1, 8 << 20, 0, 0, -1) + wire.on(*partition)
+            # Version 10 is the first that may return zstd. The request waits, because tiered records have to be downloaded first.
+            client.send(1, 10, struct.pack(">iiiibii", -1, 1000, 1, 8 << 20, 0, 0, -1) + wire.on(*partition)
                         + struct.pack(">iqqii", -1, offset, -1, 8 << 20, 0))
             reader = client.answer()
             reader.take("ihii"), reader.text(), reader.take("ii")

@@ -1,0 +1,1 @@
+"""What the proofs and the benchmark of tiered storage and backups share."""
