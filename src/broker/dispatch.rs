@@ -534,6 +534,13 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             body,
             consumer_group_describe::ConsumerGroupDescribeRequest
         ),
+        ApiKey::ShareGroupHeartbeat
+        | ApiKey::ShareGroupDescribe
+        | ApiKey::ShareFetch
+        | ApiKey::ShareAcknowledge
+        | ApiKey::DescribeShareGroupOffsets
+        | ApiKey::AlterShareGroupOffsets
+        | ApiKey::DeleteShareGroupOffsets => handler::unserved(&cx, &body),
         ApiKey::AlterReplicaLogDirs => {
             handle!(cx, body, alter_replica_log_dirs::AlterReplicaLogDirsRequest)
         }

@@ -37,6 +37,8 @@ pub mod alter_partition_reassignments;
 #[rustfmt::skip]
 pub mod alter_replica_log_dirs;
 #[rustfmt::skip]
+pub mod alter_share_group_offsets;
+#[rustfmt::skip]
 pub mod alter_user_scram_credentials;
 #[rustfmt::skip]
 pub mod api_versions;
@@ -66,6 +68,8 @@ pub mod delete_groups;
 #[rustfmt::skip]
 pub mod delete_records;
 #[rustfmt::skip]
+pub mod delete_share_group_offsets;
+#[rustfmt::skip]
 pub mod delete_topics;
 #[rustfmt::skip]
 pub mod describe_acls;
@@ -89,6 +93,8 @@ pub mod describe_nodes;
 pub mod describe_producers;
 #[rustfmt::skip]
 pub mod describe_quorum;
+#[rustfmt::skip]
+pub mod describe_share_group_offsets;
 #[rustfmt::skip]
 pub mod describe_topic_partitions;
 #[rustfmt::skip]
@@ -159,6 +165,14 @@ pub mod restore_topic;
 pub mod sasl_authenticate;
 #[rustfmt::skip]
 pub mod sasl_handshake;
+#[rustfmt::skip]
+pub mod share_acknowledge;
+#[rustfmt::skip]
+pub mod share_fetch;
+#[rustfmt::skip]
+pub mod share_group_describe;
+#[rustfmt::skip]
+pub mod share_group_heartbeat;
 #[rustfmt::skip]
 pub mod sync_group;
 #[rustfmt::skip]

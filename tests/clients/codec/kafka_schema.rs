@@ -11,15 +11,12 @@ use crate::schema::{Api, Field, Kind, Message, Struct, Versions, read_apis, read
 /// APIs of the reference that ottla does not serve. Whatever a new Kafka adds has to be put here or into
 /// `src/wire/schema`.
 const NOT_SERVED: &[&str] = &[
-    "AlterShareGroupOffsets",
     "BeginQuorumEpoch",
     "ControlledShutdown",
     "ControllerRegistration",
     "CreateDelegationToken",
-    "DeleteShareGroupOffsets",
     "DeleteShareGroupState",
     "DescribeDelegationToken",
-    "DescribeShareGroupOffsets",
     "EndQuorumEpoch",
     "Envelope",
     "ExpireDelegationToken",
@@ -29,10 +26,6 @@ const NOT_SERVED: &[&str] = &[
     "ReadShareGroupState",
     "ReadShareGroupStateSummary",
     "RenewDelegationToken",
-    "ShareAcknowledge",
-    "ShareFetch",
-    "ShareGroupDescribe",
-    "ShareGroupHeartbeat",
     "StopReplica",
     "StreamsGroupDescribe",
     "StreamsGroupHeartbeat",

@@ -27,6 +27,8 @@ const fn is_administrative(api: ApiKey) -> bool {
         | A::AlterPartitionReassignments
         | A::DeleteGroups
         | A::OffsetDelete
+        | A::DeleteShareGroupOffsets
+        | A::AlterShareGroupOffsets
         | A::UpdateFeatures
         | A::UnregisterBroker
         | A::AddRaftVoter
@@ -86,6 +88,11 @@ const fn is_administrative(api: ApiKey) -> bool {
         | A::ListTransactions
         | A::ConsumerGroupHeartbeat
         | A::ConsumerGroupDescribe
+        | A::DescribeShareGroupOffsets
+        | A::ShareAcknowledge
+        | A::ShareFetch
+        | A::ShareGroupDescribe
+        | A::ShareGroupHeartbeat
         | A::GetTelemetrySubscriptions
         | A::PushTelemetry
         | A::ListConfigResources

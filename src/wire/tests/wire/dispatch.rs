@@ -244,6 +244,20 @@ dispatch! {
             ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse,
         ConsumerGroupDescribe consumer_group_describe
             ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse,
+        ShareGroupHeartbeat share_group_heartbeat
+            ShareGroupHeartbeatRequest ShareGroupHeartbeatResponse,
+        ShareGroupDescribe share_group_describe
+            ShareGroupDescribeRequest ShareGroupDescribeResponse,
+        ShareFetch share_fetch
+            ShareFetchRequest ShareFetchResponse,
+        ShareAcknowledge share_acknowledge
+            ShareAcknowledgeRequest ShareAcknowledgeResponse,
+        DescribeShareGroupOffsets describe_share_group_offsets
+            DescribeShareGroupOffsetsRequest DescribeShareGroupOffsetsResponse,
+        AlterShareGroupOffsets alter_share_group_offsets
+            AlterShareGroupOffsetsRequest AlterShareGroupOffsetsResponse,
+        DeleteShareGroupOffsets delete_share_group_offsets
+            DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsResponse,
         AddPartitionsToTxn add_partitions_to_txn
             AddPartitionsToTxnRequest AddPartitionsToTxnResponse,
         AddOffsetsToTxn add_offsets_to_txn

@@ -115,6 +115,13 @@ foreign_recode! {
         UnregisterBroker UnregisterBrokerRequest UnregisterBrokerResponse,
         ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse,
         ConsumerGroupDescribe ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse,
+        ShareGroupHeartbeat ShareGroupHeartbeatRequest ShareGroupHeartbeatResponse,
+        ShareGroupDescribe ShareGroupDescribeRequest ShareGroupDescribeResponse,
+        ShareFetch ShareFetchRequest ShareFetchResponse,
+        ShareAcknowledge ShareAcknowledgeRequest ShareAcknowledgeResponse,
+        DescribeShareGroupOffsets DescribeShareGroupOffsetsRequest DescribeShareGroupOffsetsResponse,
+        AlterShareGroupOffsets AlterShareGroupOffsetsRequest AlterShareGroupOffsetsResponse,
+        DeleteShareGroupOffsets DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsResponse,
         AddPartitionsToTxn AddPartitionsToTxnRequest AddPartitionsToTxnResponse,
         AddOffsetsToTxn AddOffsetsToTxnRequest AddOffsetsToTxnResponse,
         EndTxn EndTxnRequest EndTxnResponse,
@@ -166,6 +173,9 @@ fn only_what_kafka_4_1_lacks_is_left_out() {
         (Key::Client(ApiKey::DescribeLogDirs), 5),
         (Key::Client(ApiKey::DeleteGroups), 3),
         (Key::Client(ApiKey::AddRaftVoter), 1),
+        (Key::Client(ApiKey::ShareFetch), 2),
+        (Key::Client(ApiKey::ShareAcknowledge), 2),
+        (Key::Client(ApiKey::DescribeShareGroupOffsets), 1),
         (Key::Controller(ControllerApi::BrokerHeartbeat), 2),
     ];
     let older = (0..3).map(|version| (Key::Client(ApiKey::Produce), version));

@@ -1,0 +1,122 @@
+//! `DeleteShareGroupOffsets` (key 92), versions 0-0, flexible from 0: generated from
+//! `src/wire/schema/delete_share_group_offsets.txt`, do not edit. A version's fields are written and read;
+//! a field that a version lacks reads as its default.
+
+use std::borrow::Cow;
+
+use super::Request;
+use crate::{Uuid, api::ApiKey, error_code::ErrorCode, reader::{DecodeError, Reader}, writer::Writer};
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct DeleteShareGroupOffsetsRequest<'a> {
+    pub group_id: Cow<'a, str>,
+    pub topics: Vec<DeleteShareGroupOffsetsRequestTopic<'a>>,
+}
+
+impl<'a> DeleteShareGroupOffsetsRequest<'a> {
+    pub fn decode(r: &mut Reader<'a>, v: i16) -> Result<Self, DecodeError> {
+        r.set_flexible(true);
+        let mut m = Self::default();
+        m.group_id = r.string()?;
+        m.topics = r.array(|r| DeleteShareGroupOffsetsRequestTopic::decode(r, v))?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    pub fn encode(&self, w: &mut Writer, v: i16) {
+        w.set_flexible(true);
+        w.string(&self.group_id);
+        w.array(&self.topics, |w, e| e.encode(w, v));
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct DeleteShareGroupOffsetsRequestTopic<'a> {
+    pub topic_name: Cow<'a, str>,
+}
+
+impl<'a> DeleteShareGroupOffsetsRequestTopic<'a> {
+    fn decode(r: &mut Reader<'a>, v: i16) -> Result<Self, DecodeError> {
+        let mut m = Self::default();
+        m.topic_name = r.string()?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        w.string(&self.topic_name);
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct DeleteShareGroupOffsetsResponse<'a> {
+    pub throttle_time_ms: i32,
+    pub error_code: ErrorCode,
+    pub error_message: Option<Cow<'a, str>>,
+    pub responses: Vec<DeleteShareGroupOffsetsResponseTopic<'a>>,
+}
+
+impl<'a> DeleteShareGroupOffsetsResponse<'a> {
+    pub fn decode(r: &mut Reader<'a>, v: i16) -> Result<Self, DecodeError> {
+        r.set_flexible(true);
+        let mut m = Self::default();
+        m.throttle_time_ms = r.i32()?;
+        m.error_code = r.error_code()?;
+        m.error_message = r.nullable_string(true)?;
+        m.responses = r.array(|r| DeleteShareGroupOffsetsResponseTopic::decode(r, v))?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    pub fn encode(&self, w: &mut Writer, v: i16) {
+        w.set_flexible(true);
+        w.throttle_time(self.throttle_time_ms);
+        w.error_code(self.error_code);
+        w.error_message(true, self.error_message.as_deref());
+        w.array(&self.responses, |w, e| e.encode(w, v));
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct DeleteShareGroupOffsetsResponseTopic<'a> {
+    pub topic_name: Cow<'a, str>,
+    pub topic_id: Uuid,
+    pub error_code: ErrorCode,
+    pub error_message: Option<Cow<'a, str>>,
+}
+
+impl<'a> DeleteShareGroupOffsetsResponseTopic<'a> {
+    fn decode(r: &mut Reader<'a>, v: i16) -> Result<Self, DecodeError> {
+        let mut m = Self::default();
+        m.topic_name = r.string()?;
+        m.topic_id = r.uuid()?;
+        m.error_code = r.error_code()?;
+        m.error_message = r.nullable_string(true)?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        w.string(&self.topic_name);
+        w.uuid(self.topic_id);
+        w.error_code(self.error_code);
+        w.error_message(true, self.error_message.as_deref());
+        w.no_tags();
+    }
+}
+
+impl Request for DeleteShareGroupOffsetsRequest<'_> {
+    const API: ApiKey = ApiKey::DeleteShareGroupOffsets;
+    type Response<'r> = DeleteShareGroupOffsetsResponse<'r>;
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        self.encode(w, v);
+    }
+
+    fn decode_response<'r>(r: &mut Reader<'r>, v: i16) -> Result<Self::Response<'r>, DecodeError> {
+        Self::Response::decode(r, v)
+    }
+}

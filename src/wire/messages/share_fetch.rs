@@ -1,0 +1,366 @@
+//! `ShareFetch` (key 78), versions 1-2, flexible from 0: generated from
+//! `src/wire/schema/share_fetch.txt`, do not edit. A version's fields are written and read;
+//! a field that a version lacks reads as its default.
+
+use std::borrow::Cow;
+
+use super::Request;
+use crate::{Uuid, api::ApiKey, error_code::ErrorCode, reader::{DecodeError, Reader}, records::Records, writer::Writer};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareFetchRequest<'a> {
+    pub group_id: Option<Cow<'a, str>>,
+    pub member_id: Option<Cow<'a, str>>,
+    pub share_session_epoch: i32,
+    pub max_wait_ms: i32,
+    pub min_bytes: i32,
+    pub max_bytes: i32,
+    pub max_records: i32,
+    pub batch_size: i32,
+    pub share_acquire_mode: i8,
+    pub is_renew_ack: bool,
+    pub topics: Vec<FetchTopic>,
+    pub forgotten_topics_data: Vec<ForgottenTopic>,
+}
+
+impl Default for ShareFetchRequest<'_> {
+    fn default() -> Self {
+        Self {
+            group_id: None,
+            member_id: Some(Cow::Borrowed("")),
+            share_session_epoch: 0,
+            max_wait_ms: 0,
+            min_bytes: 0,
+            max_bytes: i32::MAX,
+            max_records: 0,
+            batch_size: 0,
+            share_acquire_mode: 0,
+            is_renew_ack: false,
+            topics: Vec::new(),
+            forgotten_topics_data: Vec::new(),
+        }
+    }
+}
+
+impl<'a> ShareFetchRequest<'a> {
+    pub fn decode(r: &mut Reader<'a>, v: i16) -> Result<Self, DecodeError> {
+        r.set_flexible(true);
+        let mut m = Self::default();
+        m.group_id = r.nullable_string(true)?;
+        m.member_id = r.nullable_string(true)?;
+        m.share_session_epoch = r.i32()?;
+        m.max_wait_ms = r.i32()?;
+        m.min_bytes = r.i32()?;
+        m.max_bytes = r.i32()?;
+        m.max_records = r.i32()?;
+        m.batch_size = r.i32()?;
+        if v >= 2 {
+            m.share_acquire_mode = r.i8()?;
+        }
+        if v >= 2 {
+            m.is_renew_ack = r.bool()?;
+        }
+        m.topics = r.array(|r| FetchTopic::decode(r, v))?;
+        m.forgotten_topics_data = r.array(|r| ForgottenTopic::decode(r, v))?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    pub fn encode(&self, w: &mut Writer, v: i16) {
+        w.set_flexible(true);
+        w.nullable_string(true, self.group_id.as_deref());
+        w.nullable_string(true, self.member_id.as_deref());
+        w.i32(self.share_session_epoch);
+        w.i32(self.max_wait_ms);
+        w.i32(self.min_bytes);
+        w.i32(self.max_bytes);
+        w.i32(self.max_records);
+        w.i32(self.batch_size);
+        if v >= 2 {
+            w.i8(self.share_acquire_mode);
+        }
+        if v >= 2 {
+            w.bool(self.is_renew_ack);
+        }
+        w.array(&self.topics, |w, e| e.encode(w, v));
+        w.array(&self.forgotten_topics_data, |w, e| e.encode(w, v));
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct FetchTopic {
+    pub topic_id: Uuid,
+    pub partitions: Vec<FetchPartition>,
+}
+
+impl FetchTopic {
+    fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
+        let mut m = Self::default();
+        m.topic_id = r.uuid()?;
+        m.partitions = r.array(|r| FetchPartition::decode(r, v))?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        w.uuid(self.topic_id);
+        w.array(&self.partitions, |w, e| e.encode(w, v));
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct FetchPartition {
+    pub partition_index: i32,
+    pub acknowledgement_batches: Vec<AcknowledgementBatch>,
+}
+
+impl FetchPartition {
+    fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
+        let mut m = Self::default();
+        m.partition_index = r.i32()?;
+        m.acknowledgement_batches = r.array(|r| AcknowledgementBatch::decode(r, v))?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        w.i32(self.partition_index);
+        w.array(&self.acknowledgement_batches, |w, e| e.encode(w, v));
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct AcknowledgementBatch {
+    pub first_offset: i64,
+    pub last_offset: i64,
+    pub acknowledge_types: Vec<i8>,
+}
+
+impl AcknowledgementBatch {
+    fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
+        let mut m = Self::default();
+        m.first_offset = r.i64()?;
+        m.last_offset = r.i64()?;
+        m.acknowledge_types = r.array(Reader::i8)?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        w.i64(self.first_offset);
+        w.i64(self.last_offset);
+        w.array(&self.acknowledge_types, |w, e| w.i8(*e));
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct ForgottenTopic {
+    pub topic_id: Uuid,
+    pub partitions: Vec<i32>,
+}
+
+impl ForgottenTopic {
+    fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
+        let mut m = Self::default();
+        m.topic_id = r.uuid()?;
+        m.partitions = r.array(Reader::i32)?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        w.uuid(self.topic_id);
+        w.array(&self.partitions, |w, e| w.i32(*e));
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct ShareFetchResponse<'a> {
+    pub throttle_time_ms: i32,
+    pub error_code: ErrorCode,
+    pub error_message: Option<Cow<'a, str>>,
+    pub acquisition_lock_timeout_ms: i32,
+    pub responses: Vec<ShareFetchableTopicResponse<'a>>,
+    pub node_endpoints: Vec<NodeEndpoint<'a>>,
+}
+
+impl<'a> ShareFetchResponse<'a> {
+    pub fn decode(r: &mut Reader<'a>, v: i16) -> Result<Self, DecodeError> {
+        r.set_flexible(true);
+        let mut m = Self::default();
+        m.throttle_time_ms = r.i32()?;
+        m.error_code = r.error_code()?;
+        m.error_message = r.nullable_string(true)?;
+        m.acquisition_lock_timeout_ms = r.i32()?;
+        m.responses = r.array(|r| ShareFetchableTopicResponse::decode(r, v))?;
+        m.node_endpoints = r.array(|r| NodeEndpoint::decode(r, v))?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    pub fn encode(&self, w: &mut Writer, v: i16) {
+        w.set_flexible(true);
+        w.throttle_time(self.throttle_time_ms);
+        w.error_code(self.error_code);
+        w.error_message(true, self.error_message.as_deref());
+        w.i32(self.acquisition_lock_timeout_ms);
+        w.array(&self.responses, |w, e| e.encode(w, v));
+        w.array(&self.node_endpoints, |w, e| e.encode(w, v));
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct ShareFetchableTopicResponse<'a> {
+    pub topic_id: Uuid,
+    pub partitions: Vec<PartitionData<'a>>,
+}
+
+impl<'a> ShareFetchableTopicResponse<'a> {
+    fn decode(r: &mut Reader<'a>, v: i16) -> Result<Self, DecodeError> {
+        let mut m = Self::default();
+        m.topic_id = r.uuid()?;
+        m.partitions = r.array(|r| PartitionData::decode(r, v))?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        w.uuid(self.topic_id);
+        w.array(&self.partitions, |w, e| e.encode(w, v));
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct PartitionData<'a> {
+    pub partition_index: i32,
+    pub error_code: ErrorCode,
+    pub error_message: Option<Cow<'a, str>>,
+    pub acknowledge_error_code: ErrorCode,
+    pub acknowledge_error_message: Option<Cow<'a, str>>,
+    pub current_leader: LeaderIdAndEpoch,
+    pub records: Option<Records<'a>>,
+    pub acquired_records: Vec<AcquiredRecords>,
+}
+
+impl<'a> PartitionData<'a> {
+    fn decode(r: &mut Reader<'a>, v: i16) -> Result<Self, DecodeError> {
+        let mut m = Self::default();
+        m.partition_index = r.i32()?;
+        m.error_code = r.error_code()?;
+        m.error_message = r.nullable_string(true)?;
+        m.acknowledge_error_code = r.error_code()?;
+        m.acknowledge_error_message = r.nullable_string(true)?;
+        m.current_leader = LeaderIdAndEpoch::decode(r, v)?;
+        m.records = r.records(false)?;
+        m.acquired_records = r.array(|r| AcquiredRecords::decode(r, v))?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        w.i32(self.partition_index);
+        w.error_code(self.error_code);
+        w.error_message(true, self.error_message.as_deref());
+        w.error_code(self.acknowledge_error_code);
+        w.error_message(true, self.acknowledge_error_message.as_deref());
+        self.current_leader.encode(w, v);
+        w.records(false, self.records.as_ref());
+        w.array(&self.acquired_records, |w, e| e.encode(w, v));
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct LeaderIdAndEpoch {
+    pub leader_id: i32,
+    pub leader_epoch: i32,
+}
+
+impl LeaderIdAndEpoch {
+    fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
+        let mut m = Self::default();
+        m.leader_id = r.i32()?;
+        m.leader_epoch = r.i32()?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        w.i32(self.leader_id);
+        w.i32(self.leader_epoch);
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct AcquiredRecords {
+    pub first_offset: i64,
+    pub last_offset: i64,
+    pub delivery_count: i16,
+}
+
+impl AcquiredRecords {
+    fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
+        let mut m = Self::default();
+        m.first_offset = r.i64()?;
+        m.last_offset = r.i64()?;
+        m.delivery_count = r.i16()?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        w.i64(self.first_offset);
+        w.i64(self.last_offset);
+        w.i16(self.delivery_count);
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct NodeEndpoint<'a> {
+    pub node_id: i32,
+    pub host: Cow<'a, str>,
+    pub port: i32,
+    pub rack: Option<Cow<'a, str>>,
+}
+
+impl<'a> NodeEndpoint<'a> {
+    fn decode(r: &mut Reader<'a>, v: i16) -> Result<Self, DecodeError> {
+        let mut m = Self::default();
+        m.node_id = r.i32()?;
+        m.host = r.string()?;
+        m.port = r.i32()?;
+        m.rack = r.nullable_string(true)?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        w.i32(self.node_id);
+        w.string(&self.host);
+        w.i32(self.port);
+        w.nullable_string(true, self.rack.as_deref());
+        w.no_tags();
+    }
+}
+
+impl Request for ShareFetchRequest<'_> {
+    const API: ApiKey = ApiKey::ShareFetch;
+    type Response<'r> = ShareFetchResponse<'r>;
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        self.encode(w, v);
+    }
+
+    fn decode_response<'r>(r: &mut Reader<'r>, v: i16) -> Result<Self::Response<'r>, DecodeError> {
+        Self::Response::decode(r, v)
+    }
+}
