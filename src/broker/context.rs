@@ -14,6 +14,7 @@ use bytes::BytesMut;
 use ottla_controller::ControllerError;
 use ottla_metadata::quota::QuotaKey;
 use ottla_replica::ReplicaKey;
+use ottla_security::principal;
 use ottla_storage::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
@@ -26,7 +27,7 @@ use super::Broker;
 use super::admin::NoAnswer;
 use super::core::Core;
 use super::fetch_session::LastFetch;
-use super::quota::Allowance;
+use super::quota::{Allowance, is_unmetered};
 use super::reply::{CloseReason, FileSlice, Holding, Reply, Response};
 
 /// How long a request that names no time waits for the controller: Kafka's default of request.timeout.ms.
@@ -85,6 +86,8 @@ pub struct Learned {
     pub(crate) cold_fetches: Cell<u8>,
     /// The partitions of its last fetch, if that had no session.
     pub(crate) last_fetch: LastFetch,
+    /// The share sessions that it has opened, and that end with it.
+    pub(crate) share_sessions: RefCell<Vec<Arc<crate::share::session::Lease>>>,
     /// For each partition, the first batch of a transaction, until it is in the log or refused for good.
     pub(crate) first_unsent: RefCell<BTreeMap<ReplicaKey, Unsent>>,
 }
@@ -136,6 +139,21 @@ impl Body {
 }
 
 impl Context {
+    /// For work that this node does in its own name, without a request.
+    pub(crate) fn of_node(broker: Arc<Broker>, core: Rc<Core>, api: ApiKey) -> Self {
+        Self {
+            broker,
+            core,
+            connection: Rc::new(ConnectionContext::of_node(principal::NODE)),
+            api,
+            version: api.served().max,
+            correlation_id: 0,
+            client_id: None,
+            unanswered: None,
+            holding: None,
+        }
+    }
+
     /// Whether the request comes from ottla's command line or console. Any client can claim that, so it grants no permission.
     pub(crate) fn is_own_client(&self) -> bool {
         self.client_id.as_deref() == Some(OWN_CLIENT_ID)
@@ -199,7 +217,7 @@ impl Context {
     /// How long the client must wait after this response.
     fn throttle(&self) -> Option<Duration> {
         let is_replication = self.api == ApiKey::Fetch && self.connection.learned.is_follower.get();
-        if is_replication || self.api == ApiKey::WriteTxnMarkers {
+        if is_replication || is_unmetered(self.api) {
             return None;
         }
         // The time of this request is known only once it has left: it counts for the next.

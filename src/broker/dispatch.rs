@@ -31,7 +31,7 @@ use super::context::{Body, ConnectionContext, Context};
 use super::core::Core;
 use super::handler;
 use super::metrics::RequestKind;
-use super::quota::{Meter, amount};
+use super::quota::{Meter, amount, is_unmetered};
 use super::reply::{CloseReason, Holding, Reply, Served, Service};
 
 /// What answers the requests of one connection.
@@ -99,7 +99,7 @@ impl Service for Dispatcher {
         self.broker
             .metrics
             .count(kind, served, peer, client_id.as_deref());
-        if matches!(kind, RequestKind::Api(api) if api != ApiKey::WriteTxnMarkers) {
+        if matches!(kind, RequestKind::Api(api) if !is_unmetered(api)) {
             let of_client = || {
                 let client_id = client_id.as_deref().unwrap_or_default();
                 self.broker
@@ -235,7 +235,7 @@ fn here_or_aside(cx: Context, body: Body) -> Reply {
 fn is_long(cx: &Context, body: &Body) -> bool {
     match cx.api {
         // They see to it themselves.
-        ApiKey::Produce | ApiKey::Fetch => false,
+        ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::StoreShareState => false,
         // What these tell does not depend on how much they ask.
         ApiKey::DescribeConfigs
         | ApiKey::DescribeLogDirs
@@ -245,6 +245,8 @@ fn is_long(cx: &Context, body: &Body) -> bool {
         | ApiKey::DescribeTopicPartitions
         | ApiKey::DescribeGroups
         | ApiKey::ConsumerGroupDescribe
+        | ApiKey::ShareGroupDescribe
+        | ApiKey::DescribeShareGroupOffsets
         | ApiKey::DescribeAcls
         | ApiKey::DescribeClientQuotas
         | ApiKey::DescribeUserScramCredentials
@@ -534,13 +536,38 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             body,
             consumer_group_describe::ConsumerGroupDescribeRequest
         ),
-        ApiKey::ShareGroupHeartbeat
-        | ApiKey::ShareGroupDescribe
-        | ApiKey::ShareFetch
-        | ApiKey::ShareAcknowledge
-        | ApiKey::DescribeShareGroupOffsets
-        | ApiKey::AlterShareGroupOffsets
-        | ApiKey::DeleteShareGroupOffsets => handler::unserved(&cx, &body),
+        ApiKey::ShareFetch => handler::share_fetch::start(cx, &body),
+        ApiKey::ShareGroupHeartbeat => {
+            handle!(cx, body, share_group_heartbeat::ShareGroupHeartbeatRequest)
+        }
+        ApiKey::ShareGroupDescribe => {
+            handle!(cx, body, share_group_describe::ShareGroupDescribeRequest)
+        }
+        ApiKey::ShareAcknowledge => handle!(cx, body, share_acknowledge::ShareAcknowledgeRequest),
+        ApiKey::DescribeShareGroupOffsets => handle!(
+            cx,
+            body,
+            describe_share_group_offsets::DescribeShareGroupOffsetsRequest
+        ),
+        ApiKey::AlterShareGroupOffsets => handle!(
+            cx,
+            body,
+            alter_share_group_offsets::AlterShareGroupOffsetsRequest
+        ),
+        ApiKey::DeleteShareGroupOffsets => handle!(
+            cx,
+            body,
+            delete_share_group_offsets::DeleteShareGroupOffsetsRequest
+        ),
+        ApiKey::InspectSharePartitions => handle!(
+            cx,
+            body,
+            inspect_share_partitions::InspectSharePartitionsRequest
+        ),
+        // Another broker sends the saves of many partitions over one connection.
+        ApiKey::StoreShareState => {
+            handle!(waiting, cx, body, store_share_state::StoreShareStateRequest)
+        }
         ApiKey::AlterReplicaLogDirs => {
             handle!(cx, body, alter_replica_log_dirs::AlterReplicaLogDirsRequest)
         }

@@ -52,6 +52,7 @@ impl ToErrorCode for GroupError {
             Self::FencedInstanceId => ErrorCode::FencedInstanceId,
             Self::UnreleasedInstanceId => ErrorCode::UnreleasedInstanceId,
             Self::FencedMemberEpoch(_) => ErrorCode::FencedMemberEpoch,
+            Self::FencedStateEpoch => ErrorCode::FencedStateEpoch,
             Self::StaleMemberEpoch => ErrorCode::StaleMemberEpoch,
             Self::UnsupportedAssignor => ErrorCode::UnsupportedAssignor,
             Self::InvalidRegularExpression(_) => ErrorCode::InvalidRegularExpression,

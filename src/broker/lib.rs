@@ -43,6 +43,7 @@ pub mod relay;
 pub mod remote;
 pub mod repair;
 pub mod scrub;
+mod share;
 mod timer;
 pub mod transactions;
 pub mod unclean_recovery;
@@ -138,6 +139,7 @@ pub struct Broker {
     pub client_metrics: ClientMetrics,
     sessions: Mutex<SessionCache>,
     last_fetches: Room,
+    shares: share::Shares,
     workers: Workers,
     aside: Aside,
     backlog_lookups: Arc<Semaphore>,
@@ -202,6 +204,7 @@ impl Broker {
             registration,
             sessions: Mutex::new(SessionCache::new(session_count)),
             last_fetches: Room::default(),
+            shares: share::Shares::default(),
             workers: Workers::default(),
             aside: Aside::default(),
             backlog_lookups: Arc::new(Semaphore::new(backlog::LOOKUPS_MAX)),

@@ -67,6 +67,11 @@ impl Purgatory {
         self.closing.notify_waiters();
     }
 
+    /// Whether the node is stopping.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+
     /// Takes a place, if there is one.
     pub(crate) fn park(self: &Arc<Self>) -> Option<Place> {
         let closing = Box::pin(self.closing.clone().notified_owned());
@@ -75,7 +80,7 @@ impl Purgatory {
             closing,
         };
         let before = self.parked.fetch_add(1, Ordering::AcqRel);
-        let is_free = before < self.place_count && !self.is_closed.load(Ordering::Acquire);
+        let is_free = before < self.place_count && !self.is_closed();
         // Dropping the place gives it back.
         is_free.then_some(place)
     }

@@ -17,6 +17,7 @@ use ottla_metadata::quota::{EntityName, QuotaEntity, QuotaKey};
 use ottla_security::principal;
 use ottla_telemetry::clock;
 use ottla_telemetry::counters::Counter;
+use ottla_wire::api::ApiKey;
 
 use super::Broker;
 use super::context::{ConnectionContext, Context};
@@ -69,6 +70,11 @@ struct Found {
     digest: u64,
     client_id: String,
     limits: Vec<Limit>,
+}
+
+/// Whether brokers send this API for many clients at once, so that no quota applies to it.
+pub(super) fn is_unmetered(api: ApiKey) -> bool {
+    matches!(api, ApiKey::WriteTxnMarkers | ApiKey::StoreShareState)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

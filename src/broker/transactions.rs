@@ -27,8 +27,8 @@ pub(crate) fn are_enabled(image: &MetadataImage) -> bool {
 }
 
 /// Whether a partition that this broker leads has too few replicas in sync to commit anything. What would wait for that is refused
-/// at once: the requests of other transactions share its connection.
-fn lacks_replicas(broker: &Broker, topic: &str, partition: PartitionIndex) -> bool {
+/// at once: the requests of other transactions or groups share its connection.
+pub(crate) fn lacks_replicas(broker: &Broker, topic: &str, partition: PartitionIndex) -> bool {
     let image = broker.metadata.load();
     let Some(topic) = image.topics().by_name(topic) else {
         return false;

@@ -11,7 +11,7 @@
 use ottla_metadata::image::{ASSIGNMENTS, Assignments};
 
 use crate::key::{ConfigKey, Effect, Kind, Update, Valid};
-use crate::{remote_keys, security_keys, unused_keys};
+use crate::{remote_keys, security_keys, share_keys, unused_keys};
 
 /// The broker key called `name`, used or not.
 pub fn find(name: &str) -> Option<ConfigKey> {
@@ -19,6 +19,7 @@ pub fn find(name: &str) -> Option<ConfigKey> {
         Ok(at) => BROKER_KEYS.get(at).copied(),
         Err(_) => security_keys::find(name)
             .or_else(|| remote_keys::find(name))
+            .or_else(|| share_keys::find(name))
             .or_else(|| unused_keys::find(name)),
     }
 }
@@ -33,12 +34,13 @@ pub fn all() -> Vec<ConfigKey> {
     let mut keys: Vec<ConfigKey> = BROKER_KEYS.to_vec();
     keys.extend(security_keys::SECURITY_KEYS);
     keys.extend(remote_keys::REMOTE_KEYS);
+    keys.extend(share_keys::SHARE_KEYS);
     keys.extend(unused_keys::all());
     keys.sort_by_key(|key| key.name);
     keys
 }
 
-/// The broker keys that ottla acts on, by name, apart from those in [`security_keys`] and [`remote_keys`].
+/// The broker keys that ottla acts on, by name, apart from those in [`security_keys`], [`remote_keys`] and [`share_keys`].
 pub static BROKER_KEYS: &[ConfigKey] = &[
     ConfigKey {
         name: "advertised.listeners",
@@ -430,7 +432,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::ListOf(&["classic", "consumer", "streams", "share"]),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The protocols of groups. Without `consumer` the new consumer protocol is refused; ottla has neither `streams` nor `share`.",
+        doc: "The protocols of groups. Without `consumer` the new consumer protocol is refused. Share groups are always available, and ottla has no streams groups.",
     },
     ConfigKey {
         name: "group.initial.rebalance.delay.ms",

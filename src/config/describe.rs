@@ -165,6 +165,7 @@ pub fn group_entries(layers: &Layers<'_>, own: Option<&Overrides>) -> Vec<Config
         let winner = answers.first();
         let source = winner.map_or(ConfigSource::Default, |winner| winner.source);
         let value = winner.map(|winner| winner.text.clone());
+        let value = value.or_else(|| entry.key.default.map(str::to_owned));
         shown(&entry.key, value, source, answers, false)
     };
     group_keys::GROUP_KEYS.iter().map(entry).collect()

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use crate::share::ShareGroupConfig;
 use crate::{Overrides, group_keys};
 
 /// `group.*` and `offsets.*` of the broker, as far as decisions depend on them.
@@ -26,6 +27,8 @@ pub struct GroupConfig {
     pub commit_timeout: Duration,
     /// The new consumer protocol (KIP-848).
     pub consumer: ConsumerGroupConfig,
+    /// Share groups (KIP-932).
+    pub share: ShareGroupConfig,
     /// How the topic of the groups is made.
     pub topic: CoordinatorTopicConfig,
 }
@@ -192,6 +195,7 @@ impl Default for GroupConfig {
                 heartbeat_interval_bounds: Duration::from_secs(5)..=Duration::from_secs(15),
                 assignment_interval_bounds: Duration::ZERO..=Duration::from_secs(15),
             },
+            share: ShareGroupConfig::default(),
             topic: CoordinatorTopicConfig {
                 partitions: 50,
                 replication_factor: None,

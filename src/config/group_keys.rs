@@ -1,18 +1,18 @@
-//! The configs of a single consumer group: Kafka 4.4's names, types and ranges, for the new consumer protocol (KIP-848).
+//! The configs of a single group: Kafka 4.4's names, types and ranges, for the new consumer protocol (KIP-848) and share groups.
 //!
 //! A group without one has the broker's. The node's bounds hold for every value, also for one that was set while they
 //! were wider.
 
 use crate::group::{ConsumerGroupConfig, Timing};
 use crate::key::{ConfigKey, Effect, Kind, Update, Valid, ValueError};
-use crate::{Overrides, suggest};
+use crate::{Overrides, share, suggest};
 
 /// A group's config and the broker config that gives its default.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupKey {
     /// The key itself.
     pub key: ConfigKey,
-    /// The broker key.
+    /// The broker key. It is empty if the key has a default of its own.
     pub broker: &'static str,
 }
 
@@ -22,6 +22,7 @@ pub(super) const ASSIGNMENT_INTERVAL: &str = "consumer.assignment.interval.ms";
 pub(super) const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
 /// `consumer.session.timeout.ms`.
 pub(super) const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
+const SHARE_ASSIGNMENT_INTERVAL: &str = "share.assignment.interval.ms";
 
 /// Every config of a group, by name.
 pub static GROUP_KEYS: &[GroupKey] = &[
@@ -43,7 +44,85 @@ pub static GROUP_KEYS: &[GroupKey] = &[
         "group.consumer.session.timeout.ms",
         "A member of the group that is silent for this long is fenced.",
     ),
+    own(
+        share::COPY_RECORD,
+        Kind::Boolean,
+        "false",
+        Valid::Any,
+        "Whether a dead letter contains the key and the value of its record.",
+    ),
+    own(
+        share::DEAD_LETTER_TOPIC,
+        Kind::String,
+        "",
+        Valid::Any,
+        "The topic that gets a dead letter for each record that is rejected or reaches the delivery limit.",
+    ),
+    own(
+        share::OFFSET_RESET,
+        Kind::String,
+        "latest",
+        Valid::NonEmpty,
+        "Where a share group starts in a topic: `latest`, `earliest`, or `by_duration:` followed by an ISO 8601 duration.",
+    ),
+    of(
+        share::DELIVERY_LIMIT,
+        Valid::AtLeast(2),
+        "group.share.delivery.count.limit",
+        "How often a share group delivers a record before it gives the record up.",
+    ),
+    of(
+        share::HEARTBEAT_INTERVAL,
+        Valid::AtLeast(1),
+        "group.share.heartbeat.interval.ms",
+        "How often a member of a share group sends a heartbeat.",
+    ),
+    own(
+        share::ISOLATION_LEVEL,
+        Kind::String,
+        "read_uncommitted",
+        Valid::OneOf(&["read_committed", "read_uncommitted"]),
+        "With `read_committed`, a share group gets no records of open or aborted transactions.",
+    ),
+    of(
+        share::LOCKS_MAX,
+        Valid::AtLeast(100),
+        "group.share.partition.max.record.locks",
+        "A share group lends no new batch of a partition while this many of its records are unfinished.",
+    ),
+    of(
+        share::LOCK_DURATION,
+        Valid::AtLeast(1000),
+        "group.share.record.lock.duration.ms",
+        "How long a member of a share group may hold a record before it is delivered again.",
+    ),
+    own(
+        share::RENEW,
+        Kind::Boolean,
+        "true",
+        Valid::Any,
+        "Whether members of a share group may renew their locks.",
+    ),
+    of(
+        share::SESSION_TIMEOUT,
+        Valid::AtLeast(1),
+        "group.share.session.timeout.ms",
+        "A member of a share group is removed after this time without a heartbeat.",
+    ),
 ];
+
+const fn own(
+    name: &'static str,
+    kind: Kind,
+    default: &'static str,
+    valid: Valid,
+    doc: &'static str,
+) -> GroupKey {
+    let mut entry = of(name, valid, "", doc);
+    entry.key.kind = kind;
+    entry.key.default = Some(default);
+    entry
+}
 
 const fn of(name: &'static str, valid: Valid, broker: &'static str, doc: &'static str) -> GroupKey {
     GroupKey {
@@ -72,7 +151,7 @@ pub enum GroupConfigError {
         suggestion: Option<String>,
     },
     /// The key is of a kind of group that ottla lacks.
-    #[error("{key} would have no effect: ottla has neither share groups nor streams groups.")]
+    #[error("{key} would have no effect: ottla has no streams groups.")]
     NoSuchGroups {
         /// The key.
         key: String,
@@ -85,14 +164,22 @@ pub enum GroupConfigError {
     Bounds {
         /// The key.
         key: &'static str,
-        /// The node's minimum, in milliseconds.
+        /// The node's minimum.
         min: u128,
-        /// The node's maximum, in milliseconds.
+        /// The node's maximum.
         max: u128,
     },
     /// A member could not show up in time.
     #[error("{SESSION_TIMEOUT} must be greater than {HEARTBEAT_INTERVAL}")]
     Session,
+    /// A setting of share groups breaks another rule.
+    #[error("{key} {rule}")]
+    Rule {
+        /// The key.
+        key: &'static str,
+        /// The rest of the sentence.
+        rule: &'static str,
+    },
 }
 
 /// The canonical form of a group's configs, checked one by one and together.
@@ -107,10 +194,15 @@ pub fn check(
     for (name, value) in overrides {
         let Some(entry) = GROUP_KEYS.iter().find(|entry| entry.key.name == name) else {
             let key = name.clone();
-            if ["share.", "streams.", "errors."]
-                .iter()
-                .any(|prefix| name.starts_with(prefix))
-            {
+            if name == SHARE_ASSIGNMENT_INTERVAL {
+                let rule =
+                    "would have no effect: ottla assigns the partitions of a share group at once.";
+                return Err(GroupConfigError::Rule {
+                    key: SHARE_ASSIGNMENT_INTERVAL,
+                    rule,
+                });
+            }
+            if name.starts_with("streams.") {
                 return Err(GroupConfigError::NoSuchGroups { key });
             }
             let suggestion = suggest::nearest(name, GROUP_KEYS.iter().map(|entry| entry.key.name));
@@ -184,7 +276,7 @@ mod tests {
                 .contains("did you mean consumer.session.timeout.ms?")
         );
         assert!(matches!(
-            check(&[("share.auto.offset.reset", "earliest")]),
+            check(&[("streams.num.standby.replicas", "1")]),
             Err(GroupConfigError::NoSuchGroups { .. })
         ));
     }

@@ -32,6 +32,8 @@ mod remote_keys;
 pub mod sasl;
 pub mod security;
 mod security_keys;
+pub mod share;
+mod share_keys;
 mod source;
 pub mod subscription;
 mod suggest;

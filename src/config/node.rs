@@ -14,6 +14,7 @@ use crate::key::NOT_ZERO;
 use crate::listener::{conflict, parse_listeners, protocol_of};
 use crate::membership::{ADVERTISE, LISTEN, Listening, MembershipConfig, Roles};
 use crate::security::{ListenerSecurity, Listeners};
+use crate::share::ShareGroupConfig;
 use crate::suggest;
 use crate::transaction::TransactionConfig;
 use crate::{
@@ -527,6 +528,7 @@ fn check_retention(layers: &Layers<'_>) -> Result<(), ConfigError> {
 
 /// Settings with which no member could stay.
 fn check_groups(group: &GroupConfig) -> Result<(), ConfigError> {
+    group.share.check_defaults()?;
     let consumer = &group.consumer;
     if consumer.heartbeat_interval >= consumer.session_timeout {
         return Err(conflict(
@@ -726,6 +728,7 @@ impl Typed<'_> {
             offsets_retention_check_interval: self.millis("offsets.retention.check.interval.ms"),
             commit_timeout: self.millis("offsets.commit.timeout.ms"),
             consumer: self.consumer_group(),
+            share: ShareGroupConfig::read(self),
             topic: CoordinatorTopicConfig {
                 partitions: self.number("offsets.topic.num.partitions").unwrap_or(1),
                 replication_factor: self.number("offsets.topic.replication.factor"),

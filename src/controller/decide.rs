@@ -30,6 +30,7 @@ use std::time::Duration;
 
 use ottla_config::group::ConsumerGroupConfig;
 use ottla_config::layers::MIN_INSYNC_REPLICAS;
+use ottla_config::share::ShareGroupConfig;
 use ottla_config::{Layers, MinInsyncReplicas, NodeConfig, StaticConfig, topic_keys};
 use ottla_metadata::image::CLUSTER_ID;
 use ottla_metadata::record::{Record, Resource};
@@ -74,6 +75,8 @@ pub struct Settings {
     pub balance_interval: Duration,
     /// What the configs of a consumer group are checked against.
     pub consumer_groups: ConsumerGroupConfig,
+    /// The bounds of a share group's settings.
+    pub share_groups: ShareGroupConfig,
     /// What was given at start: the lowest layer of topic configs.
     pub fixed: StaticConfig,
 }
@@ -87,6 +90,7 @@ impl Settings {
             founder_count: config.peers.len(),
             delete_topics: config.broker.delete_topics,
             consumer_groups: config.group.consumer.clone(),
+            share_groups: config.group.share.clone(),
             operation_records_max: OPERATION_RECORDS_MAX,
             session_timeout: config.controller.session_timeout,
             inter_broker_listener: config.inter_broker_listener.clone(),

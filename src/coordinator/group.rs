@@ -15,3 +15,4 @@ pub mod offsets;
 pub mod record;
 pub mod request;
 pub mod shard;
+pub mod share;

@@ -4,6 +4,7 @@
 //!   leads that partition coordinates it. What it decides is in that partition's log, in Kafka's formats; its memory is a
 //!   function of the log and of who was heard of.
 //! - `group` and `transaction` decide (pure). `runtime` carries it out for both, each through its [`Machine`].
+//! - `share` decides about the locks of share groups (pure). The leader of each partition carries that out.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
@@ -12,6 +13,7 @@ pub mod core;
 pub mod group;
 mod group_machine;
 mod runtime;
+pub mod share;
 pub mod transaction;
 mod transaction_machine;
 

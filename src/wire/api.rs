@@ -174,6 +174,8 @@ apis! {
         UpdateRemote 31017 0..=0 flexible 0,
         CoordinateRemote 31018 0..=0 flexible 0,
         ReadProducers 31019 0..=0 flexible 0,
+        StoreShareState 31020 0..=0 flexible 0,
+        InspectSharePartitions 31021 0..=0 flexible 0,
     }
 }
 

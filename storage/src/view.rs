@@ -333,6 +333,30 @@ impl LogView {
         Ok(aborted.overlapping(offset, end))
     }
 
+    /// Shows `visit` the batch headers in `range`, which was found in this view, until it returns false.
+    ///
+    /// # Errors
+    /// A damaged segment.
+    pub fn walk_headers(
+        &self,
+        range: &FileRange,
+        visit: &mut dyn FnMut(&BatchHeader) -> bool,
+    ) -> Result<(), ReadError> {
+        let segment = range
+            .segment
+            .as_ref()
+            .and_then(|it| self.visible(self.segment_at(it.base())));
+        if let Some((segment, file)) = segment.zip(range.file()) {
+            let mut scan = HeaderScan::new(file, range.position, range.position + range.len);
+            while scan
+                .next()
+                .map_err(|source| segment.fault(source))?
+                .is_some_and(|(_, header)| visit(&header))
+            {}
+        }
+        Ok(())
+    }
+
     /// The latest leader epoch that the log knows of.
     pub fn last_epoch(&self) -> Option<LeaderEpoch> {
         self.epochs.latest().map(|latest| latest.epoch)

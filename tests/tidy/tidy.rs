@@ -69,6 +69,7 @@ const PURE: &[&str] = &[
     "src/coordinator/core",
     "src/coordinator/group.rs",
     "src/coordinator/group/",
+    "src/coordinator/share",
     "src/coordinator/transaction.rs",
     "src/coordinator/transaction/",
     "src/fetcher/session.rs",

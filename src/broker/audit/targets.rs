@@ -249,6 +249,38 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                 or_whole(partitions.collect(), group, told.error_code)
             }
         ),
+        ApiKey::AlterShareGroupOffsets => read!(
+            alter_share_group_offsets::AlterShareGroupOffsetsRequest,
+            AlterShareGroupOffsetsResponse,
+            |asked, told| {
+                let group = format!("Group:{}", shortened(&asked.group_id));
+                let mut targets = Vec::new();
+                for (topic, results) in asked.topics.iter().zip(&told.responses) {
+                    let name = shortened(&topic.topic_name);
+                    for (one, result) in topic.partitions.iter().zip(&results.partitions) {
+                        let (index, start) = (one.partition_index, one.start_offset);
+                        let detail = format!("{name}-{index} starts at {start}");
+                        targets.push(target(group.clone(), detail, result.error_code));
+                    }
+                }
+                or_whole(targets, group, told.error_code)
+            }
+        ),
+        ApiKey::DeleteShareGroupOffsets => read!(
+            delete_share_group_offsets::DeleteShareGroupOffsetsRequest,
+            DeleteShareGroupOffsetsResponse,
+            |asked, told| {
+                let group = format!("Group:{}", shortened(&asked.group_id));
+                let topics = told.responses.iter().map(|one| {
+                    target(
+                        group.clone(),
+                        shortened(&one.topic_name).to_owned(),
+                        one.error_code,
+                    )
+                });
+                or_whole(topics.collect(), group, told.error_code)
+            }
+        ),
         ApiKey::UpdateFeatures => read!(
             update_features::UpdateFeaturesRequest,
             UpdateFeaturesResponse,

@@ -1,6 +1,6 @@
 //! `ApiVersions`: what this broker serves, from the one table that also dispatches.
 
-use ottla_metadata::record::{FEATURE, FEATURE_MAX, FEATURE_MIN};
+use ottla_metadata::record::{FEATURE, FEATURE_MAX, FEATURE_MIN, SHARE_GROUPS_SINCE};
 use ottla_security::shortened;
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
@@ -21,6 +21,9 @@ const OWN_SOFTWARE: &str = "ottla";
 /// and is not set apart from them.
 const TRANSACTION_FEATURE: &str = "transaction.version";
 const TRANSACTION_VERSION: i16 = 2;
+/// Kafka's feature for share groups with dead letters. It, too, follows from the cluster's level.
+const SHARE_FEATURE: &str = "share.version";
+const SHARE_VERSION: i16 = 2;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(
@@ -90,16 +93,28 @@ pub(crate) async fn handle<'r>(
             .collect(),
         ..ApiVersionsResponse::default()
     };
-    if transactions::are_enabled(&image) {
+    let implied = [
+        (
+            TRANSACTION_FEATURE,
+            TRANSACTION_VERSION,
+            transactions::are_enabled(&image),
+        ),
+        (
+            SHARE_FEATURE,
+            SHARE_VERSION,
+            image.feature_level() >= SHARE_GROUPS_SINCE,
+        ),
+    ];
+    for (name, version, _) in implied.into_iter().filter(|(.., is_enabled)| *is_enabled) {
         response.supported_features.push(SupportedFeatureKey {
-            name: TRANSACTION_FEATURE.into(),
-            min_version: TRANSACTION_VERSION,
-            max_version: TRANSACTION_VERSION,
+            name: name.into(),
+            min_version: version,
+            max_version: version,
         });
         response.finalized_features.push(FinalizedFeatureKey {
-            name: TRANSACTION_FEATURE.into(),
-            max_version_level: TRANSACTION_VERSION,
-            min_version_level: TRANSACTION_VERSION,
+            name: name.into(),
+            max_version_level: version,
+            min_version_level: version,
         });
     }
     response

@@ -112,7 +112,7 @@ fn partition_count(cx: &Context, topic: &CreatableTopic<'_>) -> u64 {
 }
 
 /// A topic with the cluster's defaults.
-pub(super) fn with_defaults(name: &str) -> CreatableTopic<'_> {
+pub(crate) fn with_defaults(name: &str) -> CreatableTopic<'_> {
     CreatableTopic {
         name: name.into(),
         num_partitions: -1,
@@ -122,7 +122,7 @@ pub(super) fn with_defaults(name: &str) -> CreatableTopic<'_> {
 }
 
 /// Creates topics that the client needs, as if it had asked for them. Returns why some will not come into being.
-pub(super) async fn create_needed(
+pub(crate) async fn create_needed(
     cx: &Context,
     topics: Vec<CreatableTopic<'_>>,
 ) -> BTreeMap<String, ErrorCode> {

@@ -19,7 +19,7 @@
 //!   them, so none starves.
 
 mod answer;
-mod cold;
+pub(crate) mod cold;
 mod park;
 pub mod read;
 mod targets;

@@ -13,7 +13,7 @@ use ottla_config::subscription::SubscriptionError;
 use ottla_config::topic_keys::{self, TopicKey};
 use ottla_config::{
     DELETED_TOPIC_RETENTION, Layers, LiveConfig, REMOTE_STORAGE_URL, Tiering, TopicConfig,
-    TopicConfigError, broker_keys, group_keys, subscription, tls,
+    TopicConfigError, broker_keys, group_keys, share, subscription, tls,
 };
 use ottla_metadata::image::{
     ASSIGNMENTS, Assignments, BrokerImage, CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS,
@@ -22,7 +22,7 @@ use ottla_metadata::mirror::follows_source;
 use ottla_metadata::node::Seat;
 use ottla_metadata::record::{
     CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE,
-    REMOTE_SINCE, Record,
+    REMOTE_SINCE, Record, SHARE_GROUPS_SINCE,
 };
 use ottla_metadata::{
     BrokerId, ConfigResource, MetadataImage, Overrides, PartitionImage, is_internal,
@@ -154,7 +154,24 @@ fn alter_one(
             check_together(settings, image, &resource, &new)?;
             new
         }
-        ConfigResource::Group(_) => group_keys::check(&new, &settings.consumer_groups)?,
+        ConfigResource::Group(_) => {
+            let new = group_keys::check(&new, &settings.consumer_groups)?;
+            settings.share_groups.check(&new)?;
+            let (level, needed) = (image.feature_level(), SHARE_GROUPS_SINCE);
+            if level < needed
+                && new
+                    .keys()
+                    .any(|key| share::is_key(key) && !old.contains_key(key))
+            {
+                let what = "Settings of share groups";
+                return Err(AlterConfigsError::Level {
+                    what,
+                    needed,
+                    level,
+                });
+            }
+            new
+        }
         ConfigResource::ClientMetrics(_) => subscription::check(&new)?,
     };
     let (level, needed) = (image.feature_level(), DIRECTORY_STATES_SINCE);

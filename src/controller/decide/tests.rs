@@ -43,6 +43,7 @@ pub(crate) fn settings() -> Settings {
         rebalances_leaders: true,
         balance_interval: SESSION_TIMEOUT,
         consumer_groups: GroupConfig::default().consumer,
+        share_groups: GroupConfig::default().share,
         fixed: StaticConfig::default(),
     }
 }

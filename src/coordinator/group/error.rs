@@ -56,6 +56,9 @@ pub enum GroupError {
     /// The member's epoch is not its newest.
     #[error("the member has a newer epoch")]
     StaleMemberEpoch,
+    /// Another leader has loaded a share group's progress, or an operator has reset it.
+    #[error("the progress of the share group has another writer")]
+    FencedStateEpoch,
     /// No such assignor here.
     #[error("the assignor is none of those that the broker has")]
     UnsupportedAssignor,
@@ -71,7 +74,7 @@ pub enum GroupError {
     /// No such group.
     #[error("there is no such group")]
     GroupIdNotFound,
-    /// The group exists, but is not of the kind that the request is for: `classic` or `consumer`.
+    /// The group exists, but is not of the kind that the request is for: `classic`, `consumer` or `share`.
     #[error("the group is not a {0} group")]
     NotOfKind(&'static str),
     /// A classic group with members cannot become a consumer group, for this reason.

@@ -24,7 +24,9 @@ use super::request::{
     AskId, CommitOffsets, ConsumerHeartbeat, DeleteOffsets, FetchOffsets, FetchedOffsets,
     Heartbeat, Join, Leave, ListFilter, Listed, Request, Response, Surveyed, Sync, TopicPartition,
 };
+use super::share::{DescribeShare, FetchShareOffsets, ShareFact, ShareGroup, StoreShare};
 use crate::core::deadlines::Deadlines;
+use crate::share::Stored;
 
 /// Groups whose offsets are looked through before something else may have its turn.
 const SWEEP_COUNT: usize = 256;
@@ -34,6 +36,7 @@ const SWEEP_COUNT: usize = 256;
 enum Kind {
     Classic(Box<ClassicGroup>),
     Consumer(Box<ConsumerGroup>),
+    Share(Box<ShareGroup>),
 }
 
 impl Kind {
@@ -45,6 +48,7 @@ impl Kind {
         match self {
             Self::Classic(group) => group.next_deadline(),
             Self::Consumer(group) => group.next_deadline(),
+            Self::Share(group) => group.next_deadline(),
         }
     }
 
@@ -52,6 +56,7 @@ impl Kind {
     fn subscribed(&self) -> Subscribed {
         match self {
             Self::Classic(group) => group.subscribed(),
+            Self::Share(_) => Subscribed::To(BTreeSet::new()),
             Self::Consumer(group) => {
                 let topics = group.subscribed_topics().into_iter();
                 Subscribed::To(topics.map(ToString::to_string).collect())
@@ -63,6 +68,7 @@ impl Kind {
         match self {
             Self::Classic(group) => group.check_delete(),
             Self::Consumer(group) => group.check_delete(),
+            Self::Share(group) => group.check_empty(),
         }
     }
 
@@ -73,7 +79,7 @@ impl Kind {
     fn offsets_expire(&self) -> Expiry {
         match self {
             Self::Classic(group) => group.offsets_expire(),
-            Self::Consumer(_) => Expiry::SinceCommit,
+            Self::Consumer(_) | Self::Share(_) => Expiry::SinceCommit,
         }
     }
 
@@ -83,6 +89,7 @@ impl Kind {
             Self::Classic(group) if group.is_forgettable() => Vec::new(),
             Self::Classic(_) => vec![Fact::Classic(None)],
             Self::Consumer(group) => group.tombstones(),
+            Self::Share(group) => group.tombstones(),
         }
     }
 
@@ -90,6 +97,7 @@ impl Kind {
         match self {
             Self::Classic(group) => group.listed(),
             Self::Consumer(group) => group.listed(),
+            Self::Share(group) => group.listed(),
         }
     }
 }
@@ -116,6 +124,7 @@ impl Group {
         let (member_count, epoch) = match &self.kind {
             Kind::Classic(group) => group.size_and_epoch(),
             Kind::Consumer(group) => group.size_and_epoch(),
+            Kind::Share(group) => group.size_and_epoch(),
         };
         let offsets = self.offsets.all_shown(image);
         let offsets = offsets.map(|(of, value)| (of, value.offset));
@@ -123,7 +132,10 @@ impl Group {
             listed: self.kind.listed(),
             member_count,
             epoch,
-            offsets: offsets.collect(),
+            offsets: match &self.kind {
+                Kind::Share(share) => share.start_offsets(image),
+                _ => offsets.collect(),
+            },
         }
     }
 
@@ -132,6 +144,7 @@ impl Group {
         let is_unwritten = match &self.kind {
             Kind::Classic(group) => group.is_forgettable(),
             Kind::Consumer(group) => group.is_nothing(),
+            Kind::Share(_) => false,
         };
         is_unwritten && self.offsets.is_empty() && !self.is_kept
     }
@@ -209,10 +222,19 @@ impl Groups {
                 *kind = Kind::Classic(Box::new(ClassicGroup::restored(id.clone(), value)));
             }
             (Fact::Classic(None), kind @ Kind::Classic(_))
+            | (Fact::Share(ShareFact::Group(None)), kind @ Kind::Share(_))
             | (Fact::ConsumerEpoch(None), kind @ Kind::Consumer(_)) => *kind = Kind::none(&id),
             (Fact::Classic(None), Kind::Consumer(_)) => {}
+            (Fact::Share(fact), Kind::Share(share)) => share.replay(fact),
+            (Fact::Share(fact), kind) => {
+                if fact.is_set() {
+                    let mut share = ShareGroup::new(id.clone());
+                    share.replay(fact);
+                    *kind = Kind::Share(Box::new(share));
+                }
+            }
             (fact, Kind::Consumer(consumer)) => consumer.replay(fact),
-            (fact, kind @ Kind::Classic(_)) => {
+            (fact, kind) => {
                 if fact.is_set() {
                     let mut consumer = ConsumerGroup::new(id.clone());
                     consumer.replay(fact);
@@ -264,6 +286,7 @@ impl Groups {
             match &mut group.kind {
                 Kind::Classic(classic) => classic.start(cx, &mut fx),
                 Kind::Consumer(consumer) => consumer.start(cx),
+                Kind::Share(share) => share.start(cx),
             }
             outcomes.push((id.clone(), fx));
         }
@@ -318,7 +341,7 @@ impl Groups {
             Request::Describe(id) => {
                 let described = match self.all.get(&id).map(|group| &group.kind) {
                     Some(Kind::Classic(classic)) => Ok(classic.describe()),
-                    Some(Kind::Consumer(_)) => Err(GroupError::NotOfKind("classic")),
+                    Some(_) => Err(GroupError::NotOfKind("classic")),
                     None => Err(GroupError::GroupIdNotFound),
                 };
                 fx.answer(ask, Response::Describe(described));
@@ -327,10 +350,50 @@ impl Groups {
             Request::DescribeConsumer(id) => {
                 let described = match self.all.get(&id).map(|group| &group.kind) {
                     Some(Kind::Consumer(consumer)) => Ok(consumer.describe(cx.settings)),
-                    Some(Kind::Classic(_)) => Err(GroupError::NotOfKind("consumer")),
+                    Some(_) => Err(GroupError::NotOfKind("consumer")),
                     None => Err(GroupError::GroupIdNotFound),
                 };
                 fx.answer(ask, Response::DescribeConsumer(described));
+                id
+            }
+            Request::ShareHeartbeat(heartbeat) => {
+                let id = heartbeat.group.clone();
+                let share = self.share(&id, heartbeat.epoch == 0);
+                let answer = share.and_then(|share| share.heartbeat(cx, heartbeat, &mut fx));
+                fx.answer(ask, Response::ShareHeartbeat(answer));
+                id
+            }
+            Request::DescribeShare(DescribeShare(id)) => {
+                let answer = self.share(&id, false).map(|share| share.describe());
+                fx.answer(ask, Response::DescribeShare(answer));
+                id
+            }
+            Request::FetchShareOffsets(FetchShareOffsets(id)) => {
+                let offsets = self.share(&id, false).map(|share| share.offsets(cx.image));
+                fx.answer(
+                    ask,
+                    Response::FetchShareOffsets(Ok(offsets.unwrap_or_default())),
+                );
+                id
+            }
+            Request::AlterShareOffsets(alter) => {
+                let share = self.share(&alter.group, true);
+                let answer = share.and_then(|share| share.alter(cx.image, alter.starts, &mut fx));
+                fx.answer(ask, Response::AlterShareOffsets(answer));
+                alter.group
+            }
+            Request::DeleteShareOffsets(delete) => {
+                let answer = self.share(&delete.group, false).and_then(|share| {
+                    share.check_empty()?;
+                    Ok(share.forget(&|id| delete.topics.contains(&id), &mut fx))
+                });
+                fx.answer(ask, Response::DeleteShareOffsets(answer));
+                delete.group
+            }
+            Request::StoreShare(store) => {
+                let id = store.group.clone();
+                let answer = self.store_share(store, &mut fx);
+                fx.answer(ask, Response::StoreShare(answer));
                 id
             }
             Request::List(filter) => {
@@ -354,6 +417,7 @@ impl Groups {
         match self.all.get_mut(&id).map(|group| &mut group.kind) {
             Some(Kind::Classic(classic)) => classic.tick(cx, &mut fx),
             Some(Kind::Consumer(consumer)) => consumer.tick(cx, &mut fx),
+            Some(Kind::Share(share)) => share.tick(cx, &mut fx),
             None => {}
         }
         self.downgrade(cx, &id, &mut fx);
@@ -374,8 +438,10 @@ impl Groups {
             .map(|topic| (topic, kept::last_deleted(image, topic)))
             .collect();
         for (id, group) in &mut self.all {
-            if let Kind::Consumer(consumer) = &mut group.kind {
-                consumer.metadata_changed();
+            match &mut group.kind {
+                Kind::Classic(_) => {}
+                Kind::Consumer(consumer) => consumer.metadata_changed(),
+                Kind::Share(share) => share.metadata_changed(),
             }
             let mut fx = Effects::default();
             for (topic, last) in &deleted {
@@ -516,6 +582,11 @@ impl Groups {
         match &mut group.kind {
             Kind::Classic(classic) => classic.join(cx, ask, join, fx),
             Kind::Consumer(consumer) => consumer.join(cx, ask, join, fx),
+            Kind::Share(_) => {
+                let error =
+                    GroupError::NotAdmitted(Box::new(GroupError::InconsistentGroupProtocol));
+                fx.answer(ask, Response::Join(Err(error)));
+            }
         }
         // It may have taken the place of the last member of the new protocol.
         self.downgrade(cx, id, fx);
@@ -525,7 +596,9 @@ impl Groups {
         match self.all.get_mut(&sync.group).map(|group| &mut group.kind) {
             Some(Kind::Classic(classic)) => classic.sync(cx, ask, &sync, fx),
             Some(Kind::Consumer(consumer)) => consumer.sync(cx, ask, &sync, fx),
-            None => fx.answer(ask, Response::Sync(Err(GroupError::UnknownMemberId))),
+            Some(Kind::Share(_)) | None => {
+                fx.answer(ask, Response::Sync(Err(GroupError::UnknownMemberId)));
+            }
         }
         sync.group
     }
@@ -541,7 +614,9 @@ impl Groups {
         match group.map(|group| &mut group.kind) {
             Some(Kind::Classic(classic)) => classic.heartbeat(cx, ask, &heartbeat, fx),
             Some(Kind::Consumer(consumer)) => consumer.classic_heartbeat(cx, ask, &heartbeat, fx),
-            None => fx.answer(ask, Response::Heartbeat(Err(GroupError::UnknownMemberId))),
+            Some(Kind::Share(_)) | None => {
+                fx.answer(ask, Response::Heartbeat(Err(GroupError::UnknownMemberId)));
+            }
         }
         heartbeat.group
     }
@@ -550,7 +625,7 @@ impl Groups {
         match self.all.get_mut(&leave.group).map(|group| &mut group.kind) {
             Some(Kind::Classic(classic)) => classic.leave(cx, ask, &leave, fx),
             Some(Kind::Consumer(consumer)) => consumer.classic_leave(cx, ask, &leave, fx),
-            None => {
+            Some(Kind::Share(_)) | None => {
                 let unknown = leave.members.iter();
                 let unknown = unknown.map(|_| Err(GroupError::UnknownMemberId));
                 fx.answer(ask, Response::Leave(Ok(unknown.collect())));
@@ -596,6 +671,10 @@ impl Groups {
         }
         let upgraded = match std::mem::replace(&mut group.kind, Kind::none(id)) {
             Kind::Consumer(consumer) => consumer,
+            share @ Kind::Share(_) => {
+                group.kind = share;
+                return Err(GroupError::NotOfKind("consumer"));
+            }
             // One whose members have just gone may not have written that: its generation goes on.
             Kind::Classic(classic) if !classic.is_empty() => {
                 Box::new(ConsumerGroup::of_classic(cx, id.clone(), *classic, fx))
@@ -608,8 +687,48 @@ impl Groups {
         group.kind = Kind::Consumer(upgraded);
         match &mut group.kind {
             Kind::Consumer(consumer) => Ok(consumer),
-            Kind::Classic(_) => Err(GroupError::NotOfKind("consumer")),
+            Kind::Classic(_) | Kind::Share(_) => Err(GroupError::NotOfKind("consumer")),
         }
+    }
+
+    /// The share group with this id. A group of another kind never becomes one.
+    fn share(&mut self, id: &GroupId, may_create: bool) -> Result<&mut ShareGroup, GroupError> {
+        if may_create && !self.all.contains_key(id) {
+            let kind = Kind::Share(Box::new(ShareGroup::new(id.clone())));
+            self.all.insert(
+                id.clone(),
+                Group {
+                    kind,
+                    ..Group::new(id)
+                },
+            );
+        }
+        match self.all.get_mut(id).map(|group| &mut group.kind) {
+            Some(Kind::Share(share)) => Ok(share),
+            Some(_) => Err(GroupError::NotOfKind("share")),
+            None => Err(GroupError::GroupIdNotFound),
+        }
+    }
+
+    fn store_share(&mut self, store: StoreShare, fx: &mut Effects) -> Result<Stored, GroupError> {
+        let StoreShare { group, of, state } = store;
+        let is_save = state.progress.is_some();
+        let answer = self
+            .share(&group, false)
+            .and_then(|share| share.store(of, state, fx));
+        // A leader drops its locks when a save is refused. Repeating the stored fact keeps a deposed coordinator from causing that.
+        if is_save && answer.is_err() {
+            let stored = self
+                .share(&group, false)
+                .ok()
+                .and_then(|share| share.written(of));
+            write_all(
+                &group,
+                vec![Fact::Share(ShareFact::Partition(of, stored))],
+                fx,
+            );
+        }
+        answer
     }
 
     /// A consumer group whose last member of the new protocol is gone becomes a classic one again.
@@ -619,7 +738,7 @@ impl Groups {
         };
         let is_due = match &group.kind {
             Kind::Consumer(consumer) => consumer.is_to_be_classic(cx.settings),
-            Kind::Classic(_) => false,
+            Kind::Classic(_) | Kind::Share(_) => false,
         };
         if is_due
             && let Kind::Consumer(consumer) = std::mem::replace(&mut group.kind, Kind::none(id))
@@ -648,6 +767,7 @@ impl Groups {
             .or_insert_with(|| Group::new(&id));
         let is_in_transaction = commit.transaction.is_some();
         let may_commit = match &mut group.kind {
+            Kind::Share(_) => return Err(GroupError::NotOfKind("consumer")),
             // Producers from before KIP-447 name no member. Their epoch alone fences them.
             _ if is_in_transaction && commit.by.is_anonymous() => MayCommit::All,
             Kind::Classic(classic) if is_in_transaction => {
@@ -716,8 +836,10 @@ impl Groups {
     ) -> Result<Vec<Result<(), GroupError>>, GroupError> {
         let group = self.all.get_mut(&delete.group);
         let group = group.ok_or(GroupError::GroupIdNotFound)?;
-        if let Kind::Classic(classic) = &group.kind {
-            classic.check_delete_offsets()?;
+        match &group.kind {
+            Kind::Classic(classic) => classic.check_delete_offsets()?,
+            Kind::Consumer(_) => {}
+            Kind::Share(_) => return Err(GroupError::NotOfKind("consumer")),
         }
         let subscribed = group.kind.subscribed();
         let mut forgotten = BTreeSet::new();
@@ -789,6 +911,9 @@ fn is_longer(text: &str, max: usize) -> bool {
 
 /// Lets offsets go that have aged too long, and the group if it has nothing more.
 fn expire(cx: &Cx<'_>, id: &GroupId, group: &mut Group, fx: &mut Effects) {
+    if let Kind::Share(share) = &mut group.kind {
+        return share.sweep(cx.image, fx);
+    }
     let (expiry, retention) = (group.kind.offsets_expire(), cx.settings.offsets_retention);
     let mut expired = group.offsets.expired(cx.wall, expiry, retention);
     if group.kind.has_members() && !expired.is_empty() {

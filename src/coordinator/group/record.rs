@@ -12,6 +12,7 @@ use ottla_storage::time::WallMillis;
 
 use super::names::{GroupId, InstanceId, MemberId};
 use super::request::{Client, FIELD_BYTES, Partitions, Protocol, RECORD_BYTES, TopicPartition};
+use super::share::ShareFact;
 
 /// One fact; its group is the first part of its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,10 +42,13 @@ pub enum Fact {
     ConsumerTarget(MemberId, Option<Partitions>),
     /// What a member of a consumer group has.
     ConsumerCurrent(MemberId, Option<ConsumerCurrentValue>),
+    /// Anything about a share group.
+    Share(ShareFact),
 }
 
 impl Record {
     /// Whether it is about who is in the group and what they read, not how far they have come.
+    /// A share group's progress counts too: it takes effect at once, and the group's answers wait for it.
     pub fn is_about_members(&self) -> bool {
         !matches!(self.fact, Fact::Offset(..))
     }
@@ -238,6 +242,7 @@ impl Fact {
                 members.map(ClassicMemberValue::bytes).sum()
             }
             Self::ConsumerEpoch(_) | Self::ConsumerTargetEpoch(_) => 0,
+            Self::Share(fact) => fact.bytes(),
             Self::ConsumerMember(id, value) => {
                 let value = value.as_ref().map_or(0, ConsumerMemberValue::bytes);
                 id.as_str().len() + value
@@ -269,6 +274,7 @@ impl Fact {
             Self::ConsumerTargetEpoch(value) => value.is_some(),
             Self::ConsumerTarget(_, value) => value.is_some(),
             Self::ConsumerCurrent(_, value) => value.is_some(),
+            Self::Share(fact) => fact.is_set(),
         }
     }
 }

@@ -12,7 +12,12 @@ use ottla_storage::{ProducerEpoch, ProducerId};
 
 use super::error::GroupError;
 use super::names::{GroupId, InstanceId, MemberId};
+use super::share::{
+    AlterShareOffsets, DeleteShareOffsets, DescribeShare, FetchShareOffsets, ShareDescribed,
+    ShareHeartbeat, ShareOffsets, StoreShare,
+};
 pub use crate::core::{AskId, TopicPartition};
+use crate::share::Stored;
 use ottla_metadata::{PartitionIndex, TopicId};
 
 /// What a record takes besides its texts, at most.
@@ -54,6 +59,18 @@ pub enum Request {
     Survey(Survey),
     /// A transaction that may have committed offsets here ends.
     EndTransaction(MarkerAppend),
+    /// A member of a share group joins, stays or leaves.
+    ShareHeartbeat(ShareHeartbeat),
+    /// Describes a share group.
+    DescribeShare(DescribeShare),
+    /// Reads a share group's progress.
+    FetchShareOffsets(FetchShareOffsets),
+    /// Resets a share group's progress.
+    AlterShareOffsets(AlterShareOffsets),
+    /// Deletes a share group's progress.
+    DeleteShareOffsets(DeleteShareOffsets),
+    /// A leader loads or saves a share group's progress.
+    StoreShare(StoreShare),
 }
 
 /// The answer to the request of the same name.
@@ -87,6 +104,18 @@ pub enum Response {
     Survey(Result<Vec<Surveyed>, GroupError>),
     /// To [`Request::EndTransaction`].
     EndTransaction(Result<(), GroupError>),
+    /// To [`Request::ShareHeartbeat`].
+    ShareHeartbeat(Result<ConsumerHeard, GroupError>),
+    /// To [`Request::DescribeShare`].
+    DescribeShare(Result<ShareDescribed, GroupError>),
+    /// To [`Request::FetchShareOffsets`].
+    FetchShareOffsets(Result<ShareOffsets, GroupError>),
+    /// To [`Request::AlterShareOffsets`].
+    AlterShareOffsets(Result<(), GroupError>),
+    /// To [`Request::DeleteShareOffsets`].
+    DeleteShareOffsets(Result<BTreeSet<TopicId>, GroupError>),
+    /// To [`Request::StoreShare`].
+    StoreShare(Result<Stored, GroupError>),
 }
 
 macro_rules! refusals {
@@ -127,7 +156,13 @@ refusals!(
     DescribeConsumer,
     List,
     Survey,
-    EndTransaction
+    EndTransaction,
+    ShareHeartbeat,
+    DescribeShare,
+    FetchShareOffsets,
+    AlterShareOffsets,
+    DeleteShareOffsets,
+    StoreShare
 );
 
 /// A protocol that a member can speak (an assignor, for consumers), and what it says about itself in it.
@@ -507,7 +542,7 @@ pub struct ConsumerDescribedMember {
 pub struct ListFilter {
     /// States, lower case.
     pub states: BTreeSet<String>,
-    /// Types, lower case: `classic`, `consumer`.
+    /// Types, lower case: `classic`, `consumer`, `share`.
     pub types: BTreeSet<String>,
 }
 
@@ -520,7 +555,7 @@ pub struct Listed {
     pub protocol_type: Arc<str>,
     /// As Kafka writes it.
     pub state: &'static str,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer` or `share`.
     pub kind: &'static str,
 }
 
@@ -541,18 +576,24 @@ impl Request {
     pub fn writes(&self) -> bool {
         match self {
             Self::ConsumerHeartbeat(heartbeat) => heartbeat.epoch == 0,
+            Self::ShareHeartbeat(heartbeat) => heartbeat.epoch == 0,
             Self::Join(_)
             | Self::Sync(_)
             | Self::Leave(_)
             | Self::CommitOffsets(_)
             | Self::DeleteOffsets(_)
             | Self::EndTransaction(_)
+            | Self::AlterShareOffsets(_)
+            | Self::DeleteShareOffsets(_)
+            | Self::StoreShare(_)
             | Self::DeleteGroup(_) => true,
             Self::Heartbeat(_)
             | Self::FetchOffsets(_)
             | Self::Describe(_)
             | Self::DescribeConsumer(_)
             | Self::List(_)
+            | Self::DescribeShare(_)
+            | Self::FetchShareOffsets(_)
             | Self::Survey(_) => false,
         }
     }
@@ -566,6 +607,11 @@ impl Request {
             Self::Join(join) => join.bytes(),
             Self::Sync(sync) => sync.bytes(),
             Self::ConsumerHeartbeat(heartbeat) => heartbeat.bytes(),
+            Self::ShareHeartbeat(heartbeat) => heartbeat.bytes(),
+            Self::AlterShareOffsets(alter) => {
+                alter.starts.len() * (RECORD_BYTES + alter.group.as_str().len())
+            }
+            Self::StoreShare(store) => store.state.bytes(),
             Self::CommitOffsets(commit) => {
                 let all = commit.offsets.iter();
                 all.map(|new| of(&commit.group, &new.of) + new.metadata.len())
@@ -580,6 +626,9 @@ impl Request {
             | Self::DescribeConsumer(_)
             | Self::List(_)
             | Self::EndTransaction(_)
+            | Self::DescribeShare(_)
+            | Self::FetchShareOffsets(_)
+            | Self::DeleteShareOffsets(_)
             | Self::Survey(_) => 0,
         }
     }
@@ -692,4 +741,10 @@ questions! {
     ListFilter: List(|it| it) -> Vec<Listed>;
     Survey: Survey(|it| it) -> Vec<Surveyed>;
     MarkerAppend: EndTransaction(|it| it) -> ();
+    ShareHeartbeat: ShareHeartbeat(|it| it) -> ConsumerHeard;
+    DescribeShare: DescribeShare(|it| it) -> ShareDescribed;
+    FetchShareOffsets: FetchShareOffsets(|it| it) -> ShareOffsets;
+    AlterShareOffsets: AlterShareOffsets(|it| it) -> ();
+    DeleteShareOffsets: DeleteShareOffsets(|it| it) -> BTreeSet<TopicId>;
+    StoreShare: StoreShare(|it| it) -> Stored;
 }

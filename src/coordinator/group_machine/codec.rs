@@ -1,4 +1,6 @@
-//! Records of a group coordinator as they stand in its log, byte for byte as Kafka's.
+//! Records of a group coordinator as they stand in its log, byte for byte as Kafka's, except for those of share groups.
+
+mod share;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +63,7 @@ impl LogRecord for Record {
 /// Key and value; a tombstone has no value.
 fn encode(record: &Record) -> Result<(Bytes, Option<Bytes>), EncodeError> {
     let group = record.group.as_str();
-    let key = key_of(group, &record.fact).encode()?;
+    let key = key_of(group, &record.fact)?;
     let value = match &record.fact {
         Fact::Offset(_, value) => value.as_ref().map(encode_offset),
         Fact::Classic(value) => value.as_ref().map(encode_classic),
@@ -96,13 +98,15 @@ fn encode(record: &Record) -> Result<(Bytes, Option<Bytes>), EncodeError> {
             })
         }),
         Fact::ConsumerCurrent(_, value) => value.as_ref().map(encode_current),
+        Fact::Share(fact) => share::value(fact),
     };
     Ok((key, value.transpose()?))
 }
 
-fn key_of<'a>(group: &'a str, fact: &'a Fact) -> Key<'a> {
+fn key_of(group: &str, fact: &Fact) -> Result<Bytes, EncodeError> {
     let group_id = Cow::Borrowed(group);
-    match fact {
+    let key = match fact {
+        Fact::Share(fact) => return share::key(group, fact),
         Fact::Offset(of, _) => Key::from(OffsetCommitKey {
             group: group_id,
             topic: Cow::Borrowed(&of.topic),
@@ -129,7 +133,8 @@ fn key_of<'a>(group: &'a str, fact: &'a Fact) -> Key<'a> {
             group_id,
             member_id: Cow::Borrowed(member.as_str()),
         }),
-    }
+    };
+    key.encode()
 }
 
 fn encode_offset(value: &OffsetValue) -> Result<Bytes, EncodeError> {
@@ -278,7 +283,8 @@ fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError
             )
         }
         // What topics were like is in the metadata.
-        Key::ConsumerGroupPartitionMetadata(_) | Key::Unknown(_) => return Ok(None),
+        Key::ConsumerGroupPartitionMetadata(_) => return Ok(None),
+        Key::Unknown(key) => return share::decode(key, value),
     };
     Ok(Some(Record {
         group: GroupId::from(&*group),

@@ -120,6 +120,8 @@ pub mod incremental_alter_configs;
 #[rustfmt::skip]
 pub mod init_producer_id;
 #[rustfmt::skip]
+pub mod inspect_share_partitions;
+#[rustfmt::skip]
 pub mod join_group;
 #[rustfmt::skip]
 pub mod leave_group;
@@ -173,6 +175,8 @@ pub mod share_fetch;
 pub mod share_group_describe;
 #[rustfmt::skip]
 pub mod share_group_heartbeat;
+#[rustfmt::skip]
+pub mod store_share_state;
 #[rustfmt::skip]
 pub mod sync_group;
 #[rustfmt::skip]

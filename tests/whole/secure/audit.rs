@@ -88,6 +88,8 @@ const fn is_administrative(api: ApiKey) -> bool {
         | A::ListTransactions
         | A::ConsumerGroupHeartbeat
         | A::ConsumerGroupDescribe
+        | A::InspectSharePartitions
+        | A::StoreShareState
         | A::DescribeShareGroupOffsets
         | A::ShareAcknowledge
         | A::ShareFetch

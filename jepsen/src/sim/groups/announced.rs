@@ -80,6 +80,7 @@ impl Announced {
             | Fact::ConsumerEpoch(_)
             | Fact::ConsumerMember(..)
             | Fact::ConsumerRegex(..)
+            | Fact::Share(_)
             | Fact::ConsumerTargetEpoch(_)
             | Fact::ConsumerTarget(..) => {}
         }

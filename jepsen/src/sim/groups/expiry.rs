@@ -67,6 +67,7 @@ impl Expiry {
             }
             Fact::Offset(..)
             | Fact::ConsumerEpoch(_)
+            | Fact::Share(_)
             | Fact::ConsumerTargetEpoch(_)
             | Fact::ConsumerTarget(..)
             | Fact::ConsumerCurrent(..) => {}

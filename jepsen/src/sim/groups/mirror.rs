@@ -82,6 +82,7 @@ impl Mirror {
         match &record.fact {
             Fact::Offset(..)
             | Fact::ConsumerRegex(..)
+            | Fact::Share(_)
             | Fact::ConsumerTargetEpoch(_)
             | Fact::ConsumerTarget(..) => Ok(None),
             Fact::Classic(Some(value)) => group.classic(id, batch, value),

@@ -26,23 +26,35 @@ const PATIENCE: Duration = Duration::from_secs(1);
 static LOADERS: Semaphore = Semaphore::const_new(64);
 
 /// Whether this fetch is expected to be cold. Asked once for each.
-pub(super) fn is_expected(cx: &Context) -> bool {
+pub(crate) fn is_expected(cx: &Context) -> bool {
     let left = &cx.connection.learned.cold_fetches;
     left.replace(left.get().saturating_sub(1)) > 0
 }
 
-pub(super) fn expect_more(cx: &Context) {
+pub(crate) fn expect_more(cx: &Context) {
     cx.connection.learned.cold_fetches.set(EXPECTED_COUNT);
 }
 
 /// Whether finding the records seems to have needed the disk. They are then verified, however lately they were written.
 pub(super) fn distrust_if_from_disk(reading: &Reading) -> bool {
-    let was_looked_up = |range: &FileRange| !range.is_empty() && !range.is_at_tail();
     let is_from_disk = reading.ranges().any(was_looked_up) && has_read_from_disk();
     if is_from_disk {
         reading.ranges().for_each(FileRange::distrust);
     }
     is_from_disk
+}
+
+/// The same for one range.
+pub(crate) fn distrust_range_if_from_disk(range: &FileRange) -> bool {
+    let is_from_disk = was_looked_up(range) && has_read_from_disk();
+    if is_from_disk {
+        range.distrust();
+    }
+    is_from_disk
+}
+
+fn was_looked_up(range: &FileRange) -> bool {
+    !range.is_empty() && !range.is_at_tail()
 }
 
 /// Whether this thread has caused disk reads since it last asked; never, on a kernel that does not count them.
@@ -64,6 +76,23 @@ fn has_read_from_disk() -> bool {
 
 /// Brings what the fetch would get now into the page cache and verifies it, if a thread is to be had.
 pub(super) async fn load(cx: &Context, admitted: Admitted) {
+    let work = move || {
+        let reading = read::locate(&admitted);
+        if let Ok(null) = File::options().write(true).open("/dev/null") {
+            reading
+                .ranges()
+                .for_each(|range| read_through(range, &null));
+        }
+        let is_from_disk = distrust_if_from_disk(&reading);
+        // The log remembers what was verified, so the core does not have to read it.
+        drop(read::read(&admitted));
+        is_from_disk
+    };
+    on_thread(cx, Box::new(work)).await;
+}
+
+/// Runs `work`, which returns whether it needed the disk, if a thread is to be had.
+pub(crate) async fn on_thread(cx: &Context, work: Box<dyn FnOnce() -> bool + Send>) {
     let Ok(permit) = LOADERS.try_acquire() else {
         return;
     };
@@ -72,15 +101,7 @@ pub(super) async fn load(cx: &Context, admitted: Admitted) {
     let _ = std::thread::Builder::new()
         .name("cold-read".to_owned())
         .spawn(move || {
-            let reading = read::locate(&admitted);
-            if let Ok(null) = File::options().write(true).open("/dev/null") {
-                reading
-                    .ranges()
-                    .for_each(|range| read_through(range, &null));
-            }
-            let is_from_disk = distrust_if_from_disk(&reading);
-            // The log remembers what was verified, so the core does not have to read it.
-            drop(read::read(&admitted));
+            let is_from_disk = work();
             drop(permit);
             let _ = done.send(is_from_disk);
         });

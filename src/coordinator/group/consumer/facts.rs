@@ -38,7 +38,7 @@ impl Facts {
     /// Takes one fact in; those of other kinds of groups change nothing.
     pub(super) fn apply(&mut self, fact: Fact) {
         match fact {
-            Fact::Offset(..) | Fact::Classic(_) => {}
+            Fact::Offset(..) | Fact::Classic(_) | Fact::Share(_) => {}
             Fact::ConsumerEpoch(value) => self.epoch = value,
             Fact::ConsumerTargetEpoch(value) => self.target_epoch = value,
             Fact::ConsumerMember(id, value) => self.apply_member(id, value),

@@ -16,6 +16,7 @@ use crate::group::request::{
 
 mod conversion;
 mod kept;
+mod share;
 mod transactions;
 
 /// A shard, its log, and what was asked of it.

@@ -258,6 +258,10 @@ dispatch! {
             AlterShareGroupOffsetsRequest AlterShareGroupOffsetsResponse,
         DeleteShareGroupOffsets delete_share_group_offsets
             DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsResponse,
+        StoreShareState store_share_state
+            StoreShareStateRequest StoreShareStateResponse,
+        InspectSharePartitions inspect_share_partitions
+            InspectSharePartitionsRequest InspectSharePartitionsResponse,
         AddPartitionsToTxn add_partitions_to_txn
             AddPartitionsToTxnRequest AddPartitionsToTxnResponse,
         AddOffsetsToTxn add_offsets_to_txn

@@ -1,0 +1,90 @@
+//! `AlterShareGroupOffsets`: sets the start offsets of a share group without members, and creates the group if necessary.
+
+use std::collections::BTreeMap;
+
+use ottla_coordinator::group::share::AlterShareOffsets;
+use ottla_wire::Uuid;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::alter_share_group_offsets::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
+    AlterShareGroupOffsetsResponsePartition as Partition,
+    AlterShareGroupOffsetsResponseTopic as Topic,
+};
+
+use super::share;
+use crate::authorize::{Operation, find_allowed_topic};
+use crate::context::Context;
+use crate::partitions::{Named, find_partition};
+use crate::share::{Refusal, inspect};
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: AlterShareGroupOffsetsRequest<'r>,
+) -> AlterShareGroupOffsetsResponse<'r> {
+    let (responses, refusal) = match alter(cx, request).await {
+        Ok(responses) => (responses, Refusal::default()),
+        Err(refusal) => (Vec::new(), refusal.worded()),
+    };
+    AlterShareGroupOffsetsResponse {
+        throttle_time_ms: 0,
+        error_code: refusal.code,
+        error_message: refusal.message,
+        responses,
+    }
+}
+
+async fn alter<'r>(
+    cx: &Context,
+    request: AlterShareGroupOffsetsRequest<'r>,
+) -> Result<Vec<Topic<'r>>, Refusal> {
+    let group = share::admit_named(cx, Operation::Read, &request.group_id)?;
+    let (image, mut starts, mut responses) =
+        (cx.broker.metadata.image(), BTreeMap::new(), Vec::new());
+    for asked in request.topics {
+        let topic = find_allowed_topic(cx, &image, Operation::Read, Named::Name(&asked.topic_name))
+            .map_err(|it| it.error_code());
+        let mut note = |index, start: i64| -> Result<(), Refusal> {
+            let (index, _) = find_partition(topic?, index).map_err(|it| it.error_code())?;
+            if start < -1 {
+                return Err(Refusal::new(
+                    ErrorCode::InvalidRequest,
+                    "The start offset must be at least 0, or -1 to apply share.auto.offset.reset.",
+                ));
+            }
+            starts.insert((topic?.id(), index), (start >= 0).then_some(start));
+            Ok(())
+        };
+        let partitions = asked.partitions.iter().map(|it| {
+            let refusal = note(it.partition_index, it.start_offset)
+                .err()
+                .unwrap_or_default()
+                .worded();
+            Partition {
+                partition_index: it.partition_index,
+                error_code: refusal.code,
+                error_message: refusal.message,
+            }
+        });
+        responses.push(Topic {
+            partitions: partitions.collect(),
+            topic_id: topic.map_or(Uuid::nil(), |it| it.id().uuid()),
+            topic_name: asked.topic_name,
+        });
+    }
+    let keys = starts
+        .keys()
+        .map(|(topic, index)| (topic.uuid(), index.get()))
+        .collect();
+    share::ask(
+        cx,
+        &request.group_id,
+        AlterShareOffsets {
+            group: group.clone(),
+            starts,
+        },
+    )
+    .await?;
+    // A leader that misses this finds out with its next session, fetch or acknowledgement.
+    inspect::everywhere(cx, &group, keys, true).await;
+    Ok(responses)
+}

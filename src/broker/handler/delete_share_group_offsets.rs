@@ -1,0 +1,66 @@
+//! `DeleteShareGroupOffsets`: deletes the progress that a share group without members has in some topics.
+
+use ottla_coordinator::group::share::DeleteShareOffsets;
+use ottla_wire::Uuid;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::delete_share_group_offsets::{
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
+    DeleteShareGroupOffsetsResponseTopic as Topic,
+};
+
+use super::share;
+use crate::authorize::{Operation, find_allowed_topic};
+use crate::context::Context;
+use crate::partitions::Named;
+use crate::share::Refusal;
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: DeleteShareGroupOffsetsRequest<'r>,
+) -> DeleteShareGroupOffsetsResponse<'r> {
+    let (responses, refusal) = match delete(cx, request).await {
+        Ok(responses) => (responses, Refusal::default()),
+        Err(refusal) => (Vec::new(), refusal.worded()),
+    };
+    DeleteShareGroupOffsetsResponse {
+        throttle_time_ms: 0,
+        error_code: refusal.code,
+        error_message: refusal.message,
+        responses,
+    }
+}
+
+async fn delete<'r>(
+    cx: &Context,
+    request: DeleteShareGroupOffsetsRequest<'r>,
+) -> Result<Vec<Topic<'r>>, Refusal> {
+    let group = share::admit_named(cx, Operation::Delete, &request.group_id)?;
+    let image = cx.broker.metadata.image();
+    let found = request
+        .topics
+        .iter()
+        .map(|it| find_allowed_topic(cx, &image, Operation::Read, Named::Name(&it.topic_name)));
+    let found: Vec<_> = found.collect();
+    let topics = found.iter().flatten().map(|it| it.id()).collect();
+    let deleted = share::ask(cx, &request.group_id, DeleteShareOffsets { group, topics }).await?;
+    let responses = request.topics.into_iter().zip(found).map(|(asked, found)| {
+        let (topic_id, refusal) = match found {
+            Ok(topic) if deleted.contains(&topic.id()) => (topic.id().uuid(), Refusal::default()),
+            Ok(_) => (
+                Uuid::nil(),
+                Refusal::new(
+                    ErrorCode::UnknownTopicOrPartition,
+                    "There is no offset information to delete.",
+                ),
+            ),
+            Err(missing) => (Uuid::nil(), Refusal::from(missing.error_code()).worded()),
+        };
+        Topic {
+            topic_name: asked.topic_name,
+            topic_id,
+            error_code: refusal.code,
+            error_message: refusal.message,
+        }
+    });
+    Ok(responses.collect())
+}

@@ -1,0 +1,177 @@
+//! `DescribeShareGroupOffsets`: the start offsets and the lag of share groups, and on request their lent and dead records.
+//!
+//! A figure that needs a partition's leader is -1 if that leader does not answer.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ottla_coordinator::group::share::{FetchShareOffsets, ShareOffsets};
+use ottla_metadata::{MetadataImage, PartitionIndex, TopicId};
+use ottla_wire::Uuid;
+use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestTopic as Wanted,
+    DescribeShareGroupOffsetsResponse, DescribeShareGroupOffsetsResponseGroup as Group,
+    DescribeShareGroupOffsetsResponsePartition as Partition,
+    DescribeShareGroupOffsetsResponseTopic as Topic,
+};
+
+use super::share;
+use crate::Broker;
+use crate::authorize::{Operation, Resource, authorize, permits};
+use crate::context::Context;
+use crate::share::{Key, Refusal, admit, inspect, session};
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: DescribeShareGroupOffsetsRequest<'r>,
+) -> DescribeShareGroupOffsetsResponse<'r> {
+    let (mut groups, mut seen) = (Vec::new(), BTreeSet::new());
+    for group in request
+        .groups
+        .into_iter()
+        .filter(|it| seen.insert(it.group_id.clone()))
+    {
+        let (topics, refusal) =
+            match describe(cx, &group.group_id, group.topics, request.with_counts).await {
+                Ok(topics) => (topics, Refusal::default()),
+                Err(refusal) => (Vec::new(), refusal),
+            };
+        groups.push(Group {
+            group_id: group.group_id,
+            topics,
+            error_code: refusal.code,
+            error_message: refusal.message,
+        });
+    }
+    DescribeShareGroupOffsetsResponse {
+        groups,
+        ..DescribeShareGroupOffsetsResponse::default()
+    }
+}
+
+impl Broker {
+    /// Describes all partitions of a share group that this broker coordinates, with their counts, for the metrics.
+    pub async fn share_group_offsets(
+        self: &Arc<Self>,
+        group: String,
+    ) -> Option<Vec<Topic<'static>>> {
+        let broker = self.clone();
+        let work = move |core| async move {
+            let cx = Context::of_node(broker, core, ApiKey::DescribeShareGroupOffsets);
+            describe(&cx, &group, None, true).await.ok()
+        };
+        self.aside.run(work).await.flatten()
+    }
+}
+
+async fn describe<'r>(
+    cx: &Context,
+    id: &str,
+    wanted: Option<Vec<Wanted<'r>>>,
+    with_counts: bool,
+) -> Result<Vec<Topic<'r>>, Refusal> {
+    let group = admit(cx, Operation::Describe, id)?;
+    session::check_size(
+        cx,
+        wanted.iter().flatten().map(|it| it.partitions.len()).sum(),
+    )?;
+    let offsets = share::ask(cx, id, FetchShareOffsets(group.clone())).await?;
+    let image = cx.broker.metadata.image();
+    let wanted = wanted.unwrap_or_else(|| all_visible(cx, &image, &offsets));
+    let mut topics: Vec<_> = wanted
+        .into_iter()
+        .map(|it| without_figures(cx, &image, it))
+        .collect();
+    let progress = |(topic, index): Key| {
+        offsets
+            .get(&(TopicId::new(topic), PartitionIndex::from_wire(index)?))?
+            .progress
+            .as_ref()
+    };
+    let keys = topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|it| (topic.topic_id, it.partition_index))
+    });
+    let inspected = inspect::everywhere(
+        cx,
+        &group,
+        keys.filter(|key| progress(*key).is_some()).collect(),
+        false,
+    )
+    .await;
+    for topic in &mut topics {
+        for partition in &mut topic.partitions {
+            let key = (topic.topic_id, partition.partition_index);
+            let Some(progress) = progress(key) else {
+                continue;
+            };
+            partition.start_offset = progress.start;
+            partition.leader_epoch = progress.log_epoch.max(0);
+            if with_counts {
+                partition.dead = progress.dead;
+            }
+            let Some(log) = inspected.get(&key) else {
+                continue;
+            };
+            partition.start_offset = progress.start.max(log.log_start_offset);
+            partition.lag = progress.lag(log.log_start_offset, log.high_watermark);
+            if with_counts {
+                partition.end_offset = log.high_watermark;
+                partition.lent = log.lent.min(partition.lag);
+                partition.error_message.clone_from(&log.trouble);
+            }
+        }
+    }
+    Ok(topics)
+}
+
+fn all_visible(
+    cx: &Context,
+    image: &MetadataImage,
+    offsets: &ShareOffsets,
+) -> Vec<Wanted<'static>> {
+    let keys: Vec<_> = offsets.keys().collect();
+    let topics = keys.chunk_by(|a, b| a.0 == b.0).filter_map(|keys| {
+        let name = image.topics().by_id(keys[0].0)?.name();
+        permits(cx, Operation::Describe, Resource::Topic(name)).then(|| Wanted {
+            topic_name: name.to_string().into(),
+            partitions: keys.iter().map(|it| it.1.get()).collect(),
+        })
+    });
+    topics.collect()
+}
+
+/// A topic that the client may not describe gets no id, and therefore no figures.
+fn without_figures<'r>(cx: &Context, image: &MetadataImage, wanted: Wanted<'r>) -> Topic<'r> {
+    let (topic, refusal) =
+        if authorize(cx, Operation::Describe, Resource::Topic(&wanted.topic_name)) {
+            (
+                image.topics().by_name(&wanted.topic_name),
+                Refusal::default(),
+            )
+        } else {
+            (
+                None,
+                Refusal::from(ErrorCode::TopicAuthorizationFailed).worded(),
+            )
+        };
+    let partitions = wanted
+        .partitions
+        .into_iter()
+        .map(|partition_index| Partition {
+            partition_index,
+            start_offset: -1,
+            error_code: refusal.code,
+            error_message: refusal.message.clone(),
+            ..Partition::default()
+        });
+    Topic {
+        topic_name: wanted.topic_name,
+        topic_id: topic.map_or_else(Uuid::nil, |it| it.id().uuid()),
+        partitions: partitions.collect(),
+    }
+}

@@ -1,0 +1,25 @@
+//! `InspectSharePartitions`: the coordinator of a share group asks the leader of some of its partitions about them.
+
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::inspect_share_partitions::{
+    InspectSharePartitionsRequest, InspectSharePartitionsResponse,
+};
+
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
+use crate::share::inspect;
+
+pub(crate) async fn handle(
+    cx: &Context,
+    request: InspectSharePartitionsRequest<'_>,
+) -> InspectSharePartitionsResponse<'static> {
+    let (error_code, partitions) = if authorize(cx, Operation::ClusterAction, Resource::Cluster) {
+        (ErrorCode::None, inspect::here(cx, &request).await)
+    } else {
+        (ErrorCode::ClusterAuthorizationFailed, Vec::new())
+    };
+    InspectSharePartitionsResponse {
+        error_code,
+        partitions,
+    }
+}

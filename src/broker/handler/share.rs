@@ -1,0 +1,74 @@
+//! What the handlers of share groups have in common: asking the coordinator, and naming a partition's new leader.
+
+use std::collections::BTreeMap;
+
+use ottla_coordinator::group::error::GroupError;
+use ottla_coordinator::group::names::GroupId;
+use ottla_coordinator::group::request::Question;
+use ottla_metadata::TopicId;
+use ottla_wire::error_code::ErrorCode;
+
+use super::group;
+use crate::authorize::Operation;
+use crate::context::Context;
+use crate::share::{self, Key, Refusal};
+use crate::{ToErrorCode as _, partitions};
+
+pub(super) async fn ask<Q: Question>(
+    cx: &Context,
+    id: &str,
+    question: Q,
+) -> Result<Q::Answer, Refusal> {
+    group::ask(cx, id, question)
+        .await
+        .map_err(|error| refusal(id, &error))
+}
+
+pub(super) fn refusal(id: &str, error: &GroupError) -> Refusal {
+    match error {
+        // Kafka's tools print this message, and scripts look for it.
+        GroupError::NonEmptyGroup => Refusal::new(error.code(), "The group is not empty."),
+        _ => Refusal::new(error.code(), group::message(id, error)),
+    }
+}
+
+/// Like [`share::admit`], but also refuses an empty id.
+pub(super) fn admit_named(
+    cx: &Context,
+    operation: Operation,
+    id: &str,
+) -> Result<GroupId, Refusal> {
+    let id = share::admit(cx, operation, id)?;
+    if id.is_empty() {
+        Err(ErrorCode::InvalidGroupId.into())
+    } else {
+        Ok(id)
+    }
+}
+
+/// The host, port and rack of each broker that a response names as a leader.
+#[derive(Debug, Default)]
+pub(super) struct Leaders(pub(super) BTreeMap<i32, (String, i32, Option<String>)>);
+
+impl Leaders {
+    /// The id and the epoch of the partition's leader, if one of the codes sends the client there. Otherwise both are 0, as in Kafka.
+    pub(super) fn hint(
+        &mut self,
+        cx: &Context,
+        (topic, index): Key,
+        codes: &[ErrorCode],
+    ) -> (i32, i32) {
+        if !codes.contains(&ErrorCode::NotLeaderOrFollower) {
+            return (0, 0);
+        }
+        let image = cx.broker.metadata.load();
+        let hint = partitions::leader_hint(&image, TopicId::new(topic), index).and_then(
+            |(leader, epoch)| {
+                self.0
+                    .insert(leader.get(), partitions::endpoint(cx, &image, leader)?);
+                Some((leader.get(), epoch))
+            },
+        );
+        hint.unwrap_or((-1, -1))
+    }
+}

@@ -1,0 +1,98 @@
+//! `ShareAcknowledge`: a member of a share group accepts, releases, rejects or renews records without fetching more.
+
+use ottla_wire::messages::share_acknowledge::{
+    LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeRequest,
+    ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
+};
+
+use super::share::Leaders;
+use crate::context::Context;
+use crate::share::acknowledge::Requested;
+use crate::share::session::{self, CLOSE, Session};
+use crate::share::{self, Refusal};
+
+pub(crate) async fn handle(
+    cx: &Context,
+    request: ShareAcknowledgeRequest<'_>,
+) -> ShareAcknowledgeResponse<'static> {
+    answer(cx, &request)
+        .await
+        .unwrap_or_else(|refusal| ShareAcknowledgeResponse {
+            error_code: refusal.code,
+            error_message: refusal.message,
+            ..ShareAcknowledgeResponse::default()
+        })
+}
+
+async fn answer(
+    cx: &Context,
+    request: &ShareAcknowledgeRequest<'_>,
+) -> Result<ShareAcknowledgeResponse<'static>, Refusal> {
+    let name = share::admit_member(
+        cx,
+        request.group_id.as_deref(),
+        request.member_id.as_deref(),
+    )?;
+    session::check_size(
+        cx,
+        request.topics.iter().map(|it| it.partitions.len()).sum(),
+    )?;
+    let session = Session::resume(cx, &name, request.share_session_epoch)?;
+    let mut requested = Requested::default();
+    for topic in &request.topics {
+        for partition in &topic.partitions {
+            let mut batches = partition
+                .acknowledgement_batches
+                .iter()
+                .map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..]));
+            requested.add(
+                (topic.topic_id, partition.partition_index),
+                &mut batches,
+                request.is_renew_ack,
+            );
+        }
+    }
+    let applied = requested.apply(cx, &session);
+    if request.share_session_epoch == CLOSE {
+        session.close();
+    }
+    let (mut responses, mut leaders) = (
+        Vec::<ShareAcknowledgeTopicResponse<'_>>::new(),
+        Leaders::default(),
+    );
+    for (key @ (topic_id, partition_index), outcome) in applied.confirm().await {
+        let (leader_id, leader_epoch) = leaders.hint(cx, key, &[outcome.code]);
+        let current_leader = LeaderIdAndEpoch {
+            leader_id,
+            leader_epoch,
+        };
+        let data = PartitionData {
+            partition_index,
+            error_code: outcome.code,
+            error_message: outcome.message,
+            current_leader,
+        };
+        match responses.last_mut() {
+            Some(topic) if topic.topic_id == topic_id => topic.partitions.push(data),
+            _ => responses.push(ShareAcknowledgeTopicResponse {
+                topic_id,
+                partitions: vec![data],
+            }),
+        }
+    }
+    let endpoints = leaders
+        .0
+        .into_iter()
+        .map(|(node_id, (host, port, rack))| NodeEndpoint {
+            node_id,
+            host: host.into(),
+            port,
+            rack: rack.map(Into::into),
+        });
+    Ok(ShareAcknowledgeResponse {
+        acquisition_lock_timeout_ms: session.lock_millis(cx),
+        responses,
+        node_endpoints: endpoints.collect(),
+        ..ShareAcknowledgeResponse::default()
+    })
+}

@@ -1,0 +1,215 @@
+//! `ShareFetch`: a member of a share group acknowledges records and borrows more. Both share one write at the coordinator.
+//!
+//! The response names the partitions that are new in the session, were acknowledged, or have records or an error.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_coordinator::share::Appetite;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::share_fetch::{
+    AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchRequest,
+    ShareFetchResponse, ShareFetchableTopicResponse,
+};
+use ottla_wire::records::{ExternalRange, Records};
+
+use super::share::Leaders;
+use crate::context::{Body, Context};
+use crate::reply::Reply;
+use crate::share::acknowledge::{Applied, Requested};
+use crate::share::gather::{Gathering, Limits};
+use crate::share::session::{self, CLOSE, OPEN, Session};
+use crate::share::{self, Key, Refusal};
+
+/// The values of `share_acquire_mode`.
+const BATCH_OPTIMIZED: i8 = 0;
+const RECORD_LIMIT: i8 = 1;
+
+struct Begun {
+    session: Arc<Session>,
+    added: Vec<Key>,
+    applied: Applied,
+}
+
+pub(crate) fn start(cx: Context, body: &Body) -> Reply {
+    let request = match ShareFetchRequest::decode(&mut body.reader(), cx.version) {
+        Ok(request) => request,
+        Err(error) => return cx.undecodable(error),
+    };
+    let number = |value| u64::try_from(value).unwrap_or(0);
+    let max_bytes = number(request.max_bytes).min(cx.broker.config.broker.fetch_size_max.into());
+    let max_bytes = max_bytes.min(cx.fetch_quota().unwrap_or(u64::MAX));
+    let limits = Limits {
+        appetite: Appetite {
+            records: request.max_records.into(),
+            is_strict: request.share_acquire_mode == RECORD_LIMIT,
+        },
+        min_bytes: number(request.min_bytes).min(max_bytes),
+        max_bytes,
+        max_wait: Duration::from_millis(number(request.max_wait_ms)),
+    };
+    match begin(&cx, &request) {
+        Ok(begun) => Reply::waiting(answer(cx, begun, limits)),
+        Err(refusal) => Reply::waiting(refuse(cx, refusal, limits.max_wait)),
+    }
+}
+
+/// Does everything that depends on the order of a connection's requests.
+fn begin(cx: &Context, request: &ShareFetchRequest<'_>) -> Result<Begun, Refusal> {
+    let name = share::admit_member(
+        cx,
+        request.group_id.as_deref(),
+        request.member_id.as_deref(),
+    )?;
+    let named = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|it| {
+            (
+                (topic.topic_id, it.partition_index),
+                &it.acknowledgement_batches,
+            )
+        })
+    });
+    session::check_size(cx, named.clone().count())?;
+    let has_acknowledgements = named.clone().any(|(_, batches)| !batches.is_empty());
+    let invalid = |message| Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    if request.is_renew_ack
+        && [
+            request.max_bytes,
+            request.min_bytes,
+            request.max_records,
+            request.max_wait_ms,
+        ] != [0; 4]
+    {
+        return invalid(
+            "MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0 in a request with IsRenewAck.",
+        );
+    }
+    if ![BATCH_OPTIMIZED, RECORD_LIMIT].contains(&request.share_acquire_mode) {
+        return invalid("ShareAcquireMode must be 0 or 1.");
+    }
+    let session = match request.share_session_epoch {
+        OPEN if has_acknowledgements => {
+            return invalid("The request that opens a share session cannot acknowledge records.");
+        }
+        OPEN => Session::open(cx, name)?,
+        epoch => Session::resume(cx, &name, epoch)?,
+    };
+    let mut forgotten = request.forgotten_topics_data.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|index| (topic.topic_id, *index))
+    });
+    let added = session.update(cx, &mut named.clone().map(|(key, _)| key), &mut forgotten)?;
+    let mut requested = Requested::default();
+    for (key, batches) in named.filter(|_| has_acknowledgements) {
+        let mut batches = batches
+            .iter()
+            .map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..]));
+        requested.add(key, &mut batches, request.is_renew_ack);
+    }
+    let applied = requested.apply(cx, &session);
+    if request.share_session_epoch == CLOSE {
+        session.close();
+    }
+    Ok(Begun {
+        session,
+        added,
+        applied,
+    })
+}
+
+async fn refuse(cx: Context, refusal: Refusal, max_wait: Duration) -> Reply {
+    // Clients try again at once, and rely on the broker to slow them down.
+    if refusal.code == ErrorCode::ShareSessionLimitReached
+        && let Some(mut place) = cx.broker.purgatory.park()
+    {
+        let _ = tokio::time::timeout(max_wait, place.closing.as_mut()).await;
+    }
+    let response = ShareFetchResponse {
+        error_code: refusal.code,
+        error_message: refusal.message,
+        ..ShareFetchResponse::default()
+    };
+    cx.respond(|writer| response.encode(writer, cx.version))
+}
+
+async fn answer(cx: Context, begun: Begun, limits: Limits) -> Reply {
+    let Begun {
+        session,
+        added,
+        applied,
+    } = begun;
+    let mut gathering = Gathering::new(&cx, &session, limits);
+    if limits.appetite.records > 0 && !cx.is_fetch_quota_overdrawn() {
+        gathering.reserve().await;
+    }
+    let mut partitions: BTreeMap<_, _> = added
+        .into_iter()
+        .map(|key| (key, PartitionData::default()))
+        .collect();
+    for (key, outcome) in applied.confirm().await {
+        let data = partitions.entry(key).or_default();
+        (data.acknowledge_error_code, data.acknowledge_error_message) =
+            (outcome.code, outcome.message);
+    }
+    let mut files = Vec::new();
+    for (key, delivery) in gathering.take().await {
+        let data = partitions.entry(key).or_default();
+        match delivery {
+            Ok((slice, lent)) => {
+                data.records = Some(Records::External(ExternalRange {
+                    token: files.len() as u64,
+                    len: slice.len,
+                }));
+                files.push(slice);
+                data.acquired_records
+                    .extend(lent.iter().map(|it| AcquiredRecords {
+                        first_offset: it.offsets.start,
+                        last_offset: it.offsets.end - 1,
+                        delivery_count: it.delivery_count.into(),
+                    }));
+            }
+            Err(refusal) => (data.error_code, data.error_message) = (refusal.code, refusal.message),
+        }
+    }
+    let (mut responses, mut leaders) = (
+        Vec::<ShareFetchableTopicResponse<'_>>::new(),
+        Leaders::default(),
+    );
+    for (key @ (topic_id, index), mut data) in partitions {
+        let (leader_id, leader_epoch) =
+            leaders.hint(&cx, key, &[data.error_code, data.acknowledge_error_code]);
+        data.partition_index = index;
+        data.current_leader = LeaderIdAndEpoch {
+            leader_id,
+            leader_epoch,
+        };
+        data.records.get_or_insert(Records::Slice(&[]));
+        match responses.last_mut() {
+            Some(topic) if topic.topic_id == topic_id => topic.partitions.push(data),
+            _ => responses.push(ShareFetchableTopicResponse {
+                topic_id,
+                partitions: vec![data],
+            }),
+        }
+    }
+    let endpoints = leaders
+        .0
+        .into_iter()
+        .map(|(node_id, (host, port, rack))| NodeEndpoint {
+            node_id,
+            host: host.into(),
+            port,
+            rack: rack.map(Into::into),
+        });
+    let response = ShareFetchResponse {
+        acquisition_lock_timeout_ms: session.lock_millis(&cx),
+        responses,
+        node_endpoints: endpoints.collect(),
+        ..ShareFetchResponse::default()
+    };
+    cx.charge_fetch(files.iter().map(|slice| u64::from(slice.len)).sum());
+    cx.respond_with(files, |writer| response.encode(writer, cx.version))
+}

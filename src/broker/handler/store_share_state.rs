@@ -1,0 +1,37 @@
+//! `StoreShareState`: the leader of a partition loads or saves a share group's progress at the group's coordinator.
+
+use ottla_coordinator::group::share::StoreShare;
+use ottla_metadata::{PartitionIndex, TopicId};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::store_share_state::{StoreShareStateRequest, StoreShareStateResponse};
+
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
+use crate::share::store;
+
+pub(crate) async fn handle(
+    cx: &Context,
+    request: StoreShareStateRequest<'_>,
+) -> StoreShareStateResponse<'static> {
+    let (error_code, state) = match answer(cx, &request).await {
+        Ok(state) => (ErrorCode::None, state),
+        Err(code) => (code, Vec::new()),
+    };
+    StoreShareStateResponse {
+        error_code,
+        state: state.into(),
+    }
+}
+
+async fn answer(cx: &Context, request: &StoreShareStateRequest<'_>) -> Result<Vec<u8>, ErrorCode> {
+    if !authorize(cx, Operation::ClusterAction, Resource::Cluster) {
+        return Err(ErrorCode::ClusterAuthorizationFailed);
+    }
+    let index = PartitionIndex::from_wire(request.partition).ok_or(ErrorCode::InvalidRequest)?;
+    let asked = StoreShare {
+        group: (&*request.group_id).into(),
+        of: (TopicId::new(request.topic_id), index),
+        state: store::decode(&request.state)?,
+    };
+    store::encode(&store::here(&cx.broker, asked).await?)
+}

@@ -1,0 +1,150 @@
+//! What the leader of a partition does for share groups (decision 0041).
+//!
+//! A [`lender`] holds the window of one group in one partition, and its [`driver`] saves it. A [`session`] connects a member with
+//! the lenders of its partitions. A lender exists only while a session uses it or it has work left.
+//!
+//! Locks are taken in this order: the sessions, one session, the lenders, one lender, an inbox. None is held during I/O.
+
+pub(crate) mod acknowledge;
+mod dead_letters;
+mod driver;
+pub(crate) mod gather;
+mod inbox;
+pub(crate) mod inspect;
+mod lender;
+mod log;
+pub(crate) mod session;
+pub(crate) mod store;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicI64;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use ottla_config::share::ShareRules;
+use ottla_coordinator::group::names::GroupId;
+use ottla_metadata::record::SHARE_GROUPS_SINCE;
+use ottla_replica::{Replica, ReplicaKey};
+use ottla_wire::Uuid;
+use ottla_wire::error_code::ErrorCode;
+
+use crate::Broker;
+use crate::authorize::{Operation, Resource, authorize, find_allowed_topic};
+use crate::context::Context;
+use crate::partitions::{self, Missing, Named};
+use lender::Lender;
+
+/// The length of a UUID in its longest form.
+const MEMBER_ID_CHARS_MAX: usize = 36;
+
+/// A partition as a request names it. It may not exist.
+pub(crate) type Key = (Uuid, i32);
+
+/// The share sessions and the lenders of a broker.
+#[derive(Debug, Default)]
+pub(crate) struct Shares {
+    sessions: Arc<session::Sessions>,
+    lenders: Mutex<BTreeMap<(GroupId, ReplicaKey), Arc<Lender>>>,
+    /// The serial number of the last claim.
+    claims: AtomicI64,
+}
+
+impl Shares {
+    fn lender(&self, group: &GroupId, key: ReplicaKey) -> Option<Arc<Lender>> {
+        lock(&self.lenders).get(&(group.clone(), key)).cloned()
+    }
+}
+
+/// An error code for a client, with an explanation where the code does not say enough.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Refusal {
+    pub(crate) code: ErrorCode,
+    pub(crate) message: Option<Cow<'static, str>>,
+}
+
+impl Refusal {
+    pub(crate) fn new(code: ErrorCode, message: impl Into<Cow<'static, str>>) -> Self {
+        Self {
+            code,
+            message: Some(message.into()),
+        }
+    }
+
+    /// The same, with the code's standard message if it has no other.
+    pub(crate) fn worded(self) -> Self {
+        let Self { code, message } = self;
+        Self {
+            code,
+            message: message.or_else(|| match code {
+                ErrorCode::None => None,
+                // Kafka's tools print this message, and scripts look for it.
+                ErrorCode::UnknownTopicOrPartition => {
+                    Some("This server does not host this topic-partition.".into())
+                }
+                _ => Some(code.message().into()),
+            }),
+        }
+    }
+}
+
+impl From<ErrorCode> for Refusal {
+    fn from(code: ErrorCode) -> Self {
+        Self {
+            code,
+            message: None,
+        }
+    }
+}
+
+/// Checks that the cluster has share groups, and that the client may do this to the group.
+pub(crate) fn admit(cx: &Context, operation: Operation, group: &str) -> Result<GroupId, Refusal> {
+    // A new cluster has no level, and no coordinators either, until its first nodes have registered.
+    if (1..SHARE_GROUPS_SINCE).contains(&cx.broker.metadata.load().feature_level()) {
+        let message = "This cluster's level has no share groups. Upgrade all nodes and run `ottla cluster upgrade`.";
+        return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
+    }
+    if !authorize(cx, operation, Resource::Group(group)) {
+        return Err(ErrorCode::GroupAuthorizationFailed.into());
+    }
+    Ok(group.into())
+}
+
+/// Like [`admit`], for a request of a member.
+pub(crate) fn admit_member(
+    cx: &Context,
+    group: Option<&str>,
+    member: Option<&str>,
+) -> Result<session::Name, Refusal> {
+    let invalid = |message| Refusal::new(ErrorCode::InvalidRequest, message);
+    let group = admit(
+        cx,
+        Operation::Read,
+        group.ok_or_else(|| invalid("The group id must not be null."))?,
+    )?;
+    let member = member.filter(|id| (1..=MEMBER_ID_CHARS_MAX).contains(&id.chars().count()));
+    Ok((
+        group,
+        member
+            .ok_or_else(|| invalid("The member id must have 1 to 36 characters."))?
+            .into(),
+    ))
+}
+
+fn rules(broker: &Broker, group: &GroupId) -> ShareRules {
+    broker
+        .config
+        .group
+        .share
+        .rules(broker.metadata.load().group_overrides(group.as_str()))
+}
+
+/// The replica that leads a partition here, if the client may read it.
+fn find_readable(cx: &Context, (topic, index): Key) -> Result<Arc<Replica>, Missing> {
+    let image = cx.broker.metadata.load();
+    let topic = find_allowed_topic(cx, &image, Operation::Read, Named::Id(topic))?;
+    partitions::find_leader(&cx.broker, topic, index)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

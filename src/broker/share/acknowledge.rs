@@ -1,0 +1,107 @@
+//! The acknowledgements of one request. They take effect when the request starts, and are confirmed once they are replicated (C5).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_coordinator::share::{AckError, Acknowledgements, Revision};
+use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+
+use super::lender::{Lender, SAVE_PATIENCE};
+use super::session::Session;
+use super::{Key, Refusal, find_readable};
+use crate::context::Context;
+
+/// What a request acknowledges. A partition that it names twice has the ranges of both entries.
+#[derive(Debug, Default)]
+pub(crate) struct Requested(BTreeMap<Key, Result<Acknowledgements, AckError>>);
+
+/// The save that a partition's answer waits for, if it had acknowledgements.
+type Receipt = Result<Option<(Arc<Lender>, Revision)>, Refusal>;
+
+/// Acknowledgements that are not confirmed yet.
+#[derive(Debug)]
+pub(crate) struct Applied {
+    receipts: Vec<(Key, Receipt)>,
+    deadline: MonoMillis,
+}
+
+impl Requested {
+    /// Adds a partition's batches, each with its first offset, its last offset and its types.
+    pub(crate) fn add(
+        &mut self,
+        key: Key,
+        batches: &mut dyn Iterator<Item = (i64, i64, &[i8])>,
+        is_renewal: bool,
+    ) {
+        let entry = self
+            .0
+            .entry(key)
+            .or_insert_with(|| Ok(Acknowledgements::default()));
+        for (first, last, types) in batches {
+            if let Ok(acks) = entry
+                && let Err(error) = acks.add(first, last, types, is_renewal)
+            {
+                *entry = Err(error);
+            }
+        }
+    }
+
+    pub(crate) fn apply(self, cx: &Context, session: &Session) -> Applied {
+        let (now, rules) = (clock::mono(), super::rules(&cx.broker, &session.group));
+        let apply = |key, acks: Result<Acknowledgements, AckError>| -> Receipt {
+            let acks = acks?;
+            let replica = find_readable(cx, key).map_err(|missing| missing.error_code())?;
+            let Some(first) = acks.first_offset() else {
+                return Ok(None);
+            };
+            let lender = cx
+                .broker
+                .shares
+                .lender(&session.group, replica.key())
+                .ok_or(AckError::NotHeld(first))?;
+            let revision =
+                lender.change(|window, _| window.acknowledge(&session.member, &acks, now, &rules));
+            Ok(Some((
+                lender,
+                revision.unwrap_or(Err(AckError::NotHeld(first)))?,
+            )))
+        };
+        Applied {
+            receipts: self
+                .0
+                .into_iter()
+                .map(|(key, acks)| (key, apply(key, acks)))
+                .collect(),
+            deadline: now.saturating_add(SAVE_PATIENCE),
+        }
+    }
+}
+
+impl Applied {
+    /// The outcome for each partition, in their order. Success has the code NONE.
+    pub(crate) async fn confirm(self) -> Vec<(Key, Refusal)> {
+        let mut outcomes = Vec::with_capacity(self.receipts.len());
+        for (key, receipt) in self.receipts {
+            let refusal = match receipt {
+                Ok(Some((lender, revision))) => {
+                    lender.await_save(revision, self.deadline).await.err()
+                }
+                other => other.err(),
+            };
+            outcomes.push((key, refusal.unwrap_or_default()));
+        }
+        outcomes
+    }
+}
+
+impl From<AckError> for Refusal {
+    fn from(error: AckError) -> Self {
+        let code = match error {
+            AckError::Malformed(_) => ErrorCode::InvalidRequest,
+            AckError::NotHeld(_) | AckError::RenewalDisabled => ErrorCode::InvalidRecordState,
+        };
+        Self::new(code, error.to_string())
+    }
+}

@@ -1,0 +1,276 @@
+//! Writes a dead letter for each record that a share group gives up (KIP-1191).
+//!
+//! C6: a record is finished only after its letter is replicated. A letter that cannot be written is tried again for as long as
+//! the group names a topic, and a failover may write one twice.
+
+mod compose;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_config::TopicConfig;
+use ottla_config::share::{DeadLetterConfig, TAKES_DEAD_LETTERS};
+use ottla_coordinator::share::DeadLetters;
+use ottla_metadata::{MetadataImage, TopicImage};
+use ottla_security::shortened;
+use ottla_storage::LeaderEpoch;
+use ottla_telemetry::clock;
+use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::header::decode_response_header;
+use ottla_wire::messages::create_topics::CreatableTopicConfig;
+use ottla_wire::messages::produce::{
+    PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
+};
+use ottla_wire::reader::Reader;
+use ottla_wire::records::Records;
+use tokio::sync::Notify;
+
+use super::lender::{Lender, SAVE_PATIENCE};
+use super::{lock, log};
+use crate::context::{ConnectionContext, Context};
+use crate::dispatch::Dispatcher;
+use crate::handler::create_topics::{create_needed, with_defaults};
+use crate::partitions;
+use compose::Draft;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// Less than a broker waits for the answer of another one.
+const PRODUCE_TIMEOUT_MS: i32 = 5000;
+/// How much of the log is read for one batch of letters.
+const SOURCE_BYTES: u64 = 1 << 20;
+
+/// Writes the lender's dead letters whenever `dying` says that there are some. It never returns.
+pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
+    loop {
+        let (revision, letters) = lender
+            .with_window(|window, _| window.dead_letters())
+            .unwrap_or_default();
+        if letters.is_empty() {
+            *lock(&lender.trouble) = None;
+            dying.notified().await;
+            continue;
+        }
+        if lender
+            .await_save(revision, clock::mono().saturating_add(SAVE_PATIENCE))
+            .await
+            .is_err()
+        {
+            tokio::time::sleep(RETRY_PAUSE).await;
+            continue;
+        }
+        // Boxed, because most lenders never need this future's memory.
+        match Box::pin(write_some(cx, lender, letters)).await {
+            Ok(written) => {
+                *lock(&lender.trouble) = None;
+                lender.change(|window, _| window.bury(&written));
+            }
+            Err(reason) => {
+                let trouble =
+                    format!("Dead letters cannot be written, so their records are kept: {reason}.");
+                if lock(&lender.trouble).replace(trouble.clone()).as_ref() != Some(&trouble) {
+                    let (group, topic) =
+                        (shortened(lender.group.as_str()), &**lender.replica.topic());
+                    tracing::warn!(
+                        group,
+                        topic,
+                        reason,
+                        "share groups: dead letters cannot be written, so their records are kept"
+                    );
+                }
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+}
+
+/// Writes as many letters as fit in one batch, and returns the records that are done with.
+async fn write_some(
+    cx: &Context,
+    lender: &Lender,
+    mut letters: Vec<DeadLetters>,
+) -> Result<Vec<DeadLetters>, String> {
+    let (broker, replica, image) = (&cx.broker, &lender.replica, cx.broker.metadata.image());
+    let config = DeadLetterConfig::resolve(
+        &broker.config_layers(&image, None),
+        image.group_overrides(lender.group.as_str()),
+    );
+    if config.topic.is_empty() {
+        return Ok(letters);
+    }
+    let topic = destination(cx, &config).await?;
+    let limits =
+        TopicConfig::resolve(&broker.config_layers(&image, image.topic_overrides(topic.id())));
+    let mut source = None;
+    if config.copies_record {
+        let unreadable = |code| format!("their records cannot be read ({code})");
+        let led = partitions::open_view(cx, replica, LeaderEpoch::ZERO)
+            .await
+            .map_err(unreadable)?;
+        let (from, end) = (
+            letters[0].offsets.start,
+            letters[letters.len() - 1].offsets.end,
+        );
+        let mut covered = log::start(broker, replica, &led);
+        if from >= covered {
+            let wanted = log::Wanted {
+                from,
+                end: led.log.log_end(),
+                records: end - from,
+                bytes: SOURCE_BYTES,
+                skips_aborted: false,
+            };
+            let Some(found) = log::read(cx, replica, &led, wanted)
+                .await
+                .map_err(unreadable)?
+            else {
+                tokio::time::sleep(RETRY_PAUSE).await;
+                return Ok(Vec::new());
+            };
+            covered = found.batches.last().map_or(end, |it| it.offsets.end);
+            source = Some(found);
+        }
+        cut(&mut letters, covered);
+    }
+    let draft = Draft {
+        group: lender.group.clone(),
+        topic: replica.topic().clone(),
+        partition: replica.key().partition.get(),
+        letters: letters.clone(),
+        bytes_max: limits.batch_size_max.min(limits.record_size_max) as usize,
+        now: clock::wall(),
+    };
+    // Decompression may take long, so it is left to the thread for long work.
+    let compose = move |work_max| {
+        (source.is_none() || work_max == usize::MAX).then(|| {
+            let bytes = source.as_ref().map(log::Found::bytes).transpose()?;
+            draft.compose(&bytes.unwrap_or_default())
+        })
+    };
+    let (batch, end) = broker
+        .workers
+        .finish(compose)
+        .await
+        .map_err(|error| format!("their records cannot be copied ({error})"))?;
+    let index = i32::try_from(replica.key().partition.position() % topic.partition_count().max(1))
+        .unwrap_or(0);
+    produce(cx, &topic, index, batch).await.map_err(|reason| {
+        format!(
+            "partition {index} of topic {} does not accept them ({reason})",
+            topic.name()
+        )
+    })?;
+    cut(&mut letters, end);
+    Ok(letters)
+}
+
+/// Keeps the offsets below `end`.
+fn cut(letters: &mut Vec<DeadLetters>, end: i64) {
+    letters.retain_mut(|it| {
+        it.offsets.end = it.offsets.end.min(end);
+        !it.offsets.is_empty()
+    });
+}
+
+/// The broker writes in its own name. The prefix and the topic's consent keep a group from writing to any topic that it likes.
+async fn destination(cx: &Context, config: &DeadLetterConfig) -> Result<Arc<TopicImage>, String> {
+    let (name, prefix) = (shortened(&config.topic), &config.prefix);
+    if !config.topic.starts_with(prefix) {
+        return Err(format!(
+            "the name of topic {name} does not start with '{prefix}'. Change the group's errors.deadletterqueue.topic.name"
+        ));
+    }
+    if config.creates_topic
+        && cx
+            .broker
+            .metadata
+            .load()
+            .topics()
+            .by_name(&config.topic)
+            .is_none()
+    {
+        let mut topic = with_defaults(&config.topic);
+        topic.configs.push(CreatableTopicConfig {
+            name: TAKES_DEAD_LETTERS.into(),
+            value: Some("true".into()),
+        });
+        if let Some((_, code)) = create_needed(cx, vec![topic]).await.pop_first() {
+            return Err(format!("topic {name} cannot be created ({code})"));
+        }
+    }
+    let image = cx.broker.metadata.load();
+    let Some(topic) = image.topics().by_name(&config.topic) else {
+        return Err(format!(
+            "topic {name} does not exist. Create it with {TAKES_DEAD_LETTERS}=true"
+        ));
+    };
+    match image
+        .topic_overrides(topic.id())
+        .and_then(|it| it.get(TAKES_DEAD_LETTERS))
+    {
+        Some(value) if value == "true" => Ok(topic.clone()),
+        _ => Err(format!(
+            "topic {name} does not allow them. Set {TAKES_DEAD_LETTERS}=true on it"
+        )),
+    }
+}
+
+async fn produce(
+    cx: &Context,
+    topic: &TopicImage,
+    index: i32,
+    batch: Vec<u8>,
+) -> Result<(), String> {
+    let partition_data = vec![PartitionProduceData {
+        index,
+        records: Some(Records::Shared(batch.into())),
+    }];
+    let request = ProduceRequest {
+        transactional_id: None,
+        acks: -1,
+        timeout_ms: PRODUCE_TIMEOUT_MS,
+        topic_data: vec![TopicProduceData {
+            name: "".into(),
+            topic_id: topic.id().uuid(),
+            partition_data,
+        }],
+    };
+    let read = |response: ProduceResponse<'_>| match response
+        .responses
+        .first()
+        .and_then(|it| it.partition_responses.first())
+    {
+        Some(it) if it.error_code == ErrorCode::None => Ok(()),
+        Some(it) => Err(it
+            .error_message
+            .as_deref()
+            .unwrap_or_else(|| it.error_code.name())
+            .to_owned()),
+        None => Err("the response is empty".to_owned()),
+    };
+    let leader_in = |image: &MetadataImage| {
+        partitions::leader_hint(image, topic.id(), index).map(|(leader, _)| leader)
+    };
+    let leader = leader_in(&cx.broker.metadata.load()).ok_or("it has no leader")?;
+    if leader != cx.broker.id {
+        return cx
+            .broker
+            .ask_peer(
+                leader,
+                request,
+                |image| leader_in(image) == Some(leader),
+                read,
+            )
+            .await?;
+    }
+    let dispatcher = Dispatcher::new(
+        cx.broker.clone(),
+        cx.core.clone(),
+        ConnectionContext::clone(&cx.connection),
+    );
+    let answer = dispatcher.ask(&request).await.unwrap_or_default();
+    let (mut reader, version) = (Reader::new(&answer), ApiKey::Produce.served().max);
+    let response = decode_response_header(&mut reader, ApiKey::Produce, version)
+        .and_then(|_| ProduceResponse::decode(&mut reader, version));
+    read(response.map_err(|error| error.to_string())?)
+}

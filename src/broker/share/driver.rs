@@ -1,0 +1,217 @@
+//! The task of a lender. It loads the progress, expires locks, and saves the window whenever that has changed.
+//!
+//! One save is under way at a time, and all changes made meanwhile share the next one. Without locks or changes, the task has no timer.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ottla_config::share::OffsetReset;
+use ottla_coordinator::group::share::StoreShare;
+use ottla_coordinator::share::{Claim, Progress, Stored, Window};
+use ottla_metadata::BrokerEpoch;
+use ottla_replica::view::View;
+use ottla_security::shortened;
+use ottla_storage::LeaderEpoch;
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+use tokio::sync::Notify;
+
+use super::lender::Lender;
+use super::{Refusal, dead_letters, lock, log, store};
+use crate::context::Context;
+use crate::partitions;
+
+/// The pause after a failure grows by this much each time, up to [`PAUSE_STEPS`] times as much.
+const PAUSE: Duration = Duration::from_millis(20);
+const PAUSE_STEPS: u32 = 25;
+
+struct Driver {
+    cx: Context,
+    lender: Arc<Lender>,
+    failure_count: u32,
+    /// What fetches get once the task has ended.
+    refusal: Option<Refusal>,
+}
+
+/// Starts the task on the core of the request. It acts in the node's name, and outlives the request's connection.
+pub(super) fn spawn(cx: &Context, lender: Arc<Lender>) {
+    let cx = Context::of_node(cx.broker.clone(), cx.core.clone(), cx.api);
+    tokio::task::spawn_local(
+        Driver {
+            cx,
+            lender,
+            failure_count: 0,
+            refusal: None,
+        }
+        .run(),
+    );
+}
+
+impl Driver {
+    async fn run(mut self) {
+        let (cx, lender) = (self.cx.clone(), self.lender.clone());
+        let _watching = lender.replica.watch(lender.clone());
+        let epoch = loop {
+            self.refusal = Some(match self.load().await {
+                Ok(epoch) => break epoch,
+                Err(ErrorCode::GroupIdNotFound) => {
+                    let message = "No share group with this id subscribes to the topic. Join the group before fetching.";
+                    Refusal::new(ErrorCode::UnknownTopicOrPartition, message)
+                }
+                Err(ErrorCode::FencedStateEpoch) => ErrorCode::NotLeaderOrFollower.into(),
+                Err(code @ (ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError)) => {
+                    code.into()
+                }
+                Err(code) if self.pause(code).await && self.leads(None) && !lender.retire() => {
+                    continue;
+                }
+                Err(_) => ErrorCode::NotLeaderOrFollower.into(),
+            });
+            return;
+        };
+        let dying = Notify::new();
+        tokio::select! {
+            () = self.serve(epoch, &dying) => {}
+            () = dead_letters::write_all(&cx, &lender, &dying) => {}
+        }
+    }
+
+    async fn load(&self) -> Result<LeaderEpoch, ErrorCode> {
+        let (cx, replica) = (&self.cx, &self.lender.replica);
+        let epoch = self.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let first = partitions::open_view(cx, replica, epoch).await?;
+        let epoch = first.state.leader_epoch;
+        let claim = Claim {
+            leader_epoch: epoch.get(),
+            broker_epoch: BrokerEpoch::to_wire(cx.broker.epoch()),
+            serial: cx.broker.shares.claims.fetch_add(1, Ordering::Relaxed) + 1,
+        };
+        let progress = if let Some(progress) = self.store(Stored::load(claim)).await?.progress {
+            progress
+        } else {
+            let reset = OffsetReset::of(
+                cx.broker
+                    .metadata
+                    .load()
+                    .group_overrides(self.lender.group.as_str()),
+            );
+            Progress::at(
+                log::initial_offset(cx, replica, &first, reset.unwrap_or(OffsetReset::Latest))
+                    .await?,
+            )
+        };
+        // The progress may name offsets that were appended while it was being loaded.
+        let led = partitions::open_view(cx, replica, epoch).await?;
+        let mut window = Window::new(
+            claim,
+            &progress,
+            log::end_of_epoch(&led, progress.log_epoch),
+        );
+        if progress.log_epoch < 0 {
+            // Otherwise the next leader would choose another start, and skip the records in between.
+            window.touch();
+        }
+        if let Some(state) = window.next_save() {
+            window.saved(state.revision);
+            self.store(state).await?;
+        }
+        self.lender.serve(epoch, window);
+        Ok(epoch)
+    }
+
+    async fn serve(&mut self, epoch: LeaderEpoch, dying: &Notify) {
+        let lender = self.lender.clone();
+        loop {
+            let rules = super::rules(&self.cx.broker, &lender.group);
+            lender.set_rules(rules);
+            let due = lender.with_window(|window, _| {
+                window.expire(clock::mono(), &rules);
+                match window.dead_letters().1 {
+                    letters if letters.is_empty() => {}
+                    _ if rules.has_dead_letters => dying.notify_one(),
+                    letters => window.bury(&letters),
+                }
+                (window.next_save(), window.next_deadline())
+            });
+            let (save, deadline) = due.unwrap_or_default();
+            let is_idle = save.is_none();
+            if let Some(state) = save {
+                let revision = state.revision;
+                match self.store(state).await {
+                    Ok(_) => {
+                        self.failure_count = 0;
+                        lender.saved(revision);
+                    }
+                    Err(ErrorCode::FencedStateEpoch | ErrorCode::GroupIdNotFound) => return,
+                    Err(code) if self.pause(code).await => {}
+                    Err(_) => return,
+                }
+            }
+            if !self.leads(Some(epoch)) || lender.retire() {
+                return;
+            }
+            match deadline {
+                _ if !is_idle => {}
+                Some(at) => drop(
+                    tokio::time::timeout(at.since(clock::mono()), lender.work.notified()).await,
+                ),
+                None => lender.work.notified().await,
+            }
+        }
+    }
+
+    async fn store(&self, state: Stored) -> Result<Stored, ErrorCode> {
+        let (group, key) = (self.lender.group.clone(), self.lender.replica.key());
+        store::anywhere(
+            &self.cx.broker,
+            StoreShare {
+                group,
+                of: (key.topic, key.partition),
+                state,
+            },
+        )
+        .await
+    }
+
+    /// The partition's leader epoch, if the metadata names this broker as the leader.
+    fn leader_epoch(&self) -> Option<LeaderEpoch> {
+        let (image, key) = (self.cx.broker.metadata.load(), self.lender.replica.key());
+        let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
+        (partition.leader == Some(self.cx.broker.id)).then_some(partition.leader_epoch)
+    }
+
+    /// Whether this broker still leads, and in this epoch if one is given. Locks outlast a log that is closed for a move or a repair.
+    fn leads(&self, epoch: Option<LeaderEpoch>) -> bool {
+        matches!(**self.lender.replica.view(), View::Led(_) | View::Closed)
+            && self
+                .leader_epoch()
+                .is_some_and(|now| epoch.is_none_or(|it| it == now))
+    }
+
+    /// Waits before the next attempt. Returns false if the node is stopping.
+    async fn pause(&mut self, code: ErrorCode) -> bool {
+        self.failure_count = self.failure_count.saturating_add(1);
+        if self.failure_count == PAUSE_STEPS {
+            let (group, replica) = (shortened(self.lender.group.as_str()), &self.lender.replica);
+            let (topic, partition) = (&**replica.topic(), replica.key().partition.get());
+            tracing::warn!(group, topic, partition, %code, "share groups: no records are delivered until the group's coordinator stores its progress");
+        }
+        tokio::time::sleep(PAUSE * self.failure_count.min(PAUSE_STEPS)).await;
+        !self.cx.broker.purgatory.is_closed()
+    }
+}
+
+impl Drop for Driver {
+    fn drop(&mut self) {
+        self.lender.end(self.refusal.take());
+        let key = (self.lender.group.clone(), self.lender.replica.key());
+        let mut lenders = lock(&self.cx.broker.shares.lenders);
+        if lenders
+            .get(&key)
+            .is_some_and(|it| Arc::ptr_eq(it, &self.lender))
+        {
+            lenders.remove(&key);
+        }
+    }
+}

@@ -1,0 +1,303 @@
+//! Gathers the records for one share fetch: it waits until a partition has some, reserves them, and takes them once that is saved.
+//!
+//! Records that were reserved for a fetch that is dropped, or whose save fails, become available again without counting as delivered.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use ottla_config::share::ShareRules;
+use ottla_coordinator::share::{Appetite, Lent, Revision};
+use ottla_replica::view::Led;
+use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+
+use super::lender::{Lender, Prospect, SAVE_PATIENCE};
+use super::session::Session;
+use super::{Key, Refusal, find_readable, log};
+use crate::context::Context;
+use crate::partitions::Missing;
+use crate::reply::FileSlice;
+
+/// A fetch that would get nothing waits at least this long for a progress that is being loaded.
+const LOADING_WAIT_MIN: Duration = Duration::from_secs(2);
+/// How soon a fetch looks again at a partition that will not wake it.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// What a fetch still has room for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    pub(crate) appetite: Appetite,
+    pub(crate) min_bytes: u64,
+    pub(crate) max_bytes: u64,
+    pub(crate) max_wait: Duration,
+}
+
+/// Whole batches, and the records in them that the member now holds.
+pub(crate) type Delivery = Result<(FileSlice, Vec<Lent>), Refusal>;
+
+struct Loan {
+    lender: Arc<Lender>,
+    /// `None` once the records are handed over.
+    reservation: Option<Revision>,
+    records: FileSlice,
+}
+
+impl Drop for Loan {
+    fn drop(&mut self) {
+        if let Some(reservation) = self.reservation {
+            self.lender.change(|window, _| window.cancel(reservation));
+        }
+    }
+}
+
+/// When the next pass is due if nothing wakes the fetch.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Again {
+    Never,
+    Soon,
+    Now,
+}
+
+pub(crate) struct Gathering<'a> {
+    cx: &'a Context,
+    session: &'a Session,
+    limits: Limits,
+    loans: BTreeMap<Key, Loan>,
+    refusals: BTreeMap<Key, Refusal>,
+    loading: BTreeSet<Key>,
+    /// The bytes that this pass has left in the logs because they are fewer than `min_bytes`.
+    deferred_bytes: u64,
+}
+
+impl<'a> Gathering<'a> {
+    pub(crate) fn new(cx: &'a Context, session: &'a Session, limits: Limits) -> Self {
+        Self {
+            cx,
+            session,
+            limits,
+            loans: BTreeMap::new(),
+            refusals: BTreeMap::new(),
+            loading: BTreeSet::new(),
+            deferred_bytes: 0,
+        }
+    }
+
+    /// Takes the reserved records once they are saved. Their locks start, so the response must not wait for anything else.
+    pub(crate) async fn take(mut self) -> Vec<(Key, Delivery)> {
+        let deadline = clock::mono().saturating_add(SAVE_PATIENCE);
+        for loan in self.loans.values() {
+            // Without the save nothing is handed over, and the member fetches again.
+            let _ = loan
+                .lender
+                .await_save(loan.reservation.unwrap_or_default(), deadline)
+                .await;
+        }
+        let refusals = std::mem::take(&mut self.refusals).into_iter();
+        let mut deliveries: Vec<_> = refusals.map(|(key, refusal)| (key, Err(refusal))).collect();
+        for (key, loan) in &mut self.loans {
+            let lent = self.session.while_open(|| {
+                let reservation = loan.reservation.take()?;
+                loan.lender.change(|window, rules| {
+                    window.hand_over(reservation, &self.session.member, clock::mono(), rules)
+                })
+            });
+            if let Some(lent) = lent.filter(|lent| !lent.is_empty()) {
+                let traffic = loan.lender.replica.traffic();
+                traffic.add(|flows| &flows.fetches, 1);
+                traffic.consumed(loan.records.len.into());
+                deliveries.push((*key, Ok((loan.records.clone(), lent))));
+            }
+        }
+        deliveries
+    }
+
+    /// Waits until records are reserved, or until waiting is of no use.
+    pub(crate) async fn reserve(&mut self) {
+        let (start, max_wait) = (clock::mono(), self.limits.max_wait);
+        loop {
+            let waited = clock::mono().since(start);
+            if waited >= max_wait {
+                self.limits.min_bytes = 0;
+            }
+            let again = self.pass().await;
+            self.wake_next();
+            let is_busy = again == Again::Now || !self.loading.is_empty();
+            let patience = if is_busy {
+                max_wait.max(LOADING_WAIT_MIN)
+            } else {
+                max_wait
+            };
+            if !self.loans.is_empty()
+                || waited >= patience
+                || self.refusals.len() >= self.session.partition_count()
+                || self
+                    .refusals
+                    .values()
+                    .any(|it| it.code == ErrorCode::NotLeaderOrFollower)
+            {
+                return;
+            }
+            let until = match again {
+                Again::Never => patience,
+                Again::Soon => patience.min(waited + RETRY_PAUSE),
+                Again::Now => {
+                    tokio::task::yield_now().await;
+                    continue;
+                }
+            };
+            if !self.park(start.saturating_add(until)).await {
+                return self.wake_next();
+            }
+        }
+    }
+
+    /// Waits for news or for the deadline. Returns false if the fetch may not wait any longer.
+    async fn park(&self, deadline: MonoMillis) -> bool {
+        let Some(mut place) = self.cx.broker.purgatory.park() else {
+            return false;
+        };
+        let mut timer = None;
+        poll_fn(|task| {
+            if place.closing.as_mut().poll(task).is_ready() {
+                return Poll::Ready(false);
+            }
+            if clock::mono() >= deadline || self.session.inbox.poll_news(task.waker()).is_ready() {
+                return Poll::Ready(true);
+            }
+            timer = Some(self.cx.core.timer(deadline, task.waker().clone()));
+            Poll::Pending
+        })
+        .await
+    }
+
+    fn wake_next(&self) {
+        if let Some(lender) = self.session.inbox.unpark() {
+            lender.offer();
+        }
+    }
+
+    /// Looks once at each listed partition, until the fetch is full.
+    async fn pass(&mut self) -> Again {
+        let rules = super::rules(&self.cx.broker, &self.session.group);
+        let mut again = Again::Never;
+        self.deferred_bytes = 0;
+        for _ in 0..self.session.inbox.begin_pass() {
+            let Some(key) = self.session.next_listed() else {
+                break;
+            };
+            if self.loans.contains_key(&key) || self.refusals.contains_key(&key) {
+                continue;
+            }
+            self.loading.remove(&key);
+            match self.visit(key, rules).await {
+                Ok(when) => again = again.max(when),
+                Err(refusal) => drop(self.refusals.insert(key, refusal)),
+            }
+            if !self.loans.is_empty()
+                && (self.limits.appetite.records <= 0 || self.limits.max_bytes == 0)
+            {
+                break;
+            }
+        }
+        if self.limits.min_bytes > 0 && self.deferred_bytes >= self.limits.min_bytes {
+            self.limits.min_bytes = 0;
+            return Again::Now;
+        }
+        again
+    }
+
+    async fn visit(&mut self, key: Key, rules: ShareRules) -> Result<Again, Refusal> {
+        let replica = match find_readable(self.cx, key) {
+            Ok(replica) => replica,
+            Err(Missing::NotApplied) => return Ok(Again::Soon),
+            Err(missing) => {
+                self.session.drop_lender(key);
+                return Err(missing.error_code().into());
+            }
+        };
+        let Some(lender) = self.session.lender(self.cx, key, &replica) else {
+            return Ok(Again::Never);
+        };
+        match lender.prospect(&self.session.inbox, rules) {
+            Prospect::From(offset, led) => {
+                Ok(self.borrow(key, lender, (offset, &led), rules).await?)
+            }
+            Prospect::Nothing => Ok(Again::Never),
+            Prospect::Loading => {
+                self.loading.insert(key);
+                Ok(Again::Never)
+            }
+            Prospect::Unsettled => {
+                replica.ask_open();
+                lender.work.notify_one();
+                Ok(Again::Soon)
+            }
+            Prospect::Ended(refusal) => {
+                self.session.drop_lender(key);
+                refusal.map_or(Ok(Again::Now), Err)
+            }
+        }
+    }
+
+    /// The log is read without the lender's lock, so another fetch may take the records first.
+    async fn borrow(
+        &mut self,
+        key: Key,
+        lender: Arc<Lender>,
+        (from, led): (i64, &Led),
+        rules: ShareRules,
+    ) -> Result<Again, ErrorCode> {
+        let (cx, limits) = (self.cx, &mut self.limits);
+        let log_start = log::start(&cx.broker, &lender.replica, led);
+        if from < log_start {
+            lender.change(|window, _| window.follow_log_start(log_start));
+            return Ok(Again::Now);
+        }
+        let wanted = log::Wanted {
+            from,
+            end: log::visible_end(led, &rules),
+            records: limits.appetite.records.min(rules.locks_max),
+            bytes: limits.max_bytes,
+            skips_aborted: rules.is_read_committed,
+        };
+        let Some(found) = log::read(cx, &lender.replica, led, wanted).await? else {
+            return Ok(Again::Soon);
+        };
+        if self.loans.is_empty() && !found.has_more && found.size() < limits.min_bytes {
+            self.deferred_bytes += found.size();
+            return Ok(Again::Soon);
+        }
+        if !self.loans.is_empty() && found.size() > limits.max_bytes {
+            // Only the first batch of a response may exceed the limit, so this partition goes first next time.
+            self.session.inbox.repeat_turn();
+            limits.max_bytes = 0;
+            return Ok(Again::Never);
+        }
+        let reserved = lender
+            .change(|window, _| window.reserve(from, &found.batches, limits.appetite, &rules));
+        if let Some(reserved) = reserved.flatten() {
+            let records = found.slice(&reserved.offsets);
+            limits.appetite.records -= reserved.count;
+            limits.max_bytes = limits.max_bytes.saturating_sub(records.len.into());
+            self.loans.insert(
+                key,
+                Loan {
+                    lender,
+                    reservation: Some(reserved.revision),
+                    records,
+                },
+            );
+        }
+        Ok(Again::Now)
+    }
+}
+
+impl Drop for Gathering<'_> {
+    fn drop(&mut self) {
+        self.wake_next();
+    }
+}

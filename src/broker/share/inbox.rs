@@ -1,0 +1,93 @@
+//! The partitions of a share session that may have something for it. A fetch looks at no others.
+//!
+//! Each partition that the session fetches is either listed here, or has the session in its lender's line.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::sync::{Arc, Mutex, Weak};
+use std::task::{Poll, Waker};
+
+use super::lender::Lender;
+use super::{Key, lock};
+
+#[derive(Debug, Default)]
+pub(super) struct Inbox(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    listed: BTreeSet<Key>,
+    /// The partition that had the last turn.
+    cursor: Key,
+    has_news: bool,
+    parked: Option<Waker>,
+    /// The lender that has woken only this session, and relies on it to wake the next one.
+    woken_by: Weak<Lender>,
+}
+
+impl Inbox {
+    /// Lists a partition, and returns whether that woke a fetch.
+    pub(super) fn list(&self, key: Key, by: Weak<Lender>) -> bool {
+        let mut state = lock(&self.0);
+        state.listed.insert(key);
+        state.has_news = true;
+        let Some(parked) = state.parked.take() else {
+            return false;
+        };
+        state.woken_by = by;
+        drop(state);
+        parked.wake();
+        true
+    }
+
+    pub(super) fn unlist(&self, key: Key) {
+        lock(&self.0).listed.remove(&key);
+    }
+
+    /// Starts a pass over the listed partitions, and returns their number.
+    pub(super) fn begin_pass(&self) -> usize {
+        let mut state = lock(&self.0);
+        state.has_news = false;
+        state.listed.len()
+    }
+
+    /// The partitions take turns across fetches, so a busy one does not starve the others.
+    pub(super) fn next(&self) -> Option<Key> {
+        let mut state = lock(&self.0);
+        let mut later = state
+            .listed
+            .range((Bound::Excluded(state.cursor), Bound::Unbounded));
+        state.cursor = *later.next().or_else(|| state.listed.first())?;
+        Some(state.cursor)
+    }
+
+    /// Gives the next turn to the partition that had the last one.
+    pub(super) fn repeat_turn(&self) {
+        let index = &mut lock(&self.0).cursor.1;
+        *index = index.saturating_sub(1);
+    }
+
+    /// Is ready if a partition was listed since the last pass began.
+    pub(super) fn poll_news(&self, waker: &Waker) -> Poll<()> {
+        let mut state = lock(&self.0);
+        if state.has_news {
+            return Poll::Ready(());
+        }
+        state.parked = Some(waker.clone());
+        Poll::Pending
+    }
+
+    /// Ends the wait of a fetch, and returns the lender that woke it.
+    pub(super) fn unpark(&self) -> Option<Arc<Lender>> {
+        let mut state = lock(&self.0);
+        state.parked = None;
+        std::mem::take(&mut state.woken_by).upgrade()
+    }
+
+    pub(super) fn interrupt(&self) {
+        let mut state = lock(&self.0);
+        state.has_news = true;
+        if let Some(parked) = state.parked.take() {
+            parked.wake();
+        }
+    }
+}

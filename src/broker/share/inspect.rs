@@ -1,0 +1,141 @@
+//! Asks the leaders of a share group's partitions for what its coordinator does not know: the bounds of the logs, and the locks.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_coordinator::group::names::GroupId;
+use ottla_metadata::TopicId;
+use ottla_storage::LeaderEpoch;
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::inspect_share_partitions::{
+    InspectSharePartitionsRequest, InspectSharePartitionsResponse, InspectedPartition,
+    WantedPartition,
+};
+
+use super::{Key, lock, log};
+use crate::context::Context;
+use crate::partitions::{self, Named};
+
+/// How long a leader has for its answer.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Asks all leaders at once. With `was_reset`, they drop the windows that a reset has fenced. The result lacks the partitions
+/// whose leader has not answered.
+pub(crate) async fn everywhere(
+    cx: &Context,
+    group: &GroupId,
+    keys: Vec<Key>,
+    was_reset: bool,
+) -> BTreeMap<Key, InspectedPartition<'static>> {
+    let (image, mut by_leader) = (cx.broker.metadata.image(), BTreeMap::<_, Vec<Key>>::new());
+    for key in keys {
+        if let Some((leader, _)) = partitions::leader_hint(&image, TopicId::new(key.0), key.1) {
+            by_leader.entry(leader).or_default().push(key);
+        }
+    }
+    let mut calls = Vec::new();
+    for (leader, keys) in by_leader {
+        let partitions = keys
+            .iter()
+            .map(|&(topic_id, partition)| WantedPartition {
+                topic_id,
+                partition,
+            })
+            .collect();
+        let request = InspectSharePartitionsRequest {
+            group_id: group.to_string().into(),
+            was_reset,
+            partitions,
+        };
+        let cx = cx.clone();
+        let call = async move {
+            if leader == cx.broker.id {
+                return here(&cx, &request).await;
+            }
+            let read = |response: InspectSharePartitionsResponse<'_>| {
+                response.partitions.into_iter().map(owned).collect()
+            };
+            cx.broker
+                .ask_peer(leader, request, |_| true, read)
+                .await
+                .unwrap_or_default()
+        };
+        calls.push((
+            keys,
+            tokio::task::spawn_local(tokio::time::timeout(PATIENCE, call)),
+        ));
+    }
+    let mut inspected = BTreeMap::new();
+    for (keys, call) in calls {
+        if let Ok(Ok(answers)) = call.await {
+            inspected.extend(
+                keys.into_iter()
+                    .zip(answers)
+                    .filter(|(_, it)| !it.error_code.is_error()),
+            );
+        }
+    }
+    inspected
+}
+
+fn owned(partition: InspectedPartition<'_>) -> InspectedPartition<'static> {
+    let InspectedPartition {
+        error_code,
+        log_start_offset,
+        high_watermark,
+        lent,
+        trouble,
+    } = partition;
+    InspectedPartition {
+        error_code,
+        log_start_offset,
+        high_watermark,
+        lent,
+        trouble: trouble.map(|it| it.into_owned().into()),
+    }
+}
+
+/// Answers for this broker's partitions, in the order of the request.
+pub(crate) async fn here(
+    cx: &Context,
+    request: &InspectSharePartitionsRequest<'_>,
+) -> Vec<InspectedPartition<'static>> {
+    let (group, mut answers) = (GroupId::from(&*request.group_id), Vec::new());
+    for wanted in &request.partitions {
+        let answer = inspect(cx, &group, wanted, request.was_reset).await;
+        answers.push(answer.unwrap_or_else(|error_code| InspectedPartition {
+            error_code,
+            ..InspectedPartition::default()
+        }));
+    }
+    answers
+}
+
+async fn inspect(
+    cx: &Context,
+    group: &GroupId,
+    wanted: &WantedPartition,
+    was_reset: bool,
+) -> Result<InspectedPartition<'static>, ErrorCode> {
+    let replica =
+        partitions::find_leader_now(&cx.broker, Named::Id(wanted.topic_id), wanted.partition)
+            .await?;
+    let mut answer = InspectedPartition::default();
+    if let Some(lender) = cx.broker.shares.lender(group, replica.key()) {
+        if was_reset && let Some(revision) = lender.verify() {
+            // The save is expected to fail.
+            let _ = lender
+                .await_save(revision, clock::mono().saturating_add(PATIENCE))
+                .await;
+        }
+        answer.lent = lender
+            .with_window(|window, _| window.lent_count())
+            .unwrap_or(0);
+        answer.trouble = lock(&lender.trouble).clone().map(Into::into);
+    }
+    let led = partitions::open_view(cx, &replica, LeaderEpoch::ZERO).await?;
+    answer.log_start_offset = log::start(&cx.broker, &replica, &led);
+    answer.high_watermark = led.high_watermark().get();
+    Ok(answer)
+}

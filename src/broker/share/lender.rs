@@ -1,0 +1,264 @@
+//! The window of one share group in one partition, shared by the cores, with the line of sessions that wait for records.
+//!
+//! New records wake one fetch, which wakes the next if it leaves any. So their cost does not grow with the number of members.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use ottla_config::share::ShareRules;
+use ottla_coordinator::group::names::GroupId;
+use ottla_coordinator::share::{Revision, Window};
+use ottla_replica::Replica;
+use ottla_replica::view::{Change, Led, View, Watch};
+use ottla_storage::LeaderEpoch;
+use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+use tokio::sync::Notify;
+
+use super::inbox::Inbox;
+use super::{Key, Refusal, driver, lock, log};
+use crate::context::Context;
+
+/// How long a request waits for a save. It is enough for a failover of the coordinator, and less than the clients' timeout.
+pub(super) const SAVE_PATIENCE: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(super) struct Lender {
+    pub(super) group: GroupId,
+    pub(super) replica: Arc<Replica>,
+    /// Wakes the driver.
+    pub(super) work: Notify,
+    /// Why the dead letters cannot be written.
+    pub(super) trouble: Mutex<Option<String>>,
+    /// Wakes the requests that wait for a save.
+    saves: Notify,
+    me: Weak<Self>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    phase: Phase,
+    rules: ShareRules,
+    /// The last save. It outlives the window, so that a request which wakes late still learns of it.
+    saved: Revision,
+    session_count: usize,
+    line: VecDeque<Arc<Inbox>>,
+}
+
+#[derive(Debug)]
+enum Phase {
+    Loading,
+    Serving(LeaderEpoch, Window),
+    /// Fetches get the refusal. Without one, they start another lender.
+    Ended(Option<Refusal>),
+}
+
+/// What a lender has for a fetch.
+#[derive(Debug)]
+pub(super) enum Prospect {
+    /// Records may be available from this offset on.
+    From(i64, Led),
+    /// The session is now in the line.
+    Nothing,
+    /// The session is now in the line, and should wait for the progress to be loaded.
+    Loading,
+    /// The log is closed or in another epoch for the moment.
+    Unsettled,
+    Ended(Option<Refusal>),
+}
+
+impl Lender {
+    /// Adds a session to the lender of a partition, which is started if necessary. The session must call [`Lender::detach`].
+    pub(super) fn attach(cx: &Context, group: &GroupId, replica: &Arc<Replica>) -> Arc<Self> {
+        let key = (group.clone(), replica.key());
+        let mut lenders = lock(&cx.broker.shares.lenders);
+        if let Some(lender) = lenders.get(&key) {
+            let mut state = lock(&lender.state);
+            if !matches!(state.phase, Phase::Ended(_)) {
+                state.session_count += 1;
+                drop(state);
+                lender.verify();
+                return lender.clone();
+            }
+        }
+        let lender = Arc::new_cyclic(|me| Self {
+            group: group.clone(),
+            replica: replica.clone(),
+            work: Notify::new(),
+            trouble: Mutex::default(),
+            saves: Notify::new(),
+            me: me.clone(),
+            state: Mutex::new(State {
+                phase: Phase::Loading,
+                rules: super::rules(&cx.broker, group),
+                saved: Revision::default(),
+                session_count: 1,
+                line: VecDeque::new(),
+            }),
+        });
+        lenders.insert(key, lender.clone());
+        drop(lenders);
+        driver::spawn(cx, lender.clone());
+        lender
+    }
+
+    pub(super) fn detach(&self, inbox: &Arc<Inbox>) {
+        let mut state = lock(&self.state);
+        state.session_count -= 1;
+        state.line.retain(|it| !Arc::ptr_eq(it, inbox));
+        self.work.notify_one();
+    }
+
+    /// Makes the lender find out whether its progress was reset or deleted, in which case it ends.
+    pub(super) fn verify(&self) -> Option<Revision> {
+        self.change(|window, _| window.touch())
+    }
+
+    pub(super) fn set_rules(&self, rules: ShareRules) {
+        lock(&self.state).rules = rules;
+    }
+
+    /// Tells a fetch where to read, or moves its session from the inbox to the line.
+    pub(super) fn prospect(&self, inbox: &Arc<Inbox>, rules: ShareRules) -> Prospect {
+        let mut state = lock(&self.state);
+        state.rules = rules;
+        let prospect = self.look(&state);
+        if matches!(prospect, Prospect::Nothing | Prospect::Loading) {
+            inbox.unlist(self.key());
+            if !state.line.iter().any(|it| Arc::ptr_eq(it, inbox)) {
+                state.line.push_back(inbox.clone());
+            }
+        }
+        prospect
+    }
+
+    /// The view is read under the lock. A later change of the log therefore finds every session that this has put in the line.
+    fn look(&self, state: &State) -> Prospect {
+        match (&state.phase, &**self.replica.view()) {
+            (Phase::Loading, _) => Prospect::Loading,
+            (Phase::Ended(refusal), _) => Prospect::Ended(refusal.clone()),
+            (Phase::Serving(epoch, window), View::Led(led)) if led.state.leader_epoch == *epoch => {
+                let next = window.next_offset(&state.rules);
+                let next = next.filter(|next| *next < log::visible_end(led, &state.rules).get());
+                next.map_or(Prospect::Nothing, |next| Prospect::From(next, led.clone()))
+            }
+            (Phase::Serving(..), _) => Prospect::Unsettled,
+        }
+    }
+
+    /// Wakes the next fetch in the line, if there is something for it.
+    pub(super) fn offer(&self) {
+        self.offer_in(&mut lock(&self.state));
+    }
+
+    fn offer_in(&self, state: &mut State) {
+        if !state.line.is_empty()
+            && !matches!(self.look(state), Prospect::Nothing | Prospect::Loading)
+        {
+            while state
+                .line
+                .pop_front()
+                .is_some_and(|inbox| !inbox.list(self.key(), self.me.clone()))
+            {}
+        }
+    }
+
+    /// Uses the window, if there is one, without waking the driver.
+    pub(super) fn with_window<T>(
+        &self,
+        act: impl FnOnce(&mut Window, &ShareRules) -> T,
+    ) -> Option<T> {
+        let state = &mut *lock(&self.state);
+        let Phase::Serving(_, window) = &mut state.phase else {
+            return None;
+        };
+        let result = act(window, &state.rules);
+        self.offer_in(state);
+        Some(result)
+    }
+
+    /// Changes the window, if there is one, and has the driver save it.
+    pub(super) fn change<T>(&self, act: impl FnOnce(&mut Window, &ShareRules) -> T) -> Option<T> {
+        let result = self.with_window(act);
+        self.work.notify_one();
+        result
+    }
+
+    /// Waits until the coordinator has replicated a revision. After an error it may or may not have.
+    pub(super) async fn await_save(
+        &self,
+        revision: Revision,
+        deadline: MonoMillis,
+    ) -> Result<(), Refusal> {
+        loop {
+            let saved = self.saves.notified();
+            match &*lock(&self.state) {
+                state if state.saved >= revision => return Ok(()),
+                State {
+                    phase: Phase::Ended(_),
+                    ..
+                } => return Err(ErrorCode::NotLeaderOrFollower.into()),
+                _ => {}
+            }
+            if tokio::time::timeout(deadline.since(clock::mono()), saved)
+                .await
+                .is_err()
+            {
+                let message = "The group's coordinator has not confirmed the acknowledgement in time. The records may be delivered again.";
+                return Err(Refusal::new(ErrorCode::RequestTimedOut, message));
+            }
+        }
+    }
+
+    pub(super) fn saved(&self, revision: Revision) {
+        self.with_window(|window, _| window.saved(revision));
+        lock(&self.state).saved = revision;
+        self.saves.notify_waiters();
+    }
+
+    pub(super) fn serve(&self, epoch: LeaderEpoch, window: Window) {
+        self.enter(&mut lock(&self.state), Phase::Serving(epoch, window));
+    }
+
+    pub(super) fn end(&self, refusal: Option<Refusal>) {
+        self.enter(&mut lock(&self.state), Phase::Ended(refusal));
+    }
+
+    /// Ends the lender if no session uses it and no work is left, and returns whether it did.
+    pub(super) fn retire(&self) -> bool {
+        let mut state = lock(&self.state);
+        let is_idle = state.session_count == 0
+            && !matches!(&state.phase, Phase::Serving(_, window) if !window.is_at_rest());
+        if is_idle {
+            state.phase = Phase::Ended(None);
+        }
+        is_idle
+    }
+
+    fn enter(&self, state: &mut State, phase: Phase) {
+        state.phase = phase;
+        for inbox in state.line.drain(..) {
+            inbox.list(self.key(), Weak::new());
+        }
+        self.saves.notify_waiters();
+    }
+
+    fn key(&self) -> Key {
+        let key = self.replica.key();
+        (key.topic.uuid(), key.partition.get())
+    }
+}
+
+impl Watch for Lender {
+    fn changed(&self, change: Change) {
+        if change.is_other {
+            self.work.notify_one();
+        }
+        if change.for_consumers() > 0 {
+            self.offer();
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Everything that share groups read from a partition's log. A fetch reads only the headers of its batches, and sends file ranges.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use ottla_config::share::{OffsetReset, ShareRules};
+use ottla_coordinator::share::Extent;
+use ottla_replica::Replica;
+use ottla_replica::view::Led;
+use ottla_storage::{FileRange, LeaderEpoch, LogView, Offset, ReadError, ReadLimits};
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+
+use crate::context::Context;
+use crate::handler::fetch::cold;
+use crate::reply::FileSlice;
+use crate::{Broker, ToErrorCode as _};
+
+/// Limits the time for which one read occupies a core.
+const BATCHES_MAX: usize = 2000;
+const BYTES_MAX: u64 = 8 << 20;
+
+/// The bounds of a read. It returns the first batch whatever its size.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wanted {
+    pub(super) from: i64,
+    pub(super) end: Offset,
+    pub(super) records: i64,
+    pub(super) bytes: u64,
+    pub(super) skips_aborted: bool,
+}
+
+/// Neighbouring batches of a log.
+#[derive(Debug)]
+pub(super) struct Found {
+    pub(super) batches: Vec<Extent>,
+    /// Whether a limit ended the read, so that waiting would not make it longer.
+    pub(super) has_more: bool,
+    /// Where in `range` each batch starts, and where the last one ends.
+    bounds: Vec<u64>,
+    range: FileRange,
+}
+
+impl Found {
+    pub(super) fn size(&self) -> u64 {
+        self.bounds[self.batches.len()]
+    }
+
+    /// The batches that hold these offsets.
+    pub(super) fn slice(self, offsets: &Range<i64>) -> FileSlice {
+        let start = self.bounds[self
+            .batches
+            .partition_point(|it| it.offsets.end <= offsets.start)];
+        let end = self.bounds[self
+            .batches
+            .partition_point(|it| it.offsets.start < offsets.end)];
+        FileSlice {
+            position: self.range.position() + start,
+            len: u32::try_from(end - start).unwrap_or(u32::MAX),
+            file: Arc::new(self.range),
+        }
+    }
+
+    pub(super) fn bytes(&self) -> std::io::Result<Vec<u8>> {
+        let mut bytes = vec![0; usize::try_from(self.size()).unwrap_or(0)];
+        self.range.read_at(&mut bytes, 0).map(|()| bytes)
+    }
+}
+
+/// The first offset that clients can read.
+pub(super) fn start(_broker: &Broker, _replica: &Replica, led: &Led) -> i64 {
+    led.log.log_start().get()
+}
+
+/// R7: the group sees the records below this offset.
+pub(super) fn visible_end(led: &Led, rules: &ShareRules) -> Offset {
+    if rules.is_read_committed {
+        led.last_stable_offset()
+    } else {
+        led.high_watermark()
+    }
+}
+
+/// Up to where this log agrees with that of an earlier leader epoch.
+pub(super) fn end_of_epoch(led: &Led, epoch: i32) -> i64 {
+    let found = LeaderEpoch::from_wire(epoch).and_then(|epoch| led.end_offset_for(epoch));
+    found
+        .map_or_else(|| led.log.log_end(), |found| found.end)
+        .get()
+}
+
+/// Where a group starts that has no progress in the partition.
+pub(super) async fn initial_offset(
+    cx: &Context,
+    replica: &Replica,
+    led: &Led,
+    reset: OffsetReset,
+) -> Result<i64, ErrorCode> {
+    // A new leader's high watermark may still be behind that of its predecessor.
+    let latest = led.high_watermark().max(led.state.epoch_start);
+    let time = match reset {
+        OffsetReset::Earliest => return Ok(start(&cx.broker, replica, led)),
+        OffsetReset::Latest => return Ok(latest.get()),
+        OffsetReset::ByDuration(age) => clock::wall().saturating_sub(age),
+    };
+    let log = led.log.clone();
+    let search = move |work_max| {
+        Some(log.offset_for_timestamp(time, work_max))
+            .filter(|it| !matches!(it, Err(ReadError::Longer)))
+    };
+    let hit = cx
+        .broker
+        .workers
+        .finish(search)
+        .await
+        .map_err(|error| error.code())?;
+    Ok(hit.map_or(latest, |hit| hit.offset.min(latest)).get())
+}
+
+/// Reads verified batches (S9). Returns `None` if there are none to be had at the moment.
+pub(super) async fn read(
+    cx: &Context,
+    _replica: &Replica,
+    led: &Led,
+    wanted: Wanted,
+) -> Result<Option<Found>, ErrorCode> {
+    let log = led.log.clone();
+    if cold::is_expected(cx) {
+        let log = log.clone();
+        cold::on_thread(
+            cx,
+            Box::new(move || {
+                find(&log, wanted).is_ok_and(|(found, is_from_disk)| {
+                    is_from_disk
+                        || (found.bytes().is_ok()
+                            && cold::distrust_range_if_from_disk(&found.range))
+                })
+            }),
+        )
+        .await;
+    }
+    let (found, is_from_disk) = find(&log, wanted).map_err(|error| error.code())?;
+    if is_from_disk && found.has_more {
+        cold::expect_more(cx);
+    }
+    Ok((!found.batches.is_empty()).then_some(found))
+}
+
+/// Also returns whether the read needed the disk.
+fn find(log: &LogView, wanted: Wanted) -> Result<(Found, bool), ReadError> {
+    let from = Offset::from_wire(wanted.from).unwrap_or_default();
+    let limits = ReadLimits {
+        bytes_max: wanted.bytes.min(BYTES_MAX),
+        upper_bound: wanted.end,
+        is_one_batch_due: true,
+    };
+    let range = log.locate(from, limits)?;
+    let mut aborted = if wanted.skips_aborted {
+        log.aborted_in(from, &range)?
+    } else {
+        Vec::new()
+    };
+    aborted.sort_unstable_by_key(|it| (it.producer_id, it.last_offset));
+    let (mut batches, mut bounds, mut size, mut count) = (Vec::new(), vec![0], 0, 0);
+    log.walk_headers(&range, &mut |header| {
+        let (producer, base) = (header.producer_id(), header.base_offset());
+        let next_abort = aborted.get(
+            aborted.partition_point(|it| (Some(it.producer_id), it.last_offset) < (producer, base)),
+        );
+        let is_aborted = header.attributes().is_transactional()
+            && next_abort
+                .is_some_and(|it| Some(it.producer_id) == producer && it.first_offset <= base);
+        let is_deliverable =
+            header.record_count() > 0 && !header.attributes().is_control() && !is_aborted;
+        let offsets = base.get()..header.next_offset().get();
+        if is_deliverable {
+            count += offsets.end - offsets.start.max(wanted.from);
+        }
+        size += header.size() as u64;
+        bounds.push(size);
+        batches.push(Extent {
+            offsets,
+            is_deliverable,
+        });
+        count < wanted.records && batches.len() < BATCHES_MAX
+    })?;
+    let is_from_disk = cold::distrust_range_if_from_disk(&range);
+    if is_from_disk || !range.is_checked() {
+        log.read(
+            from,
+            ReadLimits {
+                bytes_max: size,
+                ..limits
+            },
+        )?;
+    }
+    let has_more = range.has_more() || size < range.len() || count >= wanted.records;
+    Ok((
+        Found {
+            batches,
+            has_more,
+            bounds,
+            range,
+        },
+        is_from_disk,
+    ))
+}

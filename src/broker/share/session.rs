@@ -1,0 +1,248 @@
+//! Share sessions: the partitions that a member reads from this broker, and the epoch that orders its requests.
+//!
+//! A session ends with its last request or with the connection that opened it. The member's records are then released.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, Weak};
+
+use ottla_config::share::ShareRules;
+use ottla_coordinator::group::names::{GroupId, MemberId};
+use ottla_replica::Replica;
+use ottla_wire::error_code::ErrorCode;
+
+use super::inbox::Inbox;
+use super::lender::Lender;
+use super::{Key, Refusal, lock};
+use crate::context::Context;
+
+/// The session epochs of a first and of a last request.
+pub(crate) const OPEN: i32 = 0;
+pub(crate) const CLOSE: i32 = -1;
+/// How many more partitions than the cluster has a session may name. Its member may know of new topics before this broker does.
+const UNKNOWN_PARTITIONS_MAX: usize = 1000;
+
+pub(crate) type Name = (GroupId, MemberId);
+pub(super) type Sessions = Mutex<BTreeMap<Name, Arc<Session>>>;
+
+#[derive(Debug)]
+pub(crate) struct Session {
+    pub(super) group: GroupId,
+    pub(super) member: MemberId,
+    pub(super) inbox: Arc<Inbox>,
+    sessions: Weak<Sessions>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The epoch of the next request; `None` once the session has ended.
+    epoch: Option<i32>,
+    /// The rules under which the partitions that are not in the inbox had nothing.
+    rules: Option<ShareRules>,
+    fetched: BTreeSet<Key>,
+    /// The member may still hold records of a partition that it no longer fetches.
+    lenders: BTreeMap<Key, Arc<Lender>>,
+}
+
+/// Closes a session when its connection ends.
+#[derive(Debug)]
+pub(crate) struct Lease(Weak<Session>);
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        if let Some(session) = self.0.upgrade() {
+            session.close();
+        }
+    }
+}
+
+impl Session {
+    /// Opens a session. It replaces the member's previous one, and as in Kafka the member keeps its records.
+    pub(crate) fn open(cx: &Context, name: Name) -> Result<Arc<Self>, Refusal> {
+        let all = &cx.broker.shares.sessions;
+        let mut sessions = lock(all);
+        let max = cx.broker.config.group.share.sessions_max;
+        let (inbox, lenders) = match sessions.get(&name) {
+            Some(previous) => (previous.inbox.clone(), previous.end()),
+            None if sessions.len() < max => Default::default(),
+            None => {
+                let message = format!(
+                    "This broker already has {max} share sessions. Stop some members, or raise group.share.max.share.sessions."
+                );
+                return Err(Refusal::new(ErrorCode::ShareSessionLimitReached, message));
+            }
+        };
+        let (group, member) = name.clone();
+        let state = Mutex::new(State {
+            epoch: Some(1),
+            lenders,
+            ..State::default()
+        });
+        let session = Arc::new(Self {
+            group,
+            member,
+            inbox,
+            sessions: Arc::downgrade(all),
+            state,
+        });
+        sessions.insert(name, session.clone());
+        drop(sessions);
+        let mut leases = cx.connection.learned.share_sessions.borrow_mut();
+        leases.retain(|lease| lease.0.strong_count() > 0);
+        leases.push(Arc::new(Lease(Arc::downgrade(&session))));
+        Ok(session)
+    }
+
+    /// Finds the session of a later request, and advances its epoch.
+    pub(crate) fn resume(cx: &Context, name: &Name, epoch: i32) -> Result<Arc<Self>, ErrorCode> {
+        if epoch == OPEN {
+            return Err(ErrorCode::InvalidShareSessionEpoch);
+        }
+        let session = lock(&cx.broker.shares.sessions).get(name).cloned();
+        let session = session.ok_or(ErrorCode::ShareSessionNotFound)?;
+        match &mut lock(&session.state).epoch {
+            None => return Err(ErrorCode::ShareSessionNotFound),
+            Some(_) if epoch == CLOSE => {}
+            Some(next) if *next == epoch => *next = epoch.checked_add(1).unwrap_or(1),
+            Some(_) => return Err(ErrorCode::InvalidShareSessionEpoch),
+        }
+        Ok(session)
+    }
+
+    /// Adds and removes partitions, and returns those that are new. A session that grows too large is closed.
+    pub(crate) fn update(
+        &self,
+        cx: &Context,
+        named: &mut dyn Iterator<Item = Key>,
+        forgotten: &mut dyn Iterator<Item = Key>,
+    ) -> Result<Vec<Key>, Refusal> {
+        let max = partitions_max(cx);
+        let mut state = lock(&self.state);
+        let added: Vec<_> = named.filter(|key| state.fetched.insert(*key)).collect();
+        for key in &added {
+            self.inbox.list(*key, Weak::new());
+            if let Some(lender) = state.lenders.get(key) {
+                lender.verify();
+            }
+        }
+        for key in forgotten {
+            state.fetched.remove(&key);
+            self.inbox.unlist(key);
+        }
+        if state.fetched.len().max(state.lenders.len()) > max {
+            drop(state);
+            self.close();
+            let message = "The share session was closed because it names too many partitions that do not exist.";
+            return Err(Refusal::new(ErrorCode::ShareSessionNotFound, message));
+        }
+        let rules = super::rules(&cx.broker, &self.group);
+        if state
+            .rules
+            .replace(rules)
+            .is_some_and(|before| before != rules)
+        {
+            for key in &state.fetched {
+                self.inbox.list(*key, Weak::new());
+            }
+        }
+        Ok(added)
+    }
+
+    pub(crate) fn close(&self) {
+        if let Some(sessions) = self.sessions.upgrade() {
+            let (mut sessions, name) = (lock(&sessions), (self.group.clone(), self.member.clone()));
+            if sessions
+                .get(&name)
+                .is_some_and(|it| std::ptr::eq(Arc::as_ptr(it), self))
+            {
+                sessions.remove(&name);
+            }
+        }
+        for lender in self.end().into_values() {
+            lender.change(|window, rules| window.release(&self.member, rules));
+            lender.detach(&self.inbox);
+        }
+    }
+
+    fn end(&self) -> BTreeMap<Key, Arc<Lender>> {
+        let state = std::mem::take(&mut *lock(&self.state));
+        for key in state.fetched {
+            self.inbox.unlist(key);
+        }
+        self.inbox.interrupt();
+        state.lenders
+    }
+
+    /// The group's lock duration, as responses state it.
+    pub(crate) fn lock_millis(&self, cx: &Context) -> i32 {
+        i32::try_from(
+            super::rules(&cx.broker, &self.group)
+                .lock_duration
+                .as_millis(),
+        )
+        .unwrap_or(i32::MAX)
+    }
+
+    /// How many partitions the member fetches. A session that has ended has none.
+    pub(super) fn partition_count(&self) -> usize {
+        lock(&self.state).fetched.len()
+    }
+
+    /// The next listed partition that the member still fetches.
+    pub(super) fn next_listed(&self) -> Option<Key> {
+        let state = lock(&self.state);
+        state.epoch?;
+        loop {
+            let key = self.inbox.next()?;
+            if state.fetched.contains(&key) {
+                return Some(key);
+            }
+            self.inbox.unlist(key);
+        }
+    }
+
+    /// The lender of a partition, unless the session has ended.
+    pub(super) fn lender(
+        &self,
+        cx: &Context,
+        key: Key,
+        replica: &Arc<Replica>,
+    ) -> Option<Arc<Lender>> {
+        let mut state = lock(&self.state);
+        state.epoch?;
+        Some(
+            state
+                .lenders
+                .entry(key)
+                .or_insert_with(|| Lender::attach(cx, &self.group, replica))
+                .clone(),
+        )
+    }
+
+    /// Lets go of a lender that has ended, or whose partition this broker no longer leads.
+    pub(super) fn drop_lender(&self, key: Key) {
+        if let Some(lender) = lock(&self.state).lenders.remove(&key) {
+            lender.detach(&self.inbox);
+        }
+    }
+
+    /// Runs `act` unless the session has ended, and keeps it from ending meanwhile.
+    pub(super) fn while_open<T>(&self, act: impl FnOnce() -> Option<T>) -> Option<T> {
+        lock(&self.state).epoch.and_then(|_| act())
+    }
+}
+
+fn partitions_max(cx: &Context) -> usize {
+    cx.broker.metadata.load().topics().partition_count() + UNKNOWN_PARTITIONS_MAX
+}
+
+/// Refuses a request that names more partitions than a session can have.
+pub(crate) fn check_size(cx: &Context, partition_count: usize) -> Result<(), Refusal> {
+    if partition_count <= partitions_max(cx) {
+        return Ok(());
+    }
+    Err(Refusal::new(
+        ErrorCode::InvalidRequest,
+        "The request names far more partitions than the cluster has.",
+    ))
+}

@@ -1,0 +1,66 @@
+//! Takes a leader's load or save to the group's coordinator, which answers once it has replicated it.
+
+use ottla_coordinator::group::share::StoreShare;
+use ottla_coordinator::share::Stored;
+use ottla_metadata::{GROUP_TOPIC, MetadataImage};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::store_share_state::{StoreShareStateRequest, StoreShareStateResponse};
+use ottla_wire::versioned;
+
+use crate::transactions::lacks_replicas;
+use crate::{Broker, ToErrorCode as _};
+
+/// Asks this broker's coordinator.
+pub(crate) async fn here(broker: &Broker, store: StoreShare) -> Result<Stored, ErrorCode> {
+    let located = broker
+        .coordinators
+        .locate(&broker.metadata.load(), store.group.as_str());
+    let (partition, _) = located.ok_or(ErrorCode::NotCoordinator)?;
+    if lacks_replicas(broker, GROUP_TOPIC, partition) {
+        return Err(ErrorCode::NotEnoughReplicas);
+    }
+    broker
+        .coordinators
+        .ask(partition, store)
+        .answer()
+        .await
+        .map_err(|error| error.code())
+}
+
+pub(super) async fn anywhere(broker: &Broker, store: StoreShare) -> Result<Stored, ErrorCode> {
+    let group = store.group.clone();
+    let locate = |image: &MetadataImage| broker.coordinators.locate(image, group.as_str());
+    let located = locate(&broker.metadata.load());
+    let (_, coordinator) = located.ok_or(ErrorCode::GroupIdNotFound)?;
+    let coordinator = coordinator.ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    if coordinator == broker.id {
+        return here(broker, store).await;
+    }
+    let request = StoreShareStateRequest {
+        group_id: group.to_string().into(),
+        topic_id: store.of.0.uuid(),
+        partition: store.of.1.get(),
+        state: encode(&store.state)?.into(),
+    };
+    let read = |response: StoreShareStateResponse<'_>| match response.error_code {
+        ErrorCode::None => decode(&response.state),
+        code => Err(code),
+    };
+    let answer = broker
+        .ask_peer(coordinator, request, |image| locate(image) == located, read)
+        .await;
+    answer.unwrap_or_else(|reason| {
+        tracing::debug!(%coordinator, reason, "share groups: no answer from a coordinator");
+        Err(ErrorCode::CoordinatorNotAvailable)
+    })
+}
+
+pub(crate) fn encode(state: &Stored) -> Result<Vec<u8>, ErrorCode> {
+    versioned::encode(state, 0)
+        .map(Vec::from)
+        .map_err(|_| ErrorCode::InvalidRequest)
+}
+
+pub(crate) fn decode(bytes: &[u8]) -> Result<Stored, ErrorCode> {
+    versioned::decode(bytes).map_err(|_| ErrorCode::InvalidRequest)
+}

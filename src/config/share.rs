@@ -1,0 +1,303 @@
+//! The settings of share groups: the broker's defaults and bounds, and the rules that one group gets from them.
+
+use std::time::Duration;
+
+use crate::group_keys::GroupConfigError;
+use crate::listener::conflict;
+use crate::node::Typed;
+use crate::{ConfigError, Layers, Overrides, StaticConfig};
+
+pub(super) const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
+pub(super) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+pub(super) const OFFSET_RESET: &str = "share.auto.offset.reset";
+pub(super) const DELIVERY_LIMIT: &str = "share.delivery.count.limit";
+pub(super) const HEARTBEAT_INTERVAL: &str = "share.heartbeat.interval.ms";
+pub(super) const ISOLATION_LEVEL: &str = "share.isolation.level";
+pub(super) const LOCKS_MAX: &str = "share.partition.max.record.locks";
+pub(super) const LOCK_DURATION: &str = "share.record.lock.duration.ms";
+pub(super) const RENEW: &str = "share.renew.acknowledge.enable";
+pub(super) const SESSION_TIMEOUT: &str = "share.session.timeout.ms";
+
+/// The topic setting that allows dead letters in a topic.
+pub const TAKES_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
+
+/// Whether a group's setting is one of share groups.
+pub fn is_key(name: &str) -> bool {
+    name.starts_with("share.") || name.starts_with("errors.")
+}
+
+/// A number that a group may choose within the broker's bounds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Bounded {
+    key: &'static str,
+    default: u32,
+    min: u32,
+    max: u32,
+}
+
+impl Bounded {
+    fn read(typed: &Typed<'_>, key: &'static str) -> Self {
+        let number = |prefix| {
+            typed
+                .number(&key.replacen("share.", prefix, 1))
+                .unwrap_or(0)
+        };
+        Self {
+            key,
+            default: number("group.share."),
+            min: number("group.share.min."),
+            max: number("group.share.max."),
+        }
+    }
+
+    fn given(self, own: Option<&Overrides>) -> Option<u32> {
+        own?.get(self.key)?.parse().ok()
+    }
+
+    fn value(self, own: Option<&Overrides>) -> u32 {
+        self.given(own)
+            .map_or(self.default, |it| it.max(self.min).min(self.max))
+    }
+}
+
+/// The broker's `group.share.*` settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareGroupConfig {
+    /// `group.share.max.size`.
+    pub size_max: usize,
+    /// `group.share.max.share.sessions`.
+    pub sessions_max: usize,
+    session_timeout: Bounded,
+    heartbeat_interval: Bounded,
+    lock_duration: Bounded,
+    delivery_limit: Bounded,
+    locks_max: Bounded,
+}
+
+/// The effective settings of one share group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShareRules {
+    pub session_timeout: Duration,
+    pub heartbeat_interval: Duration,
+    pub lock_duration: Duration,
+    pub delivery_limit: i8,
+    /// A partition lends no new batch while this many of its records are unfinished.
+    pub locks_max: i64,
+    pub is_read_committed: bool,
+    pub may_renew: bool,
+    pub has_dead_letters: bool,
+}
+
+impl Default for ShareGroupConfig {
+    fn default() -> Self {
+        Self::read(&Typed(Layers::of_static(&StaticConfig::default())))
+    }
+}
+
+impl ShareGroupConfig {
+    pub(super) fn read(typed: &Typed<'_>) -> Self {
+        Self {
+            size_max: typed.number("group.share.max.size").unwrap_or(0),
+            sessions_max: typed.number("group.share.max.share.sessions").unwrap_or(0),
+            session_timeout: Bounded::read(typed, SESSION_TIMEOUT),
+            heartbeat_interval: Bounded::read(typed, HEARTBEAT_INTERVAL),
+            lock_duration: Bounded::read(typed, LOCK_DURATION),
+            delivery_limit: Bounded::read(typed, DELIVERY_LIMIT),
+            locks_max: Bounded::read(typed, LOCKS_MAX),
+        }
+    }
+
+    pub(super) fn check_defaults(&self) -> Result<(), ConfigError> {
+        if self.heartbeat_interval.default < self.session_timeout.default {
+            return Ok(());
+        }
+        let reason = "must be less than group.share.session.timeout.ms, or members time out between their heartbeats";
+        Err(conflict(
+            "group.share.heartbeat.interval.ms",
+            reason.to_owned(),
+        ))
+    }
+
+    /// The rules of a group that has these settings of its own.
+    pub fn rules(&self, own: Option<&Overrides>) -> ShareRules {
+        let millis = |number: Bounded| Duration::from_millis(number.value(own).into());
+        ShareRules {
+            session_timeout: millis(self.session_timeout),
+            heartbeat_interval: millis(self.heartbeat_interval),
+            lock_duration: millis(self.lock_duration),
+            delivery_limit: i8::try_from(self.delivery_limit.value(own)).unwrap_or(i8::MAX),
+            locks_max: self.locks_max.value(own).into(),
+            is_read_committed: text(own, ISOLATION_LEVEL) == "read_committed",
+            may_renew: text(own, RENEW) != "false",
+            has_dead_letters: !text(own, DEAD_LETTER_TOPIC).is_empty(),
+        }
+    }
+
+    /// Checks the share settings among a group's settings, which are in their canonical form.
+    ///
+    /// # Errors
+    /// A value is outside the broker's bounds, is malformed, or contradicts another one.
+    pub fn check(&self, own: &Overrides) -> Result<(), GroupConfigError> {
+        let own = Some(own);
+        for number in [
+            self.heartbeat_interval,
+            self.session_timeout,
+            self.lock_duration,
+            self.delivery_limit,
+            self.locks_max,
+        ] {
+            let Bounded { key, min, max, .. } = number;
+            if number
+                .given(own)
+                .is_some_and(|it| !(min..=max).contains(&it))
+            {
+                return Err(GroupConfigError::Bounds {
+                    key,
+                    min: min.into(),
+                    max: max.into(),
+                });
+            }
+        }
+        let topic = text(own, DEAD_LETTER_TOPIC);
+        let (key, rule) = if self.session_timeout.value(own) <= self.heartbeat_interval.value(own) {
+            (
+                SESSION_TIMEOUT,
+                "must be greater than share.heartbeat.interval.ms",
+            )
+        } else if OffsetReset::of(own).is_none() {
+            (
+                OFFSET_RESET,
+                "must be earliest, latest, or by_duration: followed by an ISO 8601 duration such as PT12H",
+            )
+        } else if topic.starts_with("__") {
+            (DEAD_LETTER_TOPIC, "must not start with '__'")
+        } else {
+            return Ok(());
+        };
+        Err(GroupConfigError::Rule { key, rule })
+    }
+}
+
+fn text<'a>(own: Option<&'a Overrides>, key: &str) -> &'a str {
+    own.and_then(|own| own.get(key)).map_or("", String::as_str)
+}
+
+/// Where a group starts in a partition that it has not read before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetReset {
+    Earliest,
+    Latest,
+    /// At the first record that is at most this old.
+    ByDuration(Duration),
+}
+
+impl OffsetReset {
+    /// The choice of a group with these settings; `None` if it is malformed.
+    pub fn of(own: Option<&Overrides>) -> Option<Self> {
+        match text(own, OFFSET_RESET) {
+            "" | "latest" => Some(Self::Latest),
+            "earliest" => Some(Self::Earliest),
+            other => iso_duration(other.strip_prefix("by_duration:")?).map(Self::ByDuration),
+        }
+    }
+}
+
+/// Parses `PnDTnHnMn.nS`, of which at least one part must be there.
+fn iso_duration(text: &str) -> Option<Duration> {
+    let text = text.to_ascii_uppercase();
+    let body = text
+        .strip_prefix('P')
+        .filter(|it| !it.is_empty() && !it.ends_with('T'))?;
+    let (date, time) = body.split_once('T').unwrap_or((body, ""));
+    let mut seconds = 0.0;
+    for (mut rest, units) in [
+        (date, &[('D', 86_400.0)][..]),
+        (time, &[('H', 3600.0), ('M', 60.0), ('S', 1.0)]),
+    ] {
+        for &(unit, length) in units {
+            if let Some((number, after)) = rest.split_once(unit) {
+                let is_plain = number
+                    .chars()
+                    .all(|c| c.is_ascii_digit() || (c == '.' && unit == 'S'));
+                seconds += length * number.parse::<f64>().ok().filter(|_| is_plain)?;
+                rest = after;
+            }
+        }
+        if !rest.is_empty() {
+            return None;
+        }
+    }
+    Duration::try_from_secs_f64(seconds).ok()
+}
+
+/// Where a group's dead letters go, and what they contain.
+#[derive(Clone, Debug)]
+pub struct DeadLetterConfig {
+    /// Empty if the group has no dead letters.
+    pub topic: String,
+    pub copies_record: bool,
+    /// The prefix that the broker requires of the topic's name.
+    pub prefix: String,
+    pub creates_topic: bool,
+}
+
+impl DeadLetterConfig {
+    /// Combines the broker's settings with the group's own.
+    pub fn resolve(layers: &Layers<'_>, own: Option<&Overrides>) -> Self {
+        let typed = Typed(*layers);
+        Self {
+            topic: text(own, DEAD_LETTER_TOPIC).to_owned(),
+            copies_record: text(own, COPY_RECORD) == "true",
+            prefix: typed
+                .text("errors.deadletterqueue.topic.name.prefix")
+                .unwrap_or_default(),
+            creates_topic: typed.flag("errors.deadletterqueue.auto.create.topics.enable"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_are_read_as_iso_8601() {
+        for (text, millis) in [
+            ("P2D", 172_800_000),
+            ("pt1h30m", 5_400_000),
+            ("P1DT0.5S", 86_400_500),
+        ] {
+            assert_eq!(iso_duration(text), Some(Duration::from_millis(millis)));
+        }
+        for text in [
+            "", "P", "PT", "P1H", "PT-1S", "PT1M1H", "PT1.5H", "PT1E9S", "1h",
+        ] {
+            assert_eq!(iso_duration(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_groups_settings_keep_to_the_brokers_bounds() {
+        let node = ShareGroupConfig::default();
+        let own = |key: &str, value: &str| Overrides::from([(key.to_owned(), value.to_owned())]);
+        assert_eq!(node.check(&own(DELIVERY_LIMIT, "10")), Ok(()));
+        for (key, value) in [
+            (DELIVERY_LIMIT, "11"),
+            (LOCKS_MAX, "4001"),
+            (LOCK_DURATION, "14999"),
+            (OFFSET_RESET, "none"),
+            (DEAD_LETTER_TOPIC, "__x"),
+        ] {
+            assert!(
+                node.check(&own(key, value))
+                    .unwrap_err()
+                    .to_string()
+                    .starts_with(key)
+            );
+        }
+        assert_eq!(
+            node.rules(Some(&own(DELIVERY_LIMIT, "20"))).delivery_limit,
+            10
+        );
+    }
+}

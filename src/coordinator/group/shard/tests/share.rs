@@ -1,0 +1,150 @@
+//! Share groups in a shard: membership over a failover, other kinds of groups, and the bytes of their records.
+
+use std::fmt::Write as _;
+
+use ottla_metadata::{PartitionIndex, TopicId};
+
+use super::*;
+use crate::batch::LogRecord as _;
+use crate::group::record::Fact;
+use crate::group::request::{DeleteGroup, Describe, Question};
+use crate::group::share::{DescribeShare, ShareFact, ShareGroupValue, ShareHeartbeat, ShareMember};
+use crate::share::{Cause, Claim, Fate, Progress, Revision, Span, Stored};
+
+fn call<Q: Question>(world: &mut World, question: Q) -> Result<Q::Answer, GroupError> {
+    let ask = world.ask(question.into_request());
+    world.append();
+    world.commit();
+    Q::answer(world.answers.remove(&ask).unwrap())
+}
+
+fn client() -> Client {
+    Client {
+        id: "c".into(),
+        host: "h".into(),
+    }
+}
+
+fn beat(world: &mut World, member: &str, epoch: i32) -> Result<i32, GroupError> {
+    let topics = (epoch == 0).then(|| ["t".into()].into());
+    call(
+        world,
+        ShareHeartbeat {
+            group: "g".into(),
+            member: member.into(),
+            epoch,
+            rack: None,
+            topics,
+            client: client(),
+        },
+    )
+    .map(|it| it.epoch)
+}
+
+#[test]
+fn members_outlast_a_failover_and_the_group_outlasts_its_members() {
+    let world = &mut World::new();
+    world.settings.share.size_max = 2;
+    assert_eq!(beat(world, "a", 1), Err(GroupError::GroupIdNotFound));
+    assert_eq!(
+        [
+            beat(world, "a", 0),
+            beat(world, "b", 0),
+            beat(world, "a", 2)
+        ],
+        [Ok(2), Ok(3), Ok(3)]
+    );
+    assert_eq!(beat(world, "c", 0), Err(GroupError::GroupMaxSizeReached));
+    world.move_on();
+    world.tick_after(Duration::from_secs(30));
+    assert_eq!(
+        beat(world, "a", 2),
+        Ok(3),
+        "it may have missed the last answer"
+    );
+    assert!(matches!(
+        beat(world, "b", 2),
+        Err(GroupError::FencedMemberEpoch(_))
+    ));
+    world.tick_after(Duration::from_secs(30));
+    assert_eq!(beat(world, "b", 3), Err(GroupError::UnknownMemberId));
+    assert_eq!(
+        call(world, DeleteGroup("g".into())),
+        Err(GroupError::NonEmptyGroup)
+    );
+    assert_eq!(beat(world, "a", -1), Ok(-1));
+    world.tick_after(Duration::from_hours(1000));
+    assert_eq!(
+        call(world, DescribeShare("g".into())).unwrap().state,
+        "Empty"
+    );
+    assert_eq!(
+        call(world, Describe("g".into())),
+        Err(GroupError::NotOfKind("classic"))
+    );
+    assert_eq!(call(world, DeleteGroup("g".into())), Ok(()));
+    world.move_on();
+    assert_eq!(world.shard.group_count(), 0);
+}
+
+#[test]
+fn records_have_the_documented_bytes() {
+    let (topic, index) = (TopicId::from_wire([7; 16]).unwrap(), PartitionIndex::ZERO);
+    let member = ShareMember {
+        epoch: 2,
+        previous_epoch: 1,
+        rack: None,
+        client: client(),
+        topics: ["t".into()].into(),
+        assigned: [(topic, [index].into())].into(),
+    };
+    let spans = vec![Span {
+        end: 8,
+        fate: Fate::Dying(Cause::Rejected),
+        failures: 1,
+    }];
+    let stored = Stored {
+        claim: Claim {
+            leader_epoch: 1,
+            broker_epoch: 2,
+            serial: 3,
+        },
+        revision: Revision(4),
+        progress: Some(Progress {
+            start: 5,
+            log_epoch: 6,
+            dead: 7,
+            spans,
+        }),
+    };
+    let golden = [
+        "7918 000167 0000 00000002 00000001 ID 00000003",
+        "7919 000167 00016d 0000 00000002 00000001 0000 000163 000168 00000001 000174 00000001 ID 00000001 00000000",
+        "791a 000167 ID 00000000 0000 00000001 0000000000000002 0000000000000003 0000000000000004 \
+         0000000000000005 00000006 0000000000000007 00000001 0000000000000008 02 01",
+    ];
+    let facts = [
+        ShareFact::Group(Some(ShareGroupValue {
+            epoch: 2,
+            topics: [(topic, 3)].into(),
+        })),
+        ShareFact::Member("m".into(), Some(member)),
+        ShareFact::Partition((topic, index), Some(stored)),
+    ];
+    for (fact, golden) in facts.into_iter().zip(golden) {
+        let record = Record {
+            group: "g".into(),
+            fact: Fact::Share(fact),
+        };
+        let (key, value) = record.encode().unwrap();
+        let mut hex = String::new();
+        for byte in key.iter().chain(value.iter().flatten()) {
+            write!(hex, "{byte:02x}").unwrap();
+        }
+        assert_eq!(hex, golden.replace("ID", &"07".repeat(16)).replace(' ', ""));
+        assert_eq!(
+            Record::decode(&key, value.as_deref()).unwrap(),
+            Some(record)
+        );
+    }
+}

@@ -1,0 +1,136 @@
+//! A share group at its coordinator: its members, their assignment, and its progress in each partition (decision 0041).
+//!
+//! Members share partitions, so a new assignment takes effect with each member's next heartbeat and nothing is revoked first.
+//! The target assignment is not stored. A new coordinator derives it from what the members have.
+
+mod assignor;
+mod members;
+mod messages;
+mod offsets;
+
+use std::collections::BTreeMap;
+
+use ottla_storage::time::MonoMillis;
+
+use super::effects::Effects;
+use super::error::GroupError;
+use super::names::{GroupId, MemberId};
+use super::record::{Fact, Record};
+use super::request::{Listed, Partitions};
+use crate::core::deadlines::Deadlines;
+use crate::share::Stored;
+
+pub use messages::{
+    AlterShareOffsets, DeleteShareOffsets, DescribeShare, FetchShareOffsets, ShareDescribed,
+    ShareFact, ShareGroupValue, ShareHeartbeat, ShareMember, ShareOffsets, SharePartition,
+    StoreShare,
+};
+
+#[derive(Clone, Debug)]
+pub(super) struct ShareGroup {
+    id: GroupId,
+    value: ShareGroupValue,
+    members: BTreeMap<MemberId, ShareMember>,
+    partitions: BTreeMap<SharePartition, Stored>,
+    target: BTreeMap<MemberId, Partitions>,
+    /// Whether members or topics have changed since the target was computed.
+    is_target_stale: bool,
+    sessions: Deadlines<MemberId>,
+}
+
+impl ShareGroup {
+    pub(super) fn new(id: GroupId) -> Self {
+        Self {
+            id,
+            value: ShareGroupValue {
+                epoch: 1,
+                topics: BTreeMap::new(),
+            },
+            members: BTreeMap::new(),
+            partitions: BTreeMap::new(),
+            target: BTreeMap::new(),
+            is_target_stale: true,
+            sessions: Deadlines::default(),
+        }
+    }
+
+    pub(super) fn replay(&mut self, fact: ShareFact) {
+        match fact {
+            ShareFact::Group(Some(value)) => self.value = value,
+            ShareFact::Group(None) => {}
+            ShareFact::Member(id, Some(member)) => drop(self.members.insert(id, member)),
+            ShareFact::Member(id, None) => drop(self.members.remove(&id)),
+            ShareFact::Partition(of, Some(stored)) => drop(self.partitions.insert(of, stored)),
+            ShareFact::Partition(of, None) => drop(self.partitions.remove(&of)),
+        }
+    }
+
+    fn write(&mut self, fact: ShareFact, fx: &mut Effects) {
+        self.replay(fact.clone());
+        fx.write(Record {
+            group: self.id.clone(),
+            fact: Fact::Share(fact),
+        });
+    }
+
+    fn write_value(&mut self, fx: &mut Effects) {
+        self.write(ShareFact::Group(Some(self.value.clone())), fx);
+    }
+
+    pub(super) fn metadata_changed(&mut self) {
+        self.is_target_stale = true;
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<MonoMillis> {
+        self.sessions.next()
+    }
+
+    pub(super) fn check_empty(&self) -> Result<(), GroupError> {
+        if self.members.is_empty() {
+            Ok(())
+        } else {
+            Err(GroupError::NonEmptyGroup)
+        }
+    }
+
+    /// The records that delete a group without members.
+    pub(super) fn tombstones(&self) -> Vec<Fact> {
+        let partitions = self
+            .partitions
+            .keys()
+            .map(|of| ShareFact::Partition(*of, None));
+        partitions
+            .chain([ShareFact::Group(None)])
+            .map(Fact::Share)
+            .collect()
+    }
+
+    fn state(&self) -> &'static str {
+        if self.members.is_empty() {
+            "Empty"
+        } else {
+            "Stable"
+        }
+    }
+
+    pub(super) fn listed(&self) -> Listed {
+        Listed {
+            group: self.id.clone(),
+            protocol_type: "share".into(),
+            state: self.state(),
+            kind: "share",
+        }
+    }
+
+    pub(super) fn size_and_epoch(&self) -> (usize, i32) {
+        (self.members.len(), self.value.epoch)
+    }
+
+    pub(super) fn describe(&self) -> ShareDescribed {
+        ShareDescribed {
+            state: self.state(),
+            epoch: self.value.epoch,
+            members: self.members.clone(),
+        }
+    }
+}

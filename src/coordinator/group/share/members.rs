@@ -1,0 +1,169 @@
+//! Members join a share group, get their assignment with a heartbeat, and leave or time out.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ottla_config::share::ShareRules;
+
+use super::{ShareFact, ShareGroup, ShareHeartbeat, ShareMember, assignor};
+use crate::group::effects::{Cx, Effects};
+use crate::group::error::GroupError;
+use crate::group::names::MemberId;
+use crate::group::request::{ConsumerHeard, Partitions};
+
+const JOIN: i32 = 0;
+const LEAVE: i32 = -1;
+
+impl ShareHeartbeat {
+    /// Checks what does not depend on the group.
+    ///
+    /// # Errors
+    /// A field has a value that the protocol does not allow.
+    pub fn check(&self) -> Result<(), GroupError> {
+        let reason =
+            if self.group.as_str().trim().is_empty() || self.member.as_str().trim().is_empty() {
+                "the group id and the member id must not be empty"
+            } else if self
+                .rack
+                .as_ref()
+                .is_some_and(|rack| rack.trim().is_empty())
+            {
+                "the rack id must not be empty"
+            } else if self.epoch == JOIN && self.topics.as_ref().is_none_or(BTreeSet::is_empty) {
+                "a member must subscribe to a topic when it joins"
+            } else if self.epoch < LEAVE {
+                "the member epoch must be -1 or higher"
+            } else {
+                return Ok(());
+            };
+        Err(GroupError::InvalidRequest(reason))
+    }
+}
+
+impl ShareGroup {
+    fn rules(&self, cx: &Cx<'_>) -> ShareRules {
+        cx.settings
+            .share
+            .rules(cx.image.group_overrides(self.id.as_str()))
+    }
+
+    /// Starts the members' sessions after the log was replayed.
+    pub(in crate::group) fn start(&mut self, cx: &Cx<'_>) {
+        let until = cx.now.saturating_add(self.rules(cx).session_timeout);
+        for (id, member) in &self.members {
+            self.sessions.set(id.clone(), until);
+            self.target.insert(id.clone(), member.assigned.clone());
+        }
+    }
+
+    pub(in crate::group) fn tick(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+        while let Some(id) = self.sessions.pop_due(cx.now) {
+            fx.note(format_args!("the session of member {id} has timed out"));
+            self.remove(&id, fx);
+        }
+    }
+
+    /// Answers a heartbeat that has passed [`ShareHeartbeat::check`].
+    pub(in crate::group) fn heartbeat(
+        &mut self,
+        cx: &Cx<'_>,
+        heartbeat: ShareHeartbeat,
+        fx: &mut Effects,
+    ) -> Result<ConsumerHeard, GroupError> {
+        let ShareHeartbeat {
+            member: id,
+            epoch,
+            rack,
+            topics,
+            client,
+            ..
+        } = heartbeat;
+        let before = self.members.get(&id).cloned();
+        let mut member = match &before {
+            None if epoch != LEAVE && self.members.len() >= cx.settings.share.size_max => {
+                return Err(GroupError::GroupMaxSizeReached);
+            }
+            None if epoch != JOIN => return Err(GroupError::UnknownMemberId),
+            None => {
+                fx.note(format_args!("member {id} joins the share group"));
+                ShareMember {
+                    epoch,
+                    previous_epoch: epoch,
+                    rack: None,
+                    client,
+                    topics: BTreeSet::new(),
+                    assigned: Partitions::new(),
+                }
+            }
+            Some(_) if epoch == LEAVE => {
+                fx.note(format_args!("member {id} leaves the share group"));
+                self.remove(&id, fx);
+                return Ok(ConsumerHeard {
+                    member: id,
+                    epoch,
+                    heartbeat_interval: Duration::ZERO,
+                    assignment: None,
+                });
+            }
+            Some(known) if ![JOIN, known.epoch, known.previous_epoch].contains(&epoch) => {
+                return Err(GroupError::FencedMemberEpoch("the member must join again"));
+            }
+            Some(known) => ShareMember {
+                client,
+                ..known.clone()
+            },
+        };
+        let wants_assignment = topics.is_some() || epoch != member.epoch;
+        member.rack = rack.or(member.rack);
+        let mut is_new_epoch = false;
+        if let Some(topics) = topics.filter(|topics| *topics != member.topics) {
+            member.topics = topics;
+            self.members.insert(id.clone(), member.clone());
+            (self.is_target_stale, is_new_epoch) = (true, true);
+        }
+        if std::mem::take(&mut self.is_target_stale) {
+            let target = assignor::assign(cx.image, &self.members, &self.target);
+            // An epoch that no member has heard of yet can still get another target.
+            is_new_epoch |= target != self.target
+                && self.members.values().any(|it| it.epoch == self.value.epoch);
+            for topic in target.values().flat_map(Partitions::keys) {
+                is_new_epoch |= self.adopt(cx.image, *topic);
+            }
+            self.target = target;
+        }
+        if is_new_epoch {
+            self.raise_epoch(fx);
+        }
+        let target = self.target.get(&id).cloned().unwrap_or_default();
+        let assignment = (wants_assignment || target != member.assigned).then(|| target.clone());
+        if member.epoch != self.value.epoch {
+            (member.previous_epoch, member.epoch) = (epoch, self.value.epoch);
+        }
+        member.assigned = target;
+        if before.as_ref() != Some(&member) {
+            self.write(ShareFact::Member(id.clone(), Some(member)), fx);
+        }
+        let rules = self.rules(cx);
+        self.sessions
+            .set(id.clone(), cx.now.saturating_add(rules.session_timeout));
+        Ok(ConsumerHeard {
+            member: id,
+            epoch: self.value.epoch,
+            heartbeat_interval: rules.heartbeat_interval,
+            assignment,
+        })
+    }
+
+    fn remove(&mut self, id: &MemberId, fx: &mut Effects) {
+        self.sessions.cancel(id);
+        self.target.remove(id);
+        self.is_target_stale = true;
+        self.write(ShareFact::Member(id.clone(), None), fx);
+        self.raise_epoch(fx);
+    }
+
+    fn raise_epoch(&mut self, fx: &mut Effects) {
+        self.value.epoch = self.value.epoch.checked_add(1).unwrap_or(1);
+        self.write_value(fx);
+    }
+}

@@ -1,0 +1,134 @@
+//! The requests about a share group, their answers, and the facts that the coordinator writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_metadata::{PartitionIndex, TopicId};
+
+use crate::group::names::{GroupId, MemberId};
+use crate::group::request::{Client, FIELD_BYTES, Partitions, RECORD_BYTES};
+use crate::share::Stored;
+
+/// Progress is stored by topic id, so it follows a topic that is deleted and restored.
+pub type SharePartition = (TopicId, PartitionIndex);
+
+/// The state of every partition of the group's topics.
+pub type ShareOffsets = BTreeMap<SharePartition, Stored>;
+
+/// A member joins, stays or leaves. A field that is `None` has not changed.
+#[derive(Clone, Debug)]
+pub struct ShareHeartbeat {
+    pub group: GroupId,
+    pub member: MemberId,
+    /// 0 joins and -1 leaves. Any other value is the member's epoch.
+    pub epoch: i32,
+    pub rack: Option<Arc<str>>,
+    pub topics: Option<BTreeSet<Arc<str>>>,
+    pub client: Client,
+}
+
+/// Asks for a [`ShareDescribed`].
+#[derive(Clone, Debug)]
+pub struct DescribeShare(pub GroupId);
+
+/// A share group with its members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareDescribed {
+    pub state: &'static str,
+    pub epoch: i32,
+    pub members: BTreeMap<MemberId, ShareMember>,
+}
+
+/// Asks for [`ShareOffsets`].
+#[derive(Clone, Debug)]
+pub struct FetchShareOffsets(pub GroupId);
+
+/// Sets start offsets. With `None`, `share.auto.offset.reset` decides again.
+#[derive(Clone, Debug)]
+pub struct AlterShareOffsets {
+    pub group: GroupId,
+    pub starts: BTreeMap<SharePartition, Option<i64>>,
+}
+
+/// Deletes the progress in topics. The answer names those that had any.
+#[derive(Clone, Debug)]
+pub struct DeleteShareOffsets {
+    pub group: GroupId,
+    pub topics: BTreeSet<TopicId>,
+}
+
+/// A partition's leader loads or saves the progress. The answer to a load contains it.
+#[derive(Clone, Debug)]
+pub struct StoreShare {
+    pub group: GroupId,
+    pub of: SharePartition,
+    pub state: Stored,
+}
+
+/// A fact about a share group. `None` is a tombstone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ShareFact {
+    Group(Option<ShareGroupValue>),
+    Member(MemberId, Option<ShareMember>),
+    Partition(SharePartition, Option<Stored>),
+}
+
+/// The group's epoch and topics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareGroupValue {
+    pub epoch: i32,
+    /// The topics in which the group may have progress, each with the number of partitions that it had when the group first used it.
+    pub topics: BTreeMap<TopicId, i32>,
+}
+
+/// A member's subscription and assignment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareMember {
+    pub epoch: i32,
+    /// The epoch in its last request that changed anything. A member that has missed the answer sends it again.
+    pub previous_epoch: i32,
+    pub rack: Option<Arc<str>>,
+    pub client: Client,
+    pub topics: BTreeSet<Arc<str>>,
+    pub assigned: Partitions,
+}
+
+fn text_bytes<'a>(texts: impl Iterator<Item = &'a Arc<str>>) -> usize {
+    texts.map(|text| FIELD_BYTES + text.len()).sum()
+}
+
+impl ShareHeartbeat {
+    pub(in crate::group) fn bytes(&self) -> usize {
+        let texts = text_bytes(self.topics.iter().flatten().chain(&self.rack));
+        RECORD_BYTES + self.group.as_str().len() + self.client.bytes() + texts
+    }
+}
+
+impl Stored {
+    pub(in crate::group) fn bytes(&self) -> usize {
+        FIELD_BYTES + self.progress.as_ref().map_or(0, |it| 10 * it.spans.len())
+    }
+}
+
+impl ShareFact {
+    pub(in crate::group) fn is_set(&self) -> bool {
+        !matches!(
+            self,
+            Self::Group(None) | Self::Member(_, None) | Self::Partition(_, None)
+        )
+    }
+
+    pub(in crate::group) fn bytes(&self) -> usize {
+        match self {
+            Self::Group(Some(value)) => FIELD_BYTES * value.topics.len(),
+            Self::Member(_, Some(member)) => {
+                let assigned: usize = member.assigned.values().map(|it| 4 * it.len()).sum();
+                member.client.bytes()
+                    + text_bytes(member.topics.iter().chain(&member.rack))
+                    + assigned
+            }
+            Self::Partition(_, Some(stored)) => stored.bytes(),
+            _ => 0,
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! A share group's progress: the leaders of the partitions load and save it, and operators read, reset and delete it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_metadata::{MetadataImage, TopicId};
+
+use super::{ShareFact, ShareGroup, ShareOffsets, SharePartition};
+use crate::core::TopicPartition;
+use crate::group::effects::Effects;
+use crate::group::error::GroupError;
+use crate::group::kept;
+use crate::share::{Progress, Stored};
+
+impl ShareGroup {
+    /// Adds a topic to the group's value, and returns whether it is new. The caller then writes the value.
+    pub(super) fn adopt(&mut self, image: &MetadataImage, id: TopicId) -> bool {
+        let is_new = !self.value.topics.contains_key(&id);
+        if is_new {
+            let count = image
+                .topics()
+                .by_id(id)
+                .and_then(|it| i32::try_from(it.partition_count()).ok());
+            self.value.topics.insert(id, count.unwrap_or(i32::MAX));
+        }
+        is_new
+    }
+
+    /// The state of a partition, if the group uses its topic. A partition that was added later starts at its first record.
+    fn stored(&self, of: SharePartition) -> Option<Stored> {
+        let is_added = of.1.get() >= *self.value.topics.get(&of.0)?;
+        let initial = || Stored {
+            progress: is_added.then(|| Progress::at(0)),
+            ..Stored::default()
+        };
+        Some(self.partitions.get(&of).cloned().unwrap_or_else(initial))
+    }
+
+    pub(in crate::group) fn store(
+        &mut self,
+        of: SharePartition,
+        request: Stored,
+        fx: &mut Effects,
+    ) -> Result<Stored, GroupError> {
+        let is_load = request.progress.is_none();
+        let stored = self.stored(of).ok_or(GroupError::GroupIdNotFound)?;
+        let next = stored.after(request).ok_or(GroupError::FencedStateEpoch)?;
+        let answer = if is_load {
+            next.clone()
+        } else {
+            Stored::default()
+        };
+        self.write(ShareFact::Partition(of, Some(next)), fx);
+        Ok(answer)
+    }
+
+    /// What the log says about a partition.
+    pub(in crate::group) fn written(&self, of: SharePartition) -> Option<Stored> {
+        self.partitions.get(&of).cloned()
+    }
+
+    pub(in crate::group) fn offsets(&self, image: &MetadataImage) -> ShareOffsets {
+        let mut offsets = ShareOffsets::new();
+        for topic in self
+            .value
+            .topics
+            .keys()
+            .filter_map(|id| image.topics().by_id(*id))
+        {
+            for (index, _) in topic.partitions() {
+                let of = (topic.id(), index);
+                offsets.insert(of, self.stored(of).unwrap_or_default());
+            }
+        }
+        offsets
+    }
+
+    /// The start offsets, sorted by the topics' names.
+    pub(in crate::group) fn start_offsets(
+        &self,
+        image: &MetadataImage,
+    ) -> Vec<(TopicPartition, i64)> {
+        let starts = self
+            .offsets(image)
+            .into_iter()
+            .filter_map(|((id, index), stored)| {
+                let (topic, partition) = (image.topics().by_id(id)?.name().clone(), index.get());
+                Some((TopicPartition { topic, partition }, stored.progress?.start))
+            });
+        let mut starts: Vec<_> = starts.collect();
+        starts.sort_unstable();
+        starts
+    }
+
+    pub(in crate::group) fn alter(
+        &mut self,
+        image: &MetadataImage,
+        starts: BTreeMap<SharePartition, Option<i64>>,
+        fx: &mut Effects,
+    ) -> Result<(), GroupError> {
+        self.check_empty()?;
+        for (of, start) in starts {
+            self.adopt(image, of.0);
+            let reset = self.written(of).unwrap_or_default().reset(start);
+            self.write(ShareFact::Partition(of, Some(reset)), fx);
+        }
+        self.write_value(fx);
+        Ok(())
+    }
+
+    /// Deletes the progress in the topics that `is_doomed` selects, and returns them.
+    pub(in crate::group) fn forget(
+        &mut self,
+        is_doomed: &dyn Fn(TopicId) -> bool,
+        fx: &mut Effects,
+    ) -> BTreeSet<TopicId> {
+        let topics: BTreeSet<_> = self
+            .value
+            .topics
+            .keys()
+            .copied()
+            .filter(|id| is_doomed(*id))
+            .collect();
+        if !topics.is_empty() {
+            let partitions: Vec<_> = self
+                .partitions
+                .keys()
+                .copied()
+                .filter(|of| topics.contains(&of.0))
+                .collect();
+            for of in partitions {
+                self.write(ShareFact::Partition(of, None), fx);
+            }
+            self.value.topics.retain(|id, _| !topics.contains(id));
+            self.write_value(fx);
+        }
+        topics
+    }
+
+    /// Deletes the progress in topics that cannot be restored any more. Nothing else of a share group expires.
+    pub(in crate::group) fn sweep(&mut self, image: &MetadataImage, fx: &mut Effects) {
+        self.forget(&|id| kept::home(image, id).is_none(), fx);
+    }
+}

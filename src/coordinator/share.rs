@@ -1,0 +1,17 @@
+//! Decides which member of a share group holds which record of a partition (pure, decision 0041).
+//!
+//! The partition's leader keeps a [`Window`], and stores its [`Progress`] with the group's coordinator.
+//!
+//! - C5: a record is lent to one member at a time, and never again once its acceptance was confirmed.
+//! - C6: a record that is in the log is finished only by an acknowledgement or by the delivery limit.
+
+mod acknowledgements;
+mod progress;
+mod window;
+
+pub use acknowledgements::{AckError, Acknowledgements};
+pub use progress::{Cause, Claim, Fate, Progress, Revision, Span, Stored};
+pub use window::{Appetite, DeadLetters, Extent, Lent, Reservation, Window};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,92 @@
+//! Checks the form of what a member acknowledges in one partition, before any record's state is consulted.
+
+use std::ops::Range;
+
+/// No member can hold this many records of a partition.
+const RANGES_MAX: usize = 1 << 15;
+
+/// What a member says about a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// It has processed the record, or has found none at the offset.
+    Accept,
+    Release,
+    Reject,
+    Renew,
+}
+
+/// Why none of a member's acknowledgements for a partition took effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AckError {
+    /// `INVALID_REQUEST`.
+    #[error("{0}")]
+    Malformed(&'static str),
+    /// `INVALID_RECORD_STATE`.
+    #[error(
+        "The member does not hold the record at offset {0}. Its lock has expired, it was already acknowledged, or it was never lent to this member."
+    )]
+    NotHeld(i64),
+    /// `INVALID_RECORD_STATE`.
+    #[error(
+        "The group does not allow renewing locks. Set share.renew.acknowledge.enable=true to allow it."
+    )]
+    RenewalDisabled,
+}
+
+/// Ranges of offsets with their verdicts, in ascending order.
+#[derive(Clone, Debug, Default)]
+pub struct Acknowledgements(pub(super) Vec<(Range<i64>, Verdict)>);
+
+impl Acknowledgements {
+    /// The lowest offset, or `None` if nothing is acknowledged.
+    pub fn first_offset(&self) -> Option<i64> {
+        self.0.first().map(|(range, _)| range.start)
+    }
+
+    /// Adds an acknowledgement batch of the protocol. `is_renewal` is the request's flag that allows the type Renew.
+    ///
+    /// # Errors
+    /// The batch is malformed, or does not follow the previous one.
+    pub fn add(
+        &mut self,
+        first: i64,
+        last: i64,
+        types: &[i8],
+        is_renewal: bool,
+    ) -> Result<(), AckError> {
+        let malformed = |reason| Err(AckError::Malformed(reason));
+        // Kafka treats an overlap of one offset as a second acknowledgement of that record, which the window refuses.
+        if first > last || first < self.0.last().map_or(-1, |(range, _)| range.end - 1) {
+            return malformed("The acknowledged ranges must ascend and must not overlap.");
+        }
+        let end = last.saturating_add(1);
+        if types.is_empty() || (types.len() > 1 && end.abs_diff(first) != types.len() as u64) {
+            return malformed("A range needs one acknowledgement type, or one for each offset.");
+        }
+        let mut from = first;
+        for same in types.chunk_by(|a, b| a == b) {
+            let verdict = match same[0] {
+                0 | 1 => Verdict::Accept,
+                2 => Verdict::Release,
+                3 => Verdict::Reject,
+                4 if is_renewal => Verdict::Renew,
+                _ => {
+                    return malformed(
+                        "An acknowledgement type must be 0 to 3, or 4 in a request with IsRenewAck.",
+                    );
+                }
+            };
+            if self.0.len() == RANGES_MAX {
+                return malformed("The request acknowledges more records than a member can hold.");
+            }
+            let to = if types.len() == 1 {
+                end
+            } else {
+                from.saturating_add_unsigned(same.len() as u64)
+            };
+            self.0.push((from..to, verdict));
+            from = to;
+        }
+        Ok(())
+    }
+}

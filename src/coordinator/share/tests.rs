@@ -1,0 +1,138 @@
+//! The rules of a window that the simulator's checks leave open: how much is lent, and which error an acknowledgement gets.
+
+use ottla_config::share::{ShareGroupConfig, ShareRules};
+use ottla_storage::time::MonoMillis;
+
+use super::*;
+
+const NOW: MonoMillis = MonoMillis::ZERO;
+
+/// A window over a log of 10 batches of 8 records, in which 20 records may be unfinished.
+struct Queue(Window, ShareRules);
+
+impl Queue {
+    fn new(progress: &Progress, valid_end: i64) -> Self {
+        let rules = ShareRules {
+            locks_max: 20,
+            ..ShareGroupConfig::default().rules(None)
+        };
+        Self(Window::new(Claim::default(), progress, valid_end), rules)
+    }
+
+    fn save(&mut self) -> Progress {
+        let stored = self.0.next_save().unwrap();
+        self.0.saved(stored.revision);
+        stored.progress.unwrap()
+    }
+
+    /// Returns the first offset, the last offset and the delivery count of each range.
+    fn fetch(&mut self, records: i64, is_strict: bool) -> Vec<(i64, i64, i8)> {
+        let batches: Vec<_> = (0..10)
+            .map(|n| Extent {
+                offsets: 8 * n..8 * n + 8,
+                is_deliverable: true,
+            })
+            .collect();
+        let Some(reserved) = self
+            .0
+            .reserve(0, &batches, Appetite { records, is_strict }, &self.1)
+        else {
+            return Vec::new();
+        };
+        self.save();
+        let lent = self
+            .0
+            .hand_over(reserved.revision, &"m".into(), NOW, &self.1);
+        lent.iter()
+            .map(|it| (it.offsets.start, it.offsets.end - 1, it.delivery_count))
+            .collect()
+    }
+
+    fn ack(&mut self, ranges: &[(i64, i64, &[i8])]) -> Result<Revision, AckError> {
+        let mut acks = Acknowledgements::default();
+        for (first, last, types) in ranges {
+            acks.add(*first, *last, types, false)?;
+        }
+        self.0.acknowledge(&"m".into(), &acks, NOW, &self.1)
+    }
+}
+
+fn queue() -> Queue {
+    Queue::new(&Progress::at(0), 80)
+}
+
+#[test]
+fn limits_end_at_a_batch_unless_they_are_strict_and_a_slow_record_stalls_nothing() {
+    let mut queue = queue();
+    assert_eq!(queue.fetch(3, true), [(0, 2, 1)]);
+    assert_eq!(queue.fetch(3, false), [(3, 7, 1)]);
+    assert_eq!(queue.fetch(500, false), [(8, 23, 1)]);
+    assert_eq!(queue.fetch(500, false), []);
+    queue.ack(&[(1, 23, &[1])]).unwrap();
+    assert_eq!(queue.save().lag(0, 80), 57);
+    assert_eq!(queue.fetch(500, true), [(24, 42, 1)]);
+}
+
+#[test]
+fn c6_a_record_that_crashes_its_consumer_takes_no_neighbour_along() {
+    let mut queue = queue();
+    while let [(first, .., count), ..] = queue.fetch(8, false)[..] {
+        let last = first + queue.0.lent_count() - 1;
+        assert!(count < 5 || first == last);
+        let verdict = if (first..=last).contains(&2) { 2 } else { 1 };
+        queue.ack(&[(first, last, &[verdict])]).unwrap();
+    }
+    assert_eq!(
+        queue.0.dead_letters().1,
+        [DeadLetters {
+            offsets: 2..3,
+            delivery_count: 5,
+            cause: Cause::DeliveryLimit
+        }]
+    );
+}
+
+#[test]
+fn c4_a_bad_acknowledgement_changes_nothing() {
+    let mut queue = queue();
+    queue.fetch(8, false);
+    for bad in [
+        (3, 2, &[1][..]),
+        (0, 3, &[1]),
+        (2, 3, &[]),
+        (2, 4, &[1, 1]),
+        (2, 2, &[4]),
+        (2, 2, &[-1]),
+        (2, i64::MAX, &[1]),
+        (i64::MAX, i64::MAX, &[1]),
+        (i64::MIN, i64::MAX, &[1, 1]),
+    ] {
+        assert!(
+            matches!(queue.ack(&[(0, 1, &[1]), bad]), Err(AckError::Malformed(_))),
+            "{bad:?}"
+        );
+    }
+    assert_eq!(
+        queue.ack(&[(0, 1, &[1]), (1, 2, &[1])]),
+        Err(AckError::NotHeld(1))
+    );
+    assert_eq!(queue.0.lent_count(), 8);
+    assert!(
+        Acknowledgements::default()
+            .add(0, 99_999, &[1, 2].repeat(50_000), false)
+            .is_err()
+    );
+}
+
+#[test]
+fn c6_offsets_that_an_unclean_election_has_reused_are_delivered() {
+    let mut queue = queue();
+    queue.fetch(16, false);
+    queue.ack(&[(0, 3, &[1]), (5, 15, &[1])]).unwrap();
+    let progress = queue.save();
+    assert_eq!(
+        Queue::new(&progress, 8).fetch(3, true),
+        [(4, 4, 1), (8, 9, 1)]
+    );
+    assert_eq!(Queue::new(&progress, 2).fetch(3, true), [(2, 4, 1)]);
+}

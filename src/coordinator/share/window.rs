@@ -1,0 +1,537 @@
+//! The records of one partition that a share group is working on, as the partition's leader sees them.
+//!
+//! - Every change takes effect here at once and has a [`Revision`]. Nobody learns of it before that revision is saved. A save that
+//!   fails is repeated and never undone, because it may have reached the log.
+//! - Lending has two steps. A fetch reserves records, and gets them once a later save has shown that this leader is not fenced (C5).
+//! - The runs are contiguous and neighbours differ, so there are at most two for each unfinished record.
+
+use std::ops::Range;
+
+use ottla_config::share::ShareRules;
+use ottla_storage::time::MonoMillis;
+
+use super::acknowledgements::{AckError, Acknowledgements, Verdict};
+use super::progress::{Cause, Claim, Fate, Progress, Revision, Span, Stored};
+use crate::group::names::MemberId;
+
+/// How many records a fetch may get beyond its limits, so that it ends with a whole batch.
+const OVERSHOOT_MAX: i64 = 10_000;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum State {
+    Available,
+    Reserved(Revision),
+    Lent(MemberId, MonoMillis),
+    Dying(Cause),
+    Finished,
+}
+
+#[derive(Clone, Debug)]
+struct Run {
+    offsets: Range<i64>,
+    state: State,
+    failures: i8,
+}
+
+impl Run {
+    fn untouched(offsets: Range<i64>) -> Self {
+        Self {
+            offsets,
+            state: State::Available,
+            failures: 0,
+        }
+    }
+
+    fn len(&self) -> i64 {
+        self.offsets.end - self.offsets.start
+    }
+
+    fn is_held_by(&self, member: &MemberId) -> bool {
+        matches!(&self.state, State::Lent(holder, _) if holder == member)
+    }
+
+    fn finish(&mut self) {
+        (self.state, self.failures) = (State::Finished, 0);
+    }
+
+    fn fail(&mut self, rules: &ShareRules) {
+        self.failures = self.failures.saturating_add(1);
+        self.state = if self.failures < rules.delivery_limit {
+            State::Available
+        } else {
+            State::Dying(Cause::DeliveryLimit)
+        };
+    }
+}
+
+/// A batch of the log.
+#[derive(Clone, Debug)]
+pub struct Extent {
+    pub offsets: Range<i64>,
+    /// False for a marker, an empty batch, and an aborted batch that the group must not see.
+    pub is_deliverable: bool,
+}
+
+/// How many records a fetch wants.
+#[derive(Clone, Copy, Debug)]
+pub struct Appetite {
+    pub records: i64,
+    /// Whether the limit also holds in the middle of a batch.
+    pub is_strict: bool,
+}
+
+/// Records that are set aside for a fetch, until [`Window::hand_over`] or [`Window::cancel`].
+#[derive(Clone, Debug)]
+pub struct Reservation {
+    pub revision: Revision,
+    /// From the first reserved offset to the last.
+    pub offsets: Range<i64>,
+    pub count: i64,
+}
+
+/// Records that a member has received.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lent {
+    pub offsets: Range<i64>,
+    pub delivery_count: i8,
+}
+
+/// Records whose dead letters have to be written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeadLetters {
+    pub offsets: Range<i64>,
+    pub delivery_count: i8,
+    pub cause: Cause,
+}
+
+/// The states of the offsets from the first unfinished one to the last one that was touched.
+#[derive(Clone, Debug)]
+pub struct Window {
+    claim: Claim,
+    start: i64,
+    runs: Vec<Run>,
+    dead: i64,
+    revision: Revision,
+    saved: Revision,
+}
+
+impl Window {
+    /// Continues from the progress that `claim` has loaded.
+    ///
+    /// `valid_end` is where the log that the progress refers to ends in this leader's log. After an unclean election, later offsets
+    /// belong to other records, which have to be delivered (C6).
+    pub fn new(claim: Claim, progress: &Progress, valid_end: i64) -> Self {
+        let start = progress.start.min(valid_end);
+        let (mut first, mut runs) = (start, Vec::new());
+        for span in &progress.spans {
+            let state = match span.fate {
+                Fate::Open => State::Available,
+                Fate::Dying(cause) => State::Dying(cause),
+                Fate::Finished => State::Finished,
+            };
+            let end = span.end.min(valid_end);
+            if first < end {
+                runs.push(Run {
+                    offsets: first..end,
+                    state,
+                    failures: span.failures,
+                });
+                first = end;
+            }
+        }
+        Self {
+            claim,
+            start,
+            runs,
+            dead: progress.dead,
+            revision: Revision(0),
+            saved: Revision(0),
+        }
+    }
+
+    /// The offset from which a fetch should read the log, or `None` while too many records are unfinished.
+    pub fn next_offset(&self, rules: &ShareRules) -> Option<i64> {
+        let available = self.runs.iter().find(|run| run.state == State::Available);
+        available
+            .map(|run| run.offsets.start)
+            .or_else(|| (self.room(rules) > 0).then(|| self.end()))
+    }
+
+    /// Finishes the waiting records that retention has deleted. Members may still acknowledge those that they hold.
+    pub fn follow_log_start(&mut self, log_start: i64) {
+        let available = self.runs.iter().find(|run| run.state == State::Available);
+        let first = available.map_or_else(|| self.end(), |run| run.offsets.start);
+        if first < log_start {
+            self.touch();
+            self.take_available(&[(first..log_start, None)]);
+        }
+    }
+
+    /// Reserves available records of `batches`, which are all that the log has from the offset `from` up to their end. Offsets
+    /// without a deliverable record are finished on the way.
+    pub fn reserve(
+        &mut self,
+        from: i64,
+        batches: &[Extent],
+        appetite: Appetite,
+        rules: &ShareRules,
+    ) -> Option<Reservation> {
+        let revision = Revision(self.revision.0 + 1);
+        let untouched = Run::untouched(self.end()..i64::MAX);
+        let runs = self.runs.iter().chain(std::iter::once(&untouched));
+        let mut available = runs.filter(|run| run.state == State::Available).peekable();
+        let overshoot = if appetite.is_strict { 0 } else { OVERSHOOT_MAX };
+        let (mut room, mut count, mut at) = (self.room(rules), 0, from.max(self.start));
+        let mut edits = Vec::new();
+        'batches: for Extent {
+            offsets,
+            is_deliverable,
+        } in batches
+        {
+            let void_end = if *is_deliverable {
+                offsets.start
+            } else {
+                offsets.end
+            };
+            if at < void_end {
+                edits.push((at..void_end, None));
+                at = void_end;
+            }
+            if *is_deliverable && count >= appetite.records {
+                break;
+            }
+            while at < offsets.end {
+                while available.next_if(|run| run.offsets.end <= at).is_some() {}
+                let Some(run) = available
+                    .peek()
+                    .filter(|run| run.offsets.start < offsets.end)
+                else {
+                    at = offsets.end;
+                    break;
+                };
+                at = at.max(run.offsets.start);
+                let whole = run.offsets.end.min(offsets.end) - at;
+                let mut taken = whole.min(appetite.records + overshoot - count);
+                if at >= untouched.offsets.start {
+                    taken = if room > 0 {
+                        taken.min(room + overshoot)
+                    } else {
+                        0
+                    };
+                    room -= taken;
+                }
+                let ration = ration(run.failures, offsets.end - offsets.start, rules);
+                if let Some(ration) = ration {
+                    taken = if count == 0 { taken.min(ration) } else { 0 };
+                }
+                if taken > 0 {
+                    edits.push((at..at + taken, Some(revision)));
+                    (at, count) = (at + taken, count + taken);
+                }
+                if taken < whole || ration.is_some() {
+                    break 'batches;
+                }
+            }
+        }
+        if edits.is_empty() {
+            return None;
+        }
+        self.revision = revision;
+        self.take_available(&edits);
+        let reserved = edits
+            .into_iter()
+            .filter_map(|(offsets, by)| by.map(|_| offsets));
+        let offsets = reserved.reduce(|first, last| first.start..last.end)?;
+        Some(Reservation {
+            revision,
+            offsets,
+            count,
+        })
+    }
+
+    /// Lends the reserved records and starts their locks. If the reservation is not saved, nothing is lent.
+    pub fn hand_over(
+        &mut self,
+        reservation: Revision,
+        member: &MemberId,
+        now: MonoMillis,
+        rules: &ShareRules,
+    ) -> Vec<Lent> {
+        let (mut lent, is_saved) = (Vec::new(), self.is_saved(reservation));
+        for run in &mut self.runs {
+            if is_saved && run.state == State::Reserved(reservation) {
+                run.state = State::Lent(member.clone(), now.saturating_add(rules.lock_duration));
+                lent.push(Lent {
+                    offsets: run.offsets.clone(),
+                    delivery_count: run.failures.saturating_add(1),
+                });
+            }
+        }
+        self.cancel(reservation);
+        lent
+    }
+
+    /// Makes reserved records available again. This does not count as a delivery.
+    pub fn cancel(&mut self, reservation: Revision) {
+        for run in &mut self.runs {
+            if run.state == State::Reserved(reservation) {
+                run.state = State::Available;
+            }
+        }
+        self.tidy();
+    }
+
+    /// Applies all acknowledgements or none, and returns the revision that confirms them. As in Kafka, offsets below the start
+    /// offset are ignored.
+    ///
+    /// # Errors
+    /// The member does not hold one of the records, or may not renew its lock.
+    pub fn acknowledge(
+        &mut self,
+        member: &MemberId,
+        acks: &Acknowledgements,
+        now: MonoMillis,
+        rules: &ShareRules,
+    ) -> Result<Revision, AckError> {
+        let mut checked = self.start;
+        for (offsets, verdict) in acks.0.iter().filter(|it| it.0.end > self.start) {
+            let first = offsets.start.max(self.start);
+            if first < checked || self.runs.is_empty() {
+                return Err(AckError::NotHeld(first));
+            }
+            if offsets.end > self.end() {
+                return Err(AckError::Malformed(
+                    "The acknowledged range ends after the last record that was lent.",
+                ));
+            }
+            let runs = &self.runs[self.runs.partition_point(|run| run.offsets.end <= first)..];
+            let mut runs = runs
+                .iter()
+                .take_while(|run| run.offsets.start < offsets.end);
+            if let Some(run) = runs.find(|run| !run.is_held_by(member)) {
+                return Err(AckError::NotHeld(run.offsets.start.max(first)));
+            }
+            if *verdict == Verdict::Renew && !rules.may_renew {
+                return Err(AckError::RenewalDisabled);
+            }
+            checked = offsets.end;
+        }
+        self.edit(&acks.0, |run, verdict| match verdict {
+            Verdict::Accept => run.finish(),
+            Verdict::Release => run.fail(rules),
+            Verdict::Reject => {
+                run.fail(rules);
+                run.state = State::Dying(Cause::Rejected);
+            }
+            Verdict::Renew => {
+                run.state = State::Lent(member.clone(), now.saturating_add(rules.lock_duration));
+            }
+        });
+        Ok(self.touch())
+    }
+
+    /// Takes back everything that a member holds.
+    pub fn release(&mut self, member: &MemberId, rules: &ShareRules) {
+        self.fail_where(&|run| run.is_held_by(member), rules);
+    }
+
+    /// Takes back the records whose locks have expired.
+    pub fn expire(&mut self, now: MonoMillis, rules: &ShareRules) {
+        self.fail_where(
+            &|run| matches!(run.state, State::Lent(_, until) if until <= now),
+            rules,
+        );
+    }
+
+    /// When the next lock expires.
+    pub fn next_deadline(&self) -> Option<MonoMillis> {
+        let locks = self.runs.iter().filter_map(|run| match run.state {
+            State::Lent(_, until) => Some(until),
+            _ => None,
+        });
+        locks.min()
+    }
+
+    /// The dead letters that may be written once the returned revision is saved.
+    pub fn dead_letters(&self) -> (Revision, Vec<DeadLetters>) {
+        let dying = self.runs.iter().filter_map(|run| match run.state {
+            State::Dying(cause) => Some(DeadLetters {
+                offsets: run.offsets.clone(),
+                delivery_count: run.failures,
+                cause,
+            }),
+            _ => None,
+        });
+        (self.revision, dying.collect())
+    }
+
+    /// Finishes records of [`Window::dead_letters`] whose letters are written, or which need none.
+    pub fn bury(&mut self, letters: &[DeadLetters]) {
+        let edits: Vec<_> = letters.iter().map(|it| (it.offsets.clone(), ())).collect();
+        let mut count = 0;
+        self.edit(&edits, |run, ()| {
+            if matches!(run.state, State::Dying(_)) {
+                count += run.len();
+                run.finish();
+            }
+        });
+        self.dead = self.dead.saturating_add(count);
+        self.touch();
+    }
+
+    /// How many records the members hold.
+    pub fn lent_count(&self) -> i64 {
+        self.runs
+            .iter()
+            .filter(|run| matches!(run.state, State::Lent(..)))
+            .map(Run::len)
+            .sum()
+    }
+
+    /// Whether the window can be dropped, because the coordinator has all of it and no work is left.
+    pub fn is_at_rest(&self) -> bool {
+        self.is_saved(self.revision)
+            && self
+                .runs
+                .iter()
+                .all(|run| matches!(run.state, State::Available | State::Finished))
+    }
+
+    /// Asks for a save, which fails if the claim is fenced.
+    pub fn touch(&mut self) -> Revision {
+        self.revision.0 += 1;
+        self.revision
+    }
+
+    /// What to send to the coordinator, if anything is unsaved. Every attempt has a revision of its own.
+    pub fn next_save(&mut self) -> Option<Stored> {
+        if self.is_saved(self.revision) {
+            return None;
+        }
+        let mut spans: Vec<Span> = Vec::new();
+        for run in &self.runs {
+            let fate = match run.state {
+                State::Available | State::Reserved(_) | State::Lent(..) => Fate::Open,
+                State::Dying(cause) => Fate::Dying(cause),
+                State::Finished => Fate::Finished,
+            };
+            spans.pop_if(|last| (last.fate, last.failures) == (fate, run.failures));
+            spans.push(Span {
+                end: run.offsets.end,
+                fate,
+                failures: run.failures,
+            });
+        }
+        let progress = Progress {
+            start: self.start,
+            log_epoch: self.claim.leader_epoch,
+            dead: self.dead,
+            spans,
+        };
+        Some(Stored {
+            claim: self.claim,
+            revision: self.touch(),
+            progress: Some(progress),
+        })
+    }
+
+    /// Notes that the coordinator has replicated this revision.
+    pub fn saved(&mut self, revision: Revision) {
+        self.saved = self.saved.max(revision);
+    }
+
+    pub fn is_saved(&self, revision: Revision) -> bool {
+        revision <= self.saved
+    }
+
+    fn end(&self) -> i64 {
+        self.runs.last().map_or(self.start, |run| run.offsets.end)
+    }
+
+    fn room(&self, rules: &ShareRules) -> i64 {
+        let unfinished = self.runs.iter().filter(|run| run.state != State::Finished);
+        rules.locks_max - unfinished.map(Run::len).sum::<i64>()
+    }
+
+    fn fail_where(&mut self, has_failed: &dyn Fn(&Run) -> bool, rules: &ShareRules) {
+        if self.runs.iter().any(has_failed) {
+            for run in self.runs.iter_mut().filter(|run| has_failed(run)) {
+                run.fail(rules);
+            }
+            self.touch();
+            self.tidy();
+        }
+    }
+
+    /// Reserves the available offsets in the ranges that have a revision, and finishes those in the others.
+    fn take_available(&mut self, edits: &[(Range<i64>, Option<Revision>)]) {
+        let end = self.end();
+        let beyond = edits.last().filter(|(last, _)| last.end > end);
+        self.runs
+            .extend(beyond.map(|(last, _)| Run::untouched(end..last.end)));
+        self.edit(edits, |run, reservation| match reservation {
+            _ if run.state != State::Available => {}
+            Some(revision) => run.state = State::Reserved(revision),
+            None => run.finish(),
+        });
+    }
+
+    /// Splits the runs at the bounds of ascending ranges, and changes the parts inside them, in one pass.
+    fn edit<T: Copy>(&mut self, edits: &[(Range<i64>, T)], mut change: impl FnMut(&mut Run, T)) {
+        let mut edits = edits.iter().peekable();
+        let capacity = self.runs.len() + 2;
+        for run in std::mem::replace(&mut self.runs, Vec::with_capacity(capacity)) {
+            let mut at = run.offsets.start;
+            while at < run.offsets.end {
+                while edits.next_if(|(range, _)| range.end <= at).is_some() {}
+                let (end, how) = match edits.peek() {
+                    Some((range, how)) if range.start <= at => (range.end, Some(*how)),
+                    Some((range, _)) => (range.start, None),
+                    None => (i64::MAX, None),
+                };
+                let mut part = Run {
+                    offsets: at..end.min(run.offsets.end),
+                    ..run.clone()
+                };
+                if let Some(how) = how {
+                    change(&mut part, how);
+                }
+                at = part.offsets.end;
+                self.runs.push(part);
+            }
+        }
+        self.tidy();
+    }
+
+    /// Joins equal neighbours, and moves the start over what is finished.
+    fn tidy(&mut self) {
+        self.runs.dedup_by(|next, run| {
+            let is_same = run.state == next.state && run.failures == next.failures;
+            if is_same {
+                run.offsets.end = next.offsets.end;
+            }
+            is_same
+        });
+        if self
+            .runs
+            .first()
+            .is_some_and(|run| run.state == State::Finished)
+        {
+            self.start = self.runs.remove(0).offsets.end;
+        }
+    }
+}
+
+/// How many records of a batch are lent together, and without any others, after this many failures. The groups get smaller, so
+/// that a record which crashes its consumer does not use up the deliveries of its neighbours.
+fn ration(failures: i8, batch_len: i64, rules: &ShareRules) -> Option<i64> {
+    let limit = rules.delivery_limit;
+    let threshold = (limit - limit / 2).max(2);
+    if failures < threshold {
+        None
+    } else if failures >= limit - 1 {
+        Some(1)
+    } else {
+        Some((batch_len >> (failures - threshold + 1)).max(1))
+    }
+}
