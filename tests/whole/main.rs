@@ -28,5 +28,6 @@ mod quorum;
 mod repair;
 mod restore;
 mod secure;
+mod share;
 mod testing;
 mod tiering;
