@@ -8,7 +8,7 @@
 //! - After every step the invariants of ARCHITECTURE.md (R, M, S) and the rules that `check` names are checked; at the end
 //!   everything is healed and has to come together.
 //! - `disks` adds damage to the files, and plays the scrubber and the repair task.
-//! - Outside of it: full disks, and `groups`, `transactions` and `tiering`, which have simulators of their own.
+//! - Outside of it: full disks, and `groups`, `queues`, `transactions` and `tiering`, which have simulators of their own.
 //! - A plan that fails is cut down to the shortest list of events that was found to fail.
 
 mod act;
@@ -35,6 +35,7 @@ mod metadata;
 mod network;
 mod node;
 mod plan;
+pub mod queues;
 mod quorum;
 mod recovery;
 mod repair;

@@ -71,6 +71,8 @@ enum Command {
     Disks(SimArguments),
     /// Run histories of simulated consumer groups and judge each. Exit code 0: all valid, 1: not.
     Groups(SimArguments),
+    /// Run histories of a simulated share group and judge each. Exit code 0: all valid, 1: not.
+    Queues(SimArguments),
     /// Run histories of simulated transactions and judge each. Exit code 0: all valid, 1: not.
     Transactions(SimArguments),
     /// Drive many consumer groups as the orders on stdin say: find, join, hold SECONDS, lose NODE, back, check.
@@ -409,6 +411,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Tiering(arguments) => simulate(&arguments, sim::tiering::run),
         Command::Disks(arguments) => simulate(&arguments, sim::disks::run),
         Command::Groups(arguments) => simulate(&arguments, sim::groups::run),
+        Command::Queues(arguments) => simulate(&arguments, sim::queues::run),
         Command::Transactions(arguments) => simulate(&arguments, sim::transactions::run),
         Command::GroupsLoad(arguments) => {
             load::run(arguments.options())?;
