@@ -14,6 +14,7 @@ use ottla::wire::messages::metadata::MetadataRequest;
 use crate::lab::records::{batch, produce};
 use crate::lab::run::finish;
 use crate::lab::{Lab, until, until_answer};
+use crate::tiering::{self, until_local_start};
 use member::{Member, beat, configure, coordinator, counts};
 
 const ACCEPT: i8 = 1;
@@ -201,6 +202,51 @@ fn c4_a_reset_reaches_a_session_that_stayed_open_and_new_partitions_start_at_0()
     );
     one.request.topics[0].partitions[0].partition_index = 1;
     assert_eq!(one.take(1), "c1");
+}
+
+#[test]
+fn c6_records_that_only_the_object_store_has_are_delivered_and_copied_to_dead_letters() {
+    let mut lab = Lab::with(&[SETTINGS, &tiering::SETTINGS].concat());
+    lab.run(
+        "topic create t -p 1 -c remote.storage.enable=true -c local.retention.bytes=0",
+        "",
+    );
+    lab.run(
+        "topic create dlq.t -p 1 -c errors.deadletterqueue.group.enable=true",
+        "",
+    );
+    configure(
+        &lab,
+        &[
+            ("share.auto.offset.reset", "by_duration:PT1H"),
+            ("share.isolation.level", "read_committed"),
+            DEAD_LETTERS[0],
+            DEAD_LETTERS[1],
+        ],
+    );
+    lab.run("produce t", "a\n");
+    until_local_start(&lab, 1, 1);
+    let mut producer = lab.background("produce t --transactional-id x");
+    producer
+        .stdin
+        .as_mut()
+        .unwrap()
+        .write_all(b"aborted\n")
+        .unwrap();
+    lab.run(
+        "consume t --from-beginning -n 2 --isolation read_uncommitted",
+        "",
+    );
+    lab.run("produce t --transactional-id x", "b\n");
+    finish(producer, b"");
+    until_local_start(&lab, 1, 5);
+    lab.crash_and_restart(1);
+    let mut one = Member::join(&lab, 1, "one");
+    assert_eq!(one.take(1), "a1");
+    assert_eq!(counts(&lab).unwrap().0[0], 0);
+    assert_eq!(one.take(1), "b1");
+    assert_eq!(one.acknowledge(0, &[REJECT]), ErrorCode::None);
+    assert_eq!(lab.run("consume dlq.t --from-beginning -n 1", ""), "a\n");
 }
 
 fn leader(lab: &Lab) -> i32 {

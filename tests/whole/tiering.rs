@@ -17,7 +17,7 @@ use crate::lab::{Lab, assert_says, copy_directory, until, until_answer};
 use crate::repair::{all_but, consumed, create, damage, fill, until_in_sync};
 use crate::restore::files;
 
-const SETTINGS: [&str; 2] = [
+pub(crate) const SETTINGS: [&str; 2] = [
     "remote.storage.url=file://{}/store",
     "remote.log.manager.task.interval.ms=50",
 ];
@@ -53,7 +53,7 @@ fn offset(lab: &Lab, node: i32, timestamp: i64) -> i64 {
 }
 
 #[track_caller]
-fn until_local_start(lab: &Lab, node: i32, start: i64) {
+pub(crate) fn until_local_start(lab: &Lab, node: i32, start: i64) {
     until_answer(|| offset(lab, node, EARLIEST_LOCAL), |it| *it == start);
 }
 

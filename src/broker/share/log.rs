@@ -2,11 +2,13 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_config::share::{OffsetReset, ShareRules};
 use ottla_coordinator::share::Extent;
 use ottla_replica::Replica;
 use ottla_replica::view::Led;
+use ottla_storage::time::WallMillis;
 use ottla_storage::{FileRange, LeaderEpoch, LogView, Offset, ReadError, ReadLimits};
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
@@ -19,6 +21,8 @@ use crate::{Broker, ToErrorCode as _};
 /// Limits the time for which one read occupies a core.
 const BATCHES_MAX: usize = 2000;
 const BYTES_MAX: u64 = 8 << 20;
+/// How long one attempt to find a time in the object store may take.
+const SEARCH_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The bounds of a read. It returns the first batch whatever its size.
 #[derive(Clone, Copy, Debug)]
@@ -67,9 +71,9 @@ impl Found {
     }
 }
 
-/// The first offset that clients can read.
-pub(super) fn start(_broker: &Broker, _replica: &Replica, led: &Led) -> i64 {
-    led.log.log_start().get()
+/// The first offset that clients can read, from the local log or from the object store.
+pub(super) fn start(broker: &Broker, replica: &Replica, led: &Led) -> i64 {
+    broker.remote.log_start(replica.key(), &led.log).get()
 }
 
 /// R7: the group sees the records below this offset.
@@ -103,28 +107,34 @@ pub(super) async fn initial_offset(
         OffsetReset::Latest => return Ok(latest.get()),
         OffsetReset::ByDuration(age) => clock::wall().saturating_sub(age),
     };
-    let log = led.log.clone();
-    let search = move |work_max| {
-        Some(log.offset_for_timestamp(time, work_max))
-            .filter(|it| !matches!(it, Err(ReadError::Longer)))
-    };
+    let deadline = clock::mono().saturating_add(SEARCH_PATIENCE);
     let hit = cx
         .broker
-        .workers
-        .finish(search)
-        .await
-        .map_err(|error| error.code())?;
+        .find_time(
+            replica.key(),
+            &led.log,
+            Some(time.max(WallMillis::ZERO)),
+            deadline,
+        )
+        .await?;
     Ok(hit.map_or(latest, |hit| hit.offset.min(latest)).get())
 }
 
-/// Reads verified batches (S9). Returns `None` if there are none to be had at the moment.
+/// Reads verified batches (S9). Returns `None` while they are being downloaded from the object store.
 pub(super) async fn read(
     cx: &Context,
-    _replica: &Replica,
+    replica: &Replica,
     led: &Led,
     wanted: Wanted,
 ) -> Result<Option<Found>, ErrorCode> {
-    let log = led.log.clone();
+    let from = Offset::from_wire(wanted.from).unwrap_or_default();
+    let is_remote = from < led.log.log_start();
+    let log = if is_remote {
+        cx.broker.remote.view_at(replica.key(), from)
+    } else {
+        Some(led.log.clone())
+    };
+    let Some(log) = log else { return Ok(None) };
     if cold::is_expected(cx) {
         let log = log.clone();
         cold::on_thread(
@@ -139,10 +149,11 @@ pub(super) async fn read(
         )
         .await;
     }
-    let (found, is_from_disk) = find(&log, wanted).map_err(|error| error.code())?;
+    let (mut found, is_from_disk) = find(&log, wanted).map_err(|error| error.code())?;
     if is_from_disk && found.has_more {
         cold::expect_more(cx);
     }
+    found.has_more |= is_remote;
     Ok((!found.batches.is_empty()).then_some(found))
 }
 
