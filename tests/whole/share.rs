@@ -21,6 +21,7 @@ const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 const SETTINGS: &[&str] = &[
+    "log.cleaner.backoff.ms=20",
     "offsets.topic.num.partitions=1",
     "transaction.state.log.num.partitions=1",
     "group.share.min.record.lock.duration.ms=1000",
@@ -247,6 +248,30 @@ fn c6_records_that_only_the_object_store_has_are_delivered_and_copied_to_dead_le
     assert_eq!(one.take(1), "b1");
     assert_eq!(one.acknowledge(0, &[REJECT]), ErrorCode::None);
     assert_eq!(lab.run("consume dlq.t --from-beginning -n 1", ""), "a\n");
+}
+
+#[test]
+fn offsets_that_compaction_has_removed_are_not_lent() {
+    let lab = Lab::with(SETTINGS);
+    lab.run("topic create t -p 1 -c cleanup.policy=compact -c segment.ms=1 -c min.cleanable.dirty.ratio=0", "");
+    configure(&lab, &[EARLIEST]);
+    lab.run(
+        "produce t --key-separator :",
+        "x:old\n1:a\nx:old\n2:b\nx:old\n",
+    );
+    lab.run("produce t -k x", "c\n");
+    until("the old values are removed", || {
+        lab.run("produce t -k y", "later\n");
+        !lab.run("consume t --from-beginning --exit", "")
+            .contains("old")
+    });
+    let mut one = Member::join(&lab, 1, "one");
+    for (offset, record) in [(1, "a1"), (3, "b1"), (5, "c1")] {
+        assert_eq!(one.take(1), record);
+        let [start, _, lent, _] = counts(&lab).unwrap().0;
+        assert_eq!((start, lent), (offset, 1));
+        assert_eq!(one.acknowledge(offset, &[ACCEPT]), ErrorCode::None);
+    }
 }
 
 fn leader(lab: &Lab) -> i32 {

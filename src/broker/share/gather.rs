@@ -277,8 +277,9 @@ impl<'a> Gathering<'a> {
             limits.max_bytes = 0;
             return Ok(Again::Never);
         }
-        let reserved = lender
-            .change(|window, _| window.reserve(from, &found.batches, limits.appetite, &rules));
+        let extents = found.extents();
+        let reserved =
+            lender.change(|window, _| window.reserve(from, &extents, limits.appetite, &rules));
         if let Some(reserved) = reserved.flatten() {
             let records = found.slice(&reserved.offsets);
             limits.appetite.records -= reserved.count;

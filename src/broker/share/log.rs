@@ -1,4 +1,5 @@
-//! Everything that share groups read from a partition's log. A fetch reads only the headers of its batches, and sends file ranges.
+//! Everything that share groups read from a partition's log. A fetch sends file ranges. It reads only their batch headers,
+//! unless compaction has removed records from a batch.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use ottla_config::share::{OffsetReset, ShareRules};
 use ottla_coordinator::share::Extent;
 use ottla_replica::Replica;
 use ottla_replica::view::Led;
+use ottla_storage::batch::BatchView;
 use ottla_storage::time::WallMillis;
 use ottla_storage::{FileRange, LeaderEpoch, LogView, Offset, ReadError, ReadLimits};
 use ottla_telemetry::clock;
@@ -21,6 +23,9 @@ use crate::{Broker, ToErrorCode as _};
 /// Limits the time for which one read occupies a core.
 const BATCHES_MAX: usize = 2000;
 const BYTES_MAX: u64 = 8 << 20;
+/// The same for the batches that compaction has thinned out, as stored and decompressed.
+const SPARSE_BYTES_MAX: usize = 64 << 10;
+const UNPACKED_BYTES_MAX: usize = 2 << 20;
 /// How long one attempt to find a time in the object store may take.
 const SEARCH_PATIENCE: Duration = Duration::from_secs(30);
 
@@ -42,12 +47,53 @@ pub(super) struct Found {
     pub(super) has_more: bool,
     /// Where in `range` each batch starts, and where the last one ends.
     bounds: Vec<u64>,
+    /// The positions in `batches` of those that have fewer records than offsets.
+    sparse: Vec<usize>,
     range: FileRange,
 }
 
 impl Found {
     pub(super) fn size(&self) -> u64 {
         self.bounds[self.batches.len()]
+    }
+
+    /// The batches without the offsets that compaction has removed, which would use up the limits of a fetch. A batch that is too
+    /// large for that stays whole, and the member acknowledges its gaps.
+    pub(super) fn extents(&self) -> Vec<Extent> {
+        let (mut extents, mut budget) =
+            (Vec::with_capacity(self.batches.len()), UNPACKED_BYTES_MAX);
+        for (at, batch) in self.batches.iter().enumerate() {
+            if self.sparse.binary_search(&at).is_err() {
+                extents.push(batch.clone());
+            } else if let Some(offsets) = self.record_offsets(at, &mut budget) {
+                let runs = offsets.chunk_by(|a, b| a + 1 == *b);
+                extents.extend(runs.map(|run| Extent {
+                    offsets: run[0]..run[run.len() - 1] + 1,
+                    is_deliverable: true,
+                }));
+                extents.push(Extent {
+                    offsets: batch.offsets.end..batch.offsets.end,
+                    is_deliverable: false,
+                });
+            } else {
+                extents.extend((at == 0).then(|| batch.clone()));
+                break;
+            }
+        }
+        extents
+    }
+
+    fn record_offsets(&self, at: usize, budget: &mut usize) -> Option<Vec<i64>> {
+        let size = usize::try_from(self.bounds[at + 1] - self.bounds[at]).ok();
+        let mut bytes = vec![0; size.filter(|size| *size <= *budget)?];
+        self.range.read_at(&mut bytes, self.bounds[at]).ok()?;
+        let batch = BatchView::parse(&bytes).ok()?;
+        let records = batch.records(*budget).ok()?;
+        *budget = budget.saturating_sub(records.body().len());
+        records
+            .iter()
+            .map(|record| Some(record.ok()?.offset.get()))
+            .collect()
     }
 
     /// The batches that hold these offsets.
@@ -173,6 +219,7 @@ fn find(log: &LogView, wanted: Wanted) -> Result<(Found, bool), ReadError> {
     };
     aborted.sort_unstable_by_key(|it| (it.producer_id, it.last_offset));
     let (mut batches, mut bounds, mut size, mut count) = (Vec::new(), vec![0], 0, 0);
+    let (mut sparse, mut sparse_bytes) = (Vec::new(), 0);
     log.walk_headers(&range, &mut |header| {
         let (producer, base) = (header.producer_id(), header.base_offset());
         let next_abort = aborted.get(
@@ -185,7 +232,12 @@ fn find(log: &LogView, wanted: Wanted) -> Result<(Found, bool), ReadError> {
             header.record_count() > 0 && !header.attributes().is_control() && !is_aborted;
         let offsets = base.get()..header.next_offset().get();
         if is_deliverable {
-            count += offsets.end - offsets.start.max(wanted.from);
+            let record_count = i64::from(header.record_count());
+            count += record_count.min(offsets.end - offsets.start.max(wanted.from));
+            if record_count < offsets.end - offsets.start {
+                sparse.push(batches.len());
+                sparse_bytes += header.size();
+            }
         }
         size += header.size() as u64;
         bounds.push(size);
@@ -193,7 +245,7 @@ fn find(log: &LogView, wanted: Wanted) -> Result<(Found, bool), ReadError> {
             offsets,
             is_deliverable,
         });
-        count < wanted.records && batches.len() < BATCHES_MAX
+        count < wanted.records && batches.len() < BATCHES_MAX && sparse_bytes < SPARSE_BYTES_MAX
     })?;
     let is_from_disk = cold::distrust_range_if_from_disk(&range);
     if is_from_disk || !range.is_checked() {
@@ -211,6 +263,7 @@ fn find(log: &LogView, wanted: Wanted) -> Result<(Found, bool), ReadError> {
             batches,
             has_more,
             bounds,
+            sparse,
             range,
         },
         is_from_disk,

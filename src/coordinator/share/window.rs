@@ -64,7 +64,7 @@ impl Run {
     }
 }
 
-/// A batch of the log.
+/// A batch of the log, or neighbouring records of a compacted one.
 #[derive(Clone, Debug)]
 pub struct Extent {
     pub offsets: Range<i64>,
