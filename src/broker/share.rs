@@ -20,11 +20,14 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use ottla_config::share::ShareRules;
 use ottla_coordinator::group::names::GroupId;
 use ottla_metadata::record::SHARE_GROUPS_SINCE;
 use ottla_replica::{Replica, ReplicaKey};
+use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
 use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 
@@ -34,6 +37,8 @@ use crate::context::Context;
 use crate::partitions::{self, Missing, Named};
 use lender::Lender;
 
+/// How long a request waits for its saves. franz-go closes its connection 5 seconds after the wait of a fetch has ended.
+const SAVE_PATIENCE: Duration = Duration::from_secs(4);
 /// The length of a UUID in its longest form.
 const MEMBER_ID_CHARS_MAX: usize = 36;
 
@@ -128,6 +133,11 @@ pub(crate) fn admit_member(
             .ok_or_else(|| invalid("The member id must have 1 to 36 characters."))?
             .into(),
     ))
+}
+
+/// Until when a request waits for the saves that it has caused.
+pub(crate) fn save_deadline() -> MonoMillis {
+    clock::mono().saturating_add(SAVE_PATIENCE)
 }
 
 fn rules(broker: &Broker, group: &GroupId) -> ShareRules {

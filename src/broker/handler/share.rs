@@ -51,24 +51,27 @@ pub(super) fn admit_named(
 pub(super) struct Leaders(pub(super) BTreeMap<i32, (String, i32, Option<String>)>);
 
 impl Leaders {
-    /// The id and the epoch of the partition's leader, if one of the codes sends the client there. Otherwise both are 0, as in Kafka.
+    /// The id and the epoch of the partition's leader, if one of the codes sends the client to another broker. Kafka leaves both 0
+    /// otherwise. With an error they must be -1, because franz-go would move the partition to a broker 0.
     pub(super) fn hint(
         &mut self,
         cx: &Context,
         (topic, index): Key,
         codes: &[ErrorCode],
     ) -> (i32, i32) {
-        if !codes.contains(&ErrorCode::NotLeaderOrFollower) {
+        if !codes.iter().any(|code| code.is_error()) {
             return (0, 0);
         }
         let image = cx.broker.metadata.load();
-        let hint = partitions::leader_hint(&image, TopicId::new(topic), index).and_then(
-            |(leader, epoch)| {
+        let hint = partitions::leader_hint(&image, TopicId::new(topic), index)
+            .filter(|(leader, _)| {
+                *leader != cx.broker.id && codes.contains(&ErrorCode::NotLeaderOrFollower)
+            })
+            .and_then(|(leader, epoch)| {
                 self.0
                     .insert(leader.get(), partitions::endpoint(cx, &image, leader)?);
                 Some((leader.get(), epoch))
-            },
-        );
+            });
         hint.unwrap_or((-1, -1))
     }
 }

@@ -60,7 +60,9 @@ async fn answer(
         Vec::<ShareAcknowledgeTopicResponse<'_>>::new(),
         Leaders::default(),
     );
-    for (key @ (topic_id, partition_index), outcome) in applied.confirm().await {
+    for (key @ (topic_id, partition_index), outcome) in
+        applied.confirm(share::save_deadline()).await
+    {
         let (leader_id, leader_epoch) = leaders.hint(cx, key, &[outcome.code]);
         let current_leader = LeaderIdAndEpoch {
             leader_id,

@@ -145,17 +145,18 @@ async fn answer(cx: Context, begun: Begun, limits: Limits) -> Reply {
     if limits.appetite.records > 0 && !cx.is_fetch_quota_overdrawn() {
         gathering.reserve().await;
     }
+    let deadline = share::save_deadline();
     let mut partitions: BTreeMap<_, _> = added
         .into_iter()
         .map(|key| (key, PartitionData::default()))
         .collect();
-    for (key, outcome) in applied.confirm().await {
+    for (key, outcome) in applied.confirm(deadline).await {
         let data = partitions.entry(key).or_default();
         (data.acknowledge_error_code, data.acknowledge_error_message) =
             (outcome.code, outcome.message);
     }
     let mut files = Vec::new();
-    for (key, delivery) in gathering.take().await {
+    for (key, delivery) in gathering.take(deadline).await {
         let data = partitions.entry(key).or_default();
         match delivery {
             Ok((slice, lent)) => {

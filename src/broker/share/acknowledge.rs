@@ -8,7 +8,7 @@ use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 
-use super::lender::{Lender, SAVE_PATIENCE};
+use super::lender::Lender;
 use super::session::Session;
 use super::{Key, Refusal, find_readable};
 use crate::context::Context;
@@ -24,7 +24,6 @@ type Receipt = Result<Option<(Arc<Lender>, Revision)>, Refusal>;
 #[derive(Debug)]
 pub(crate) struct Applied {
     receipts: Vec<(Key, Receipt)>,
-    deadline: MonoMillis,
 }
 
 impl Requested {
@@ -74,20 +73,17 @@ impl Requested {
                 .into_iter()
                 .map(|(key, acks)| (key, apply(key, acks)))
                 .collect(),
-            deadline: now.saturating_add(SAVE_PATIENCE),
         }
     }
 }
 
 impl Applied {
     /// The outcome for each partition, in their order. Success has the code NONE.
-    pub(crate) async fn confirm(self) -> Vec<(Key, Refusal)> {
+    pub(crate) async fn confirm(self, deadline: MonoMillis) -> Vec<(Key, Refusal)> {
         let mut outcomes = Vec::with_capacity(self.receipts.len());
         for (key, receipt) in self.receipts {
             let refusal = match receipt {
-                Ok(Some((lender, revision))) => {
-                    lender.await_save(revision, self.deadline).await.err()
-                }
+                Ok(Some((lender, revision))) => lender.await_save(revision, deadline).await.err(),
                 other => other.err(),
             };
             outcomes.push((key, refusal.unwrap_or_default()));

@@ -26,7 +26,7 @@ use ottla_wire::reader::Reader;
 use ottla_wire::records::Records;
 use tokio::sync::Notify;
 
-use super::lender::{Lender, SAVE_PATIENCE};
+use super::lender::Lender;
 use super::{lock, log};
 use crate::context::{ConnectionContext, Context};
 use crate::dispatch::Dispatcher;
@@ -52,7 +52,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
             continue;
         }
         if lender
-            .await_save(revision, clock::mono().saturating_add(SAVE_PATIENCE))
+            .await_save(revision, super::save_deadline())
             .await
             .is_err()
         {

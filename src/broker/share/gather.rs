@@ -15,7 +15,7 @@ use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 
-use super::lender::{Lender, Prospect, SAVE_PATIENCE};
+use super::lender::{Lender, Prospect};
 use super::session::Session;
 use super::{Key, Refusal, find_readable, log};
 use crate::context::Context;
@@ -87,8 +87,7 @@ impl<'a> Gathering<'a> {
     }
 
     /// Takes the reserved records once they are saved. Their locks start, so the response must not wait for anything else.
-    pub(crate) async fn take(mut self) -> Vec<(Key, Delivery)> {
-        let deadline = clock::mono().saturating_add(SAVE_PATIENCE);
+    pub(crate) async fn take(mut self, deadline: MonoMillis) -> Vec<(Key, Delivery)> {
         for loan in self.loans.values() {
             // Without the save nothing is handed over, and the member fetches again.
             let _ = loan

@@ -4,7 +4,6 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
 
 use ottla_config::share::ShareRules;
 use ottla_coordinator::group::names::GroupId;
@@ -20,9 +19,6 @@ use tokio::sync::Notify;
 use super::inbox::Inbox;
 use super::{Key, Refusal, driver, lock, log};
 use crate::context::Context;
-
-/// How long a request waits for a save. It is enough for a failover of the coordinator, and less than the clients' timeout.
-pub(super) const SAVE_PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct Lender {
@@ -208,7 +204,8 @@ impl Lender {
                 .is_err()
             {
                 let message = "The group's coordinator has not confirmed the acknowledgement in time. The records may be delivered again.";
-                return Err(Refusal::new(ErrorCode::RequestTimedOut, message));
+                // Clients repeat an acknowledgement after other retriable codes, and the window would refuse the repetition.
+                return Err(Refusal::new(ErrorCode::NotLeaderOrFollower, message));
             }
         }
     }
