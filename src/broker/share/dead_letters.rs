@@ -34,7 +34,8 @@ use crate::handler::create_topics::{create_needed, with_defaults};
 use crate::partitions;
 use compose::Draft;
 
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Less than a broker waits for the answer of another one.
 const PRODUCE_TIMEOUT_MS: i32 = 5000;
 /// How much of the log is read for one batch of letters.
@@ -42,6 +43,7 @@ const SOURCE_BYTES: u64 = 1 << 20;
 
 /// Writes the lender's dead letters whenever `dying` says that there are some. It never returns.
 pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
+    let mut pause = RETRY_PAUSE;
     loop {
         let (revision, letters) = lender
             .with_window(|window, _| window.dead_letters())
@@ -62,6 +64,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
         // Boxed, because most lenders never need this future's memory.
         match Box::pin(write_some(cx, lender, letters)).await {
             Ok(written) => {
+                pause = RETRY_PAUSE;
                 *lock(&lender.trouble) = None;
                 lender.change(|window, _| window.bury(&written));
             }
@@ -78,7 +81,10 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
                         "share groups: dead letters cannot be written, so their records are kept"
                     );
                 }
-                tokio::time::sleep(RETRY_PAUSE).await;
+                tokio::time::sleep(pause).await;
+                pause = (pause * 2).min(RETRY_PAUSE_MAX);
+                // The group may have been deleted meanwhile.
+                lender.verify();
             }
         }
     }
