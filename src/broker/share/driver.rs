@@ -12,7 +12,7 @@ use ottla_coordinator::share::{Claim, Progress, Stored, Window};
 use ottla_metadata::BrokerEpoch;
 use ottla_replica::view::View;
 use ottla_security::shortened;
-use ottla_storage::LeaderEpoch;
+use ottla_storage::{LeaderEpoch, Offset};
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 use tokio::sync::Notify;
@@ -30,6 +30,8 @@ struct Driver {
     cx: Context,
     lender: Arc<Lender>,
     failure_count: u32,
+    /// Where the log ended at the first attempt to load. With `latest`, the group starts there however long loading takes.
+    latest: Option<Offset>,
     /// What fetches get once the task has ended.
     refusal: Option<Refusal>,
 }
@@ -42,6 +44,7 @@ pub(super) fn spawn(cx: &Context, lender: Arc<Lender>) {
             cx,
             lender,
             failure_count: 0,
+            latest: None,
             refusal: None,
         }
         .run(),
@@ -77,11 +80,14 @@ impl Driver {
         }
     }
 
-    async fn load(&self) -> Result<LeaderEpoch, ErrorCode> {
+    async fn load(&mut self) -> Result<LeaderEpoch, ErrorCode> {
         let (cx, replica) = (&self.cx, &self.lender.replica);
         let epoch = self.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let first = partitions::open_view(cx, replica, epoch).await?;
         let epoch = first.state.leader_epoch;
+        // A new leader's high watermark may still be behind that of its predecessor.
+        let end = first.high_watermark().max(first.state.epoch_start);
+        let latest = *self.latest.get_or_insert(end);
         let claim = Claim {
             leader_epoch: epoch.get(),
             broker_epoch: BrokerEpoch::to_wire(cx.broker.epoch()),
@@ -97,8 +103,14 @@ impl Driver {
                     .group_overrides(self.lender.group.as_str()),
             );
             Progress::at(
-                log::initial_offset(cx, replica, &first, reset.unwrap_or(OffsetReset::Latest))
-                    .await?,
+                log::initial_offset(
+                    cx,
+                    replica,
+                    &first,
+                    latest,
+                    reset.unwrap_or(OffsetReset::Latest),
+                )
+                .await?,
             )
         };
         // The progress may name offsets that were appended while it was being loaded.

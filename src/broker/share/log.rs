@@ -144,10 +144,9 @@ pub(super) async fn initial_offset(
     cx: &Context,
     replica: &Replica,
     led: &Led,
+    latest: Offset,
     reset: OffsetReset,
 ) -> Result<i64, ErrorCode> {
-    // A new leader's high watermark may still be behind that of its predecessor.
-    let latest = led.high_watermark().max(led.state.epoch_start);
     let time = match reset {
         OffsetReset::Earliest => return Ok(start(&cx.broker, replica, led)),
         OffsetReset::Latest => return Ok(latest.get()),
