@@ -41,7 +41,10 @@ impl RequestKind {
     fn is_long_poll(self) -> bool {
         matches!(
             self,
-            Self::FollowerFetch | Self::Api(ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
+            Self::FollowerFetch
+                | Self::Api(
+                    ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup
+                )
         )
     }
 }

@@ -71,6 +71,14 @@ fn begin(cx: &Context, request: &ShareFetchRequest<'_>) -> Result<Begun, Refusal
         })
     });
     session::check_size(cx, named.clone().count())?;
+    session::check_size(
+        cx,
+        request
+            .forgotten_topics_data
+            .iter()
+            .map(|it| it.partitions.len())
+            .sum(),
+    )?;
     let has_acknowledgements = named.clone().any(|(_, batches)| !batches.is_empty());
     let invalid = |message| Err(Refusal::new(ErrorCode::InvalidRequest, message));
     if request.is_renew_ack

@@ -26,6 +26,10 @@ use crate::reply::FileSlice;
 const LOADING_WAIT_MIN: Duration = Duration::from_secs(2);
 /// How soon a fetch looks again at a partition that will not wake it.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// The longest time between two looks of a fetch that waits for `min_bytes`.
+const MIN_BYTES_PAUSE: Duration = Duration::from_millis(250);
+/// A pass lets the other connections of its core run after this many partitions.
+const VISITS_PER_TURN: usize = 128;
 
 /// What a fetch still has room for.
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +62,8 @@ impl Drop for Loan {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Again {
     Never,
+    /// There are records, but fewer bytes than the fetch asks for.
+    Later,
     Soon,
     Now,
 }
@@ -142,6 +148,9 @@ impl<'a> Gathering<'a> {
             }
             let until = match again {
                 Again::Never => patience,
+                Again::Later => {
+                    patience.min(waited + (max_wait / 4).clamp(RETRY_PAUSE, MIN_BYTES_PAUSE))
+                }
                 Again::Soon => patience.min(waited + RETRY_PAUSE),
                 Again::Now => {
                     tokio::task::yield_now().await;
@@ -184,7 +193,10 @@ impl<'a> Gathering<'a> {
         let rules = super::rules(&self.cx.broker, &self.session.group);
         let mut again = Again::Never;
         self.deferred_bytes = 0;
-        for _ in 0..self.session.inbox.begin_pass() {
+        for count in 1..=self.session.inbox.begin_pass() {
+            if count % VISITS_PER_TURN == 0 {
+                tokio::task::yield_now().await;
+            }
             let Some(key) = self.session.next_listed() else {
                 break;
             };
@@ -268,7 +280,7 @@ impl<'a> Gathering<'a> {
         };
         if self.loans.is_empty() && !found.has_more && found.size() < limits.min_bytes {
             self.deferred_bytes += found.size();
-            return Ok(Again::Soon);
+            return Ok(Again::Later);
         }
         if !self.loans.is_empty() && found.size() > limits.max_bytes {
             // Only the first batch of a response may exceed the limit, so this partition goes first next time.
