@@ -101,11 +101,13 @@ impl Lender {
         lender
     }
 
-    pub(super) fn detach(&self, inbox: &Arc<Inbox>) {
-        let mut state = lock(&self.state);
-        state.session_count -= 1;
-        state.line.retain(|it| !Arc::ptr_eq(it, inbox));
+    pub(super) fn detach(&self) {
+        lock(&self.state).session_count -= 1;
         self.work.notify_one();
+    }
+
+    pub(super) fn leave_line(&self, inbox: &Arc<Inbox>) {
+        lock(&self.state).line.retain(|it| !Arc::ptr_eq(it, inbox));
     }
 
     /// Makes the lender find out whether its progress was reset or deleted, in which case it ends.

@@ -62,9 +62,9 @@ impl Session {
         let all = &cx.broker.shares.sessions;
         let mut sessions = lock(all);
         let max = cx.broker.config.group.share.sessions_max;
-        let (inbox, lenders) = match sessions.get(&name) {
-            Some(previous) => (previous.inbox.clone(), previous.end()),
-            None if sessions.len() < max => Default::default(),
+        let lenders = match sessions.get(&name) {
+            Some(previous) => previous.end(),
+            None if sessions.len() < max => BTreeMap::new(),
             None => {
                 let message = format!(
                     "This broker already has {max} share sessions. Stop some members, or raise group.share.max.share.sessions."
@@ -81,7 +81,7 @@ impl Session {
         let session = Arc::new(Self {
             group,
             member,
-            inbox,
+            inbox: Arc::default(),
             sessions: Arc::downgrade(all),
             state,
         });
@@ -160,14 +160,14 @@ impl Session {
         }
         for lender in self.end().into_values() {
             lender.change(|window, rules| window.release(&self.member, rules));
-            lender.detach(&self.inbox);
+            lender.detach();
         }
     }
 
     fn end(&self) -> BTreeMap<Key, Arc<Lender>> {
         let state = std::mem::take(&mut *lock(&self.state));
-        for key in state.fetched {
-            self.inbox.unlist(key);
+        for lender in state.lenders.values() {
+            lender.leave_line(&self.inbox);
         }
         self.inbox.interrupt();
         state.lenders
@@ -222,7 +222,8 @@ impl Session {
     /// Lets go of a lender that has ended, or whose partition this broker no longer leads.
     pub(super) fn drop_lender(&self, key: Key) {
         if let Some(lender) = lock(&self.state).lenders.remove(&key) {
-            lender.detach(&self.inbox);
+            lender.leave_line(&self.inbox);
+            lender.detach();
         }
     }
 
