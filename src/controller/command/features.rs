@@ -90,6 +90,11 @@ pub enum FeatureErrorKind {
         "Users, ACLs and quotas would be deleted, and nobody would be denied anything: remove them first, or ask for an unsafe downgrade."
     )]
     LosesSecurity,
+    /// The same for the settings of share groups.
+    #[error(
+        "Share groups would stop working, and their settings would be deleted: remove the groups and their settings first, or ask for an unsafe downgrade."
+    )]
+    LosesShareGroups,
     /// The same for subscriptions to clients' metrics.
     #[error(
         "{count} subscriptions to clients' metrics would be deleted: remove them first, or ask for an unsafe downgrade."

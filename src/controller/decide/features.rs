@@ -7,11 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_config::cordon::CORDONED_LOG_DIRS;
+use ottla_config::share;
 use ottla_metadata::image::{Assignments, FeatureRange};
 use ottla_metadata::record::{
     CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, FEATURE, FEATURE_MAX, FEATURE_MIN,
     GROUP_CONFIGS_SINCE, KEPT_TOPICS_SINCE, MIRRORS_SINCE, NODES_SINCE, REASSIGNMENTS_SINCE,
-    REMOTE_SINCE, Record, SECURITY_SINCE, TRANSACTIONS_SINCE,
+    REMOTE_SINCE, Record, SECURITY_SINCE, SHARE_GROUPS_SINCE, TRANSACTIONS_SINCE,
 };
 use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, TRANSACTION_TOPIC};
 
@@ -148,6 +149,16 @@ fn update_one(
                 return Err(FeatureErrorKind::LosesSubscriptions { count });
             }
             records.extend(removals);
+            // Below the level of group settings, they are all removed above.
+            if (GROUP_CONFIGS_SINCE..SHARE_GROUPS_SINCE).contains(&wanted) {
+                let (_, mut removals) = beyond(image, |it| matches!(it, ConfigResource::Group(_)));
+                removals
+                    .retain(|it| matches!(it, Record::Config { key, .. } if share::is_key(key)));
+                if !removals.is_empty() && change == FeatureChange::SafeDowngrade {
+                    return Err(FeatureErrorKind::LosesShareGroups);
+                }
+                records.extend(removals);
+            }
             if wanted < KEPT_TOPICS_SINCE {
                 records.extend(purge_all(image, change)?);
             }

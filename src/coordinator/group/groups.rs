@@ -217,7 +217,13 @@ impl Groups {
             .entry(id.clone())
             .or_insert_with(|| Group::new(&id));
         match (fact, &mut group.kind) {
-            (Fact::Offset(of, value), _) => group.offsets.set(&of, value),
+            (Fact::Offset(of, value), kind) => {
+                // A release that skips the records of share groups has given the id to another group.
+                if value.is_some() && matches!(kind, Kind::Share(_)) {
+                    *kind = Kind::none(&id);
+                }
+                group.offsets.set(&of, value);
+            }
             (Fact::Classic(Some(value)), kind) => {
                 *kind = Kind::Classic(Box::new(ClassicGroup::restored(id.clone(), value)));
             }

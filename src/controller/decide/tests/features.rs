@@ -1,7 +1,9 @@
 //! The level that the cluster works at.
 
 use ottla_config::group_keys::GroupConfigError;
-use ottla_metadata::record::{CLIENT_METRICS_SINCE, FEATURE, FEATURE_MAX, GROUP_CONFIGS_SINCE};
+use ottla_metadata::record::{
+    CLIENT_METRICS_SINCE, FEATURE, FEATURE_MAX, GROUP_CONFIGS_SINCE, SHARE_GROUPS_SINCE,
+};
 use ottla_metadata::snapshot;
 
 use super::*;
@@ -184,4 +186,31 @@ fn subscriptions_need_their_level_and_go_only_with_an_unsafe_downgrade() {
     assert!(world.image.group_overrides("g").is_some());
     let refused = subscribe(&mut world);
     assert!(matches!(refused, Err(AlterConfigsError::Level { .. })));
+}
+
+#[test]
+fn settings_of_share_groups_need_their_level_and_go_only_with_an_unsafe_downgrade() {
+    let configure = |world: &mut World| {
+        let ops = vec![(
+            "share.delivery.count.limit".to_owned(),
+            ConfigOp::Set(Some("3".to_owned())),
+        )];
+        let resources = vec![AlterResource {
+            resource: NamedResource::Group("g".to_owned()),
+            change: ConfigChange::Incremental(ops),
+        }];
+        world.run(Command::AlterConfigs(AlterConfigs {
+            resources,
+            validate_only: false,
+        }));
+        world.image.group_overrides("g").unwrap().len()
+    };
+    let mut world = World::with_brokers(settings(), 1);
+    configure_group(&mut world).unwrap();
+    assert_eq!(configure(&mut world), 2);
+    let lower = SHARE_GROUPS_SINCE - 1;
+    let refused = update(&mut world, lower, FeatureChange::SafeDowngrade).unwrap_err();
+    assert!(refused.contains("Share groups"), "{refused}");
+    update(&mut world, lower, FeatureChange::UnsafeDowngrade).unwrap();
+    assert_eq!(configure(&mut world), 1);
 }
