@@ -1,4 +1,4 @@
-//! Settings of topics and brokers that commands of `ottla` read and change by themselves.
+//! Settings of topics, brokers and groups that commands of `ottla` read and change by themselves.
 
 use anyhow::{Result, bail};
 use ottla_client::Client;
@@ -15,6 +15,7 @@ pub(super) enum Kind {
     Broker = 4,
     Loggers = 8,
     ClientMetrics = 16,
+    Group = 32,
 }
 
 /// Kafka's codes of what to do with a setting.
@@ -87,6 +88,7 @@ pub(super) fn source(code: i8) -> &'static str {
         4 => STATIC,
         DEFAULT_SOURCE => DEFAULT,
         6 => "DYNAMIC_BROKER_LOGGER_CONFIG",
+        8 => "DYNAMIC_GROUP_CONFIG",
         _ => "UNKNOWN",
     }
 }

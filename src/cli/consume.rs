@@ -14,12 +14,13 @@ mod patience;
 mod place;
 mod position;
 mod printer;
+mod queue;
 mod range;
 mod reader;
 mod records;
 mod session;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use ottla_client::{Client, Isolation, Topics};
 
 use self::format::{DIRECTIVES, RecordFormat};
@@ -46,6 +47,17 @@ pub(super) struct Options {
     /// other members, and commit the offsets of printed records
     #[arg(short, long, value_name = "GROUP", conflicts_with = "partition")]
     group: Option<String>,
+    /// Consume as a member of this share group: each record goes to one member, and is accepted
+    /// once it is printed
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "partition", "offset", "until", "isolation"])]
+    queue: Option<String>,
+    /// With --queue, print the first waiting records, release them and stop; this counts as one of
+    /// their deliveries
+    #[arg(long, conflicts_with = "reject")]
+    release: bool,
+    /// With --queue, reject the printed records instead of accepting them
+    #[arg(long)]
+    reject: bool,
     /// Read only these partitions
     #[arg(short, long, value_name = "N,...", value_delimiter = ',')]
     partition: Vec<i32>,
@@ -72,7 +84,8 @@ pub(super) struct Options {
     /// newline]
     #[arg(short, long, value_name = "FORMAT", conflicts_with_all = ["output", "json"])]
     format: Option<RecordFormat>,
-    /// Stop at the end offsets that the partitions had when the command started
+    /// Stop at the end offsets that the partitions had when the command started; with --queue,
+    /// stop when no record is waiting
     #[arg(short, long)]
     exit: bool,
     /// The isolation level; `read_committed` hides the records of open and aborted transactions
@@ -90,6 +103,9 @@ pub(super) struct Options {
 }
 
 pub(super) async fn run(mut options: Options) -> Result<()> {
+    if (options.release || options.reject) && options.queue.is_none() {
+        bail!("--release and --reject apply only to share groups; add --queue GROUP");
+    }
     let mut client = options.connect.client()?;
     if options.regex {
         options.topics = matching(&mut client, &options.topics, Internal::Hidden).await?;
@@ -103,6 +119,16 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
     let mut printer = options.printer();
     if let Some(group) = &options.group {
         return group::run(&options, group, (client, metadata), &mut printer).await;
+    }
+    if let Some(group) = &options.queue {
+        return queue::run(
+            &options,
+            group,
+            (client, metadata),
+            partitions,
+            &mut printer,
+        )
+        .await;
     }
     let range = Range {
         start: options.start_at(),

@@ -1,8 +1,9 @@
-//! `ottla group`: lists, describes and deletes groups, and resets, exports, imports and deletes their offsets.
+//! `ottla group`: lists, describes, configures and deletes groups, and resets, exports, imports and deletes their offsets.
 //!
-//! A group is asked for at its coordinator, as a group of the consumer protocol (KIP-848) first and
-//! as a classic one when it is none.
+//! A group is asked for at its coordinator, as a group of the consumer protocol (KIP-848) first, then
+//! as a classic one, and then as a share group.
 
+mod config;
 mod delete;
 mod delete_offsets;
 mod describe;
@@ -13,6 +14,7 @@ mod list;
 mod offsets_file;
 mod reset;
 mod scope;
+pub(super) mod share;
 mod table;
 
 use anyhow::Result;
@@ -38,6 +40,9 @@ pub(super) enum Command {
     ImportOffsets(reset::import::Options),
     /// Delete a group's committed offsets for topics that it no longer consumes
     DeleteOffsets(delete_offsets::Options),
+    /// Show or change the settings of a group, such as the lock duration of a share group
+    #[command(subcommand)]
+    Config(config::Command),
 }
 
 pub(super) async fn run(command: Command) -> Result<()> {
@@ -49,5 +54,6 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::ExportOffsets(options) => export::run(options).await,
         Command::ImportOffsets(options) => reset::import::run(options).await,
         Command::DeleteOffsets(options) => delete_offsets::run(options).await,
+        Command::Config(command) => config::run(command).await,
     }
 }

@@ -22,6 +22,9 @@ use ottla_wire::messages::alter_partition_reassignments::{
 use ottla_wire::messages::alter_replica_log_dirs::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
 };
+use ottla_wire::messages::alter_share_group_offsets::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
+};
 use ottla_wire::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
 };
@@ -38,6 +41,9 @@ use ottla_wire::messages::create_topics::{CreateTopicsRequest, CreateTopicsRespo
 use ottla_wire::messages::delete_acls::{DeleteAclsRequest, DeleteAclsResponse};
 use ottla_wire::messages::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use ottla_wire::messages::delete_records::{DeleteRecordsRequest, DeleteRecordsResponse};
+use ottla_wire::messages::delete_share_group_offsets::{
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
+};
 use ottla_wire::messages::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
 use ottla_wire::messages::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 use ottla_wire::messages::describe_client_quotas::{
@@ -55,6 +61,9 @@ use ottla_wire::messages::describe_producers::{
 };
 use ottla_wire::messages::describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
 use ottla_wire::messages::describe_remote::{DescribeRemoteRequest, DescribeRemoteResponse};
+use ottla_wire::messages::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
+};
 use ottla_wire::messages::describe_topic_partitions::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
 };
@@ -95,6 +104,14 @@ use ottla_wire::messages::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaft
 use ottla_wire::messages::repair_logs::{RepairLogsRequest, RepairLogsResponse};
 use ottla_wire::messages::restore_topic::{RestoreTopicRequest, RestoreTopicResponse};
 use ottla_wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+use ottla_wire::messages::share_acknowledge::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
+use ottla_wire::messages::share_fetch::{ShareFetchRequest, ShareFetchResponse};
+use ottla_wire::messages::share_group_describe::{
+    ShareGroupDescribeRequest, ShareGroupDescribeResponse,
+};
+use ottla_wire::messages::share_group_heartbeat::{
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+};
 use ottla_wire::messages::transfer_quorum::{TransferQuorumRequest, TransferQuorumResponse};
 use ottla_wire::messages::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use ottla_wire::messages::update_mirror::{UpdateMirrorRequest, UpdateMirrorResponse};
@@ -222,6 +239,13 @@ calls! {
     ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest<'_> => ConsumerGroupHeartbeatResponse<'a>;
     UpdateFeatures UpdateFeaturesRequest<'_> => UpdateFeaturesResponse<'a>;
     ConsumerGroupDescribe ConsumerGroupDescribeRequest<'_> => ConsumerGroupDescribeResponse<'a>;
+    ShareGroupHeartbeat ShareGroupHeartbeatRequest<'_> => ShareGroupHeartbeatResponse<'a>;
+    ShareGroupDescribe ShareGroupDescribeRequest<'_> => ShareGroupDescribeResponse<'a>;
+    ShareFetch ShareFetchRequest<'_> => ShareFetchResponse<'a>;
+    ShareAcknowledge ShareAcknowledgeRequest<'_> => ShareAcknowledgeResponse<'a>;
+    DescribeShareGroupOffsets DescribeShareGroupOffsetsRequest<'_> => DescribeShareGroupOffsetsResponse<'a>;
+    AlterShareGroupOffsets AlterShareGroupOffsetsRequest<'_> => AlterShareGroupOffsetsResponse<'a>;
+    DeleteShareGroupOffsets DeleteShareGroupOffsetsRequest<'_> => DeleteShareGroupOffsetsResponse<'a>;
     SaslHandshake SaslHandshakeRequest<'_> => SaslHandshakeResponse<'a>;
     DescribeAcls DescribeAclsRequest<'_> => DescribeAclsResponse<'a>;
     CreateAcls CreateAclsRequest<'_> => CreateAclsResponse<'a>;

@@ -8,9 +8,12 @@ use std::sync::Arc;
 
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::add_partitions_to_txn::AddPartitionsToTxnRequest;
+use ottla_wire::messages::alter_share_group_offsets::AlterShareGroupOffsetsRequest;
 use ottla_wire::messages::consumer_group_describe::ConsumerGroupDescribeRequest;
 use ottla_wire::messages::delete_groups::DeleteGroupsRequest;
+use ottla_wire::messages::delete_share_group_offsets::DeleteShareGroupOffsetsRequest;
 use ottla_wire::messages::describe_groups::DescribeGroupsRequest;
+use ottla_wire::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequest;
 use ottla_wire::messages::describe_transactions::DescribeTransactionsRequest;
 use ottla_wire::messages::end_txn::EndTxnRequest;
 use ottla_wire::messages::find_coordinator::FindCoordinatorRequest;
@@ -18,6 +21,8 @@ use ottla_wire::messages::init_producer_id::InitProducerIdRequest;
 use ottla_wire::messages::offset_commit::OffsetCommitRequest;
 use ottla_wire::messages::offset_delete::OffsetDeleteRequest;
 use ottla_wire::messages::offset_fetch::OffsetFetchRequest;
+use ottla_wire::messages::share_group_describe::ShareGroupDescribeRequest;
+use ottla_wire::messages::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use tokio::time::{Instant, sleep};
 
 use super::address::HostPort;
@@ -76,6 +81,11 @@ coordinator_calls! {
     GROUP_KEY:
     repeatable ConsumerGroupDescribeRequest<'_>, |response| response.groups.iter().map(|group| group.error_code);
     repeatable DescribeGroupsRequest<'_>, |response| response.groups.iter().map(|group| group.error_code);
+    repeatable ShareGroupDescribeRequest<'_>, |response| response.groups.iter().map(|group| group.error_code);
+    repeatable ShareGroupHeartbeatRequest<'_>, |response| std::iter::once(response.error_code);
+    repeatable DescribeShareGroupOffsetsRequest<'_>, |response| response.groups.iter().map(|group| group.error_code);
+    write AlterShareGroupOffsetsRequest<'_>, |response| std::iter::once(response.error_code);
+    write DeleteShareGroupOffsetsRequest<'_>, |response| std::iter::once(response.error_code);
     write DeleteGroupsRequest<'_>, |response| response.results.iter().map(|group| group.error_code);
     write OffsetDeleteRequest<'_>, |response| std::iter::once(response.error_code);
     write OffsetCommitRequest<'_>, |response| {

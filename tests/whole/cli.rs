@@ -22,6 +22,7 @@ mod look;
 mod member;
 mod old_broker;
 mod profile;
+mod queue;
 mod quota;
 mod scripted;
 mod secured;

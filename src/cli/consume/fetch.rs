@@ -15,7 +15,7 @@ use super::member::Part;
 /// The broker answers after this time also when it has nothing.
 const WAIT: Duration = Duration::from_millis(500);
 /// Bytes of one answer; it is larger only if one batch alone is.
-const ANSWER_SIZE_MAX: i32 = 16 * 1024 * 1024;
+pub(super) const ANSWER_SIZE_MAX: i32 = 16 * 1024 * 1024;
 /// Bytes of one partition in an answer, so that one with much to read does not starve the others.
 const PARTITION_SIZE_MAX: i32 = 4 * 1024 * 1024;
 

@@ -17,6 +17,29 @@ pub(crate) fn write_json(record: &Shown<'_>, out: &mut impl Write) -> io::Result
     out.write_all(b"\n")
 }
 
+/// The same line for a record of a share group.
+pub(super) fn write_lent_json(
+    record: &Shown<'_>,
+    delivery_count: i16,
+    out: &mut impl Write,
+) -> io::Result<()> {
+    #[derive(Serialize)]
+    struct Lent<R> {
+        #[serde(flatten)]
+        record: R,
+        delivery_count: i16,
+    }
+    let record = json_of(record);
+    serde_json::to_writer(
+        &mut *out,
+        &Lent {
+            record,
+            delivery_count,
+        },
+    )?;
+    out.write_all(b"\n")
+}
+
 /// What that line is made of.
 pub(super) fn json_of(record: &Shown<'_>) -> impl Serialize {
     let (key, key_base64) = text_or_base64(record.key);

@@ -4,11 +4,12 @@ use std::io::Write;
 
 use anyhow::Result;
 use ottla_wire::messages::fetch::PartitionData;
+use ottla_wire::messages::share_fetch;
 use ottla_wire::records::Records;
 
 use super::fetch::Wanted;
 use super::format::{RecordFormat, Shown};
-use super::json::write_json;
+use super::json::{write_json, write_lent_json};
 use super::records::{for_each_record, has_abort, next_position};
 use crate::output::{Stdout, classify};
 use crate::say;
@@ -67,7 +68,7 @@ impl Printer {
         for_each_record(&wanted.topic, wanted.partition, from, aborted, |record| {
             is_cut = wanted.until.is_some_and(|until| record.offset >= until);
             if !is_cut {
-                self.record(record)?;
+                self.record(record, None)?;
                 *next = record.offset + 1;
                 is_cut = self.is_full();
             }
@@ -89,10 +90,49 @@ impl Printer {
         Ok(())
     }
 
-    fn record(&mut self, record: &Shown<'_>) -> Result<()> {
+    /// How many more records may be printed, up to `most`.
+    pub(super) fn room(&self, most: u16) -> u16 {
+        let left = self.left.and_then(|left| u16::try_from(left).ok());
+        left.map_or(most, |left| left.min(most))
+    }
+
+    /// Prints the records that a share group has lent, and skips the others in their batches. Adds their offsets to `printed`, even
+    /// if it fails, and returns whether it has printed all of them.
+    pub(super) fn print_lent(
+        &mut self,
+        topic: &str,
+        data: &share_fetch::PartitionData<'_>,
+        printed: &mut Vec<i64>,
+    ) -> Result<bool> {
+        let bytes = data.records.as_ref().and_then(Records::as_slice);
+        let (partition, from) = (data.partition_index, (bytes.unwrap_or_default(), 0));
+        let mut ranges = data.acquired_records.iter().peekable();
+        let mut is_cut = false;
+        for_each_record(topic, partition, from, Vec::new(), |record| {
+            let offset = record.offset;
+            while ranges.next_if(|lent| lent.last_offset < offset).is_some() {}
+            let Some(lent) = ranges.peek() else {
+                return Ok(false);
+            };
+            if lent.first_offset <= offset {
+                is_cut = self.is_full();
+                if !is_cut {
+                    self.record(record, Some(lent.delivery_count))?;
+                    printed.push(offset);
+                }
+            }
+            Ok(!is_cut)
+        })?;
+        Ok(!is_cut)
+    }
+
+    fn record(&mut self, record: &Shown<'_>, delivery_count: Option<i16>) -> Result<()> {
         match &mut self.style {
             Style::Format(format) => format.write(record, &mut self.out),
-            Style::Json => write_json(record, &mut self.out),
+            Style::Json => match delivery_count {
+                Some(count) => write_lent_json(record, count, &mut self.out),
+                None => write_json(record, &mut self.out),
+            },
             Style::Observed(each) => {
                 each(record);
                 Ok(())

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result, bail};
-use ottla_client::{Client, CommittedOffsets};
+use ottla_client::{Client, CommitOutcomes, CommittedOffsets};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use serde::Serialize;
 
-use super::inspect::{inspect, no_such_group};
+use super::inspect::{inspect, no_such_group, offsets};
 use super::scope::TopicScope;
+use super::share;
 use crate::output::{Report, Table, optional, print};
 use crate::{Reporting, confirm};
 
@@ -65,10 +66,18 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let group = &options.group;
     let found = inspect(&mut client, group).await;
     let found = found.with_context(|| format!("group {group}"))?;
-    if found.is_none() {
-        return Err(no_such_group(group));
+    let is_share = found.ok_or_else(|| no_such_group(group))?.is_share();
+    if is_share
+        && options
+            .topics
+            .iter()
+            .any(|scope| scope.partitions.is_some())
+    {
+        bail!(
+            "the offsets of a share group can be deleted only for whole topics; leave the partitions out of --topic"
+        );
     }
-    let mut committed = client.committed(group).await?;
+    let mut committed = offsets(&mut client, group, is_share).await?;
     // Also those of topics that exist no more: the coordinator refuses them, and its answer says so.
     committed.retain(|(topic, partition), offset| {
         let mut scopes = options.topics.iter();
@@ -91,8 +100,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
             "the offsets of {count} partitions in group {group}"
         ))?;
     }
+    let outcomes = if is_share {
+        share::delete(&mut client, group, &committed).await?
+    } else {
+        delete(&mut client, group, &committed).await?
+    };
     let deleted = Deleted {
-        partitions: delete(&mut client, group, committed).await?,
+        partitions: rows(committed, &outcomes),
         group: group.clone(),
     };
     print(&deleted, options.reporting.format())?;
@@ -134,8 +148,8 @@ fn failure(deleted: &Deleted) -> Option<String> {
 async fn delete(
     client: &mut Client,
     group: &str,
-    committed: CommittedOffsets,
-) -> Result<Vec<DeletedPartition>> {
+    committed: &CommittedOffsets,
+) -> Result<CommitOutcomes> {
     let mut topics = BTreeMap::<_, Vec<_>>::new();
     for (topic, partition) in committed.keys() {
         let partition = OffsetDeleteRequestPartition {
@@ -155,24 +169,35 @@ async fn delete(
     let answer = client.call_coordinator(group, &request).await?;
     let response = answer.decode()?;
     answer.check(response.error_code)?;
-    let code_of = |topic: &str, partition: i32| {
-        let topic = response.topics.iter().find(|one| one.name == topic)?;
-        let mut partitions = topic.partitions.iter();
-        let found = partitions.find(|one| one.partition_index == partition)?;
-        Some(found.error_code)
-    };
-    let outcomes = committed.iter().map(|((topic, partition), offset)| {
-        let code = code_of(topic, *partition).unwrap_or(ErrorCode::UnknownServerError);
+    let outcomes = response.topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(|one| {
+            (
+                (topic.name.to_string(), one.partition_index),
+                one.error_code,
+            )
+        })
+    });
+    Ok(outcomes.collect())
+}
+
+fn rows(committed: CommittedOffsets, outcomes: &CommitOutcomes) -> Vec<DeletedPartition> {
+    let rows = committed.into_iter().map(|(key, offset)| {
+        let code = outcomes
+            .get(&key)
+            .copied()
+            .unwrap_or(ErrorCode::UnknownServerError);
+        let (topic, partition) = key;
         let offset = offset.as_ref().ok().and_then(Option::as_ref);
         DeletedPartition {
-            topic: topic.clone(),
-            partition: *partition,
+            topic,
+            partition,
             offset: offset.map(|committed| committed.offset),
             status: if code.is_error() { "failed" } else { "deleted" },
             error: code.is_error().then(|| code.name()),
         }
     });
-    Ok(outcomes.collect())
+    rows.collect()
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use super::inspect::{Assigned, Group, inspect, no_such_group};
+use super::share::{self, Counts};
 use crate::output::print;
 use crate::{Reporting, message, say};
 
@@ -29,7 +30,7 @@ pub(crate) struct Options {
 #[derive(Clone, Copy, Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "a flag each")]
 pub(super) struct Sections {
-    /// Show offsets and lag per partition (default)
+    /// Show offsets and lag per partition, and the waiting, lent and dead records of a share group (default)
     #[arg(long)]
     pub(super) offsets: bool,
     /// Show the members
@@ -57,7 +58,13 @@ pub(super) struct GroupDescription {
     pub(super) coordinator: CoordinatorDescription,
     /// Over all partitions; null unless that of each is known.
     pub(super) lag: Option<i64>,
+    /// Only a share group has these sums over its partitions.
+    #[serde(flatten)]
+    pub(super) counts: Option<Counts>,
     pub(super) partitions: Vec<Progress>,
+    /// Why the dead letters of a share group cannot be written.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    problems: BTreeSet<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -71,11 +78,16 @@ pub(super) struct CoordinatorDescription {
 pub(super) struct Progress {
     pub(super) topic: String,
     pub(super) partition: i32,
+    /// In a share group, this is the start offset.
     pub(super) committed_offset: Option<i64>,
     pub(super) leader_epoch: Option<i32>,
     pub(super) metadata: Option<String>,
     pub(super) log_end_offset: Option<i64>,
     pub(super) lag: Option<i64>,
+    /// Only a share group has these.
+    #[serde(flatten)]
+    pub(super) counts: Option<Counts>,
+    /// Null in a share group, where a partition has many readers.
     pub(super) member_id: Option<String>,
     pub(super) client_id: Option<String>,
     pub(super) host: Option<String>,
@@ -98,6 +110,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let all = groups.len() + failures.len();
     for group in groups.iter().filter(|one| one.group.members.is_empty()) {
         say(&format!("group {} has no members now", group.group.name));
+    }
+    for one in &groups {
+        for problem in &one.problems {
+            say(&format!("warning: group {}: {problem}", one.group.name));
+        }
     }
     if !groups.is_empty() {
         let description = Description {
@@ -133,14 +150,36 @@ async fn describe(client: &mut Client, name: &str) -> Result<Option<GroupDescrip
         return Ok(None);
     };
     let coordinator = client.coordinator(name).await?;
-    let committed = client.committed(name).await?;
-    let partitions = progress(client, &group, &committed).await;
+    let (committed, shared) = if group.is_share() {
+        let shared = share::partitions(client, name).await?;
+        (share::start_offsets(&shared), Some(shared))
+    } else {
+        (client.committed(name).await?, None)
+    };
+    let mut partitions = progress(client, &group, &committed).await;
+    if let Some(shared) = &shared {
+        for row in &mut partitions {
+            let found = shared.get(&(row.topic.clone(), row.partition));
+            row.lag = found.and_then(|one| one.lag);
+            row.counts = Some(found.map(|one| one.counts).unwrap_or_default());
+        }
+    }
     Ok(Some(GroupDescription {
         coordinator: CoordinatorDescription {
             id: coordinator.id,
             address: coordinator.link.address().to_string(),
         },
         lag: lag_of_all(&partitions),
+        problems: shared
+            .iter()
+            .flatten()
+            .filter_map(|(_, one)| one.problem.clone())
+            .collect(),
+        counts: shared.map(|shared| Counts {
+            waiting: share::total(&shared, |one| one.counts.waiting),
+            lent: share::total(&shared, |one| one.counts.lent),
+            dead: share::total(&shared, |one| one.counts.dead),
+        }),
         partitions,
         group,
     }))
@@ -213,7 +252,9 @@ impl Progress {
         let refusal = offset.and_then(|offset| offset.as_ref().err().copied());
         let offset = offset.and_then(|offset| offset.as_ref().ok()?.as_ref());
         let (topic, partition) = key;
-        let reader = group.reader(&topic, partition);
+        let reader = group
+            .reader(&topic, partition)
+            .filter(|_| !group.is_share());
         let log_end_offset = end.ok();
         let error = refusal.or_else(|| end.err().flatten());
         Self {
@@ -224,6 +265,7 @@ impl Progress {
             lag: log_end_offset
                 .zip(offset)
                 .map(|(end, one)| end.saturating_sub(one.offset)),
+            counts: None,
             member_id: reader.map(|member| member.id.clone()),
             client_id: reader.map(|member| member.client_id.clone()),
             host: reader.map(|member| member.host.clone()),

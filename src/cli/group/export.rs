@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use ottla_client::Said;
 use serde::{Deserialize, Serialize};
 
+use super::inspect::{self, share_group};
 use super::scope::TopicScope;
 use crate::Reporting;
 use crate::output::{Report, print, printable};
@@ -48,7 +49,9 @@ impl Report for Export {
 pub(super) async fn run(options: Options) -> Result<()> {
     let (group, scopes) = (options.group, options.topics);
     let mut client = options.reporting.connect.client()?;
-    let committed = client.committed(&group).await;
+    let found = share_group(&mut client, &group).await;
+    let is_share = found.with_context(|| format!("group {group}"))?.is_some();
+    let committed = inspect::offsets(&mut client, &group, is_share).await;
     let mut offsets = Vec::new();
     for ((topic, partition), outcome) in committed.with_context(|| format!("group {group}"))? {
         if !scopes.is_empty() && !scopes.iter().any(|scope| scope.wants(&topic, partition)) {

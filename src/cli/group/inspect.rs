@@ -1,10 +1,10 @@
-//! What a group's coordinator knows of it, of both kinds of group in one shape.
+//! What a group's coordinator knows of it, for all types of group in one shape.
 //!
 //! What the members of a classic group told each other through the coordinator is theirs: an
 //! assignment that cannot be read is shown as unknown, and is no error.
 
 use anyhow::{Result, bail};
-use ottla_client::{Client, ClientError};
+use ottla_client::{Client, ClientError, CommittedOffsets};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::consumer_group_describe::{
     self as consumer, ConsumerGroupDescribeRequest,
@@ -12,8 +12,11 @@ use ottla_wire::messages::consumer_group_describe::{
 use ottla_wire::messages::data::consumer_protocol_assignment::ConsumerProtocolAssignment;
 use ottla_wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use ottla_wire::messages::describe_groups::{self as classic, DescribeGroupsRequest};
+use ottla_wire::messages::share_group_describe::{self as shared, ShareGroupDescribeRequest};
 use ottla_wire::versioned::decode_known_part;
 use serde::Serialize;
+
+use super::share;
 
 /// The protocol type of groups whose members are consumers.
 const CONSUMERS: &str = "consumer";
@@ -22,7 +25,7 @@ const CONSUMERS: &str = "consumer";
 pub(super) struct Group {
     #[serde(rename = "group")]
     pub(super) name: String,
-    /// `consumer` (KIP-848) or `classic`
+    /// `consumer` (KIP-848), `classic` or `share`
     #[serde(rename = "type")]
     pub(super) kind: &'static str,
     pub(super) state: String,
@@ -48,7 +51,7 @@ pub(super) struct Member {
     pub(super) subscribed_regex: Option<String>,
     /// Null if it cannot be read.
     pub(super) assignment: Option<Vec<Assigned>>,
-    /// What the member is about to get; null in a classic group.
+    /// What the member is about to get; null in a classic group and in a share group.
     pub(super) target_assignment: Option<Vec<Assigned>>,
 }
 
@@ -64,7 +67,44 @@ pub(super) async fn inspect(client: &mut Client, group: &str) -> Result<Option<G
     if let Some(found) = consumer_group(client, group).await? {
         return Ok(Some(found));
     }
-    classic_group(client, group).await
+    if let Some(found) = classic_group(client, group).await? {
+        return Ok(Some(found));
+    }
+    share_group(client, group).await
+}
+
+/// The start offsets of a share group, or the committed offsets of any other.
+pub(super) async fn offsets(
+    client: &mut Client,
+    group: &str,
+    is_share: bool,
+) -> Result<CommittedOffsets> {
+    if is_share {
+        Ok(share::start_offsets(
+            &share::partitions(client, group).await?,
+        ))
+    } else {
+        Ok(client.committed(group).await?)
+    }
+}
+
+pub(super) async fn share_group(client: &mut Client, group: &str) -> Result<Option<Group>> {
+    let request = ShareGroupDescribeRequest {
+        group_ids: vec![group.into()],
+        ..ShareGroupDescribeRequest::default()
+    };
+    let answer = match client.call_coordinator(group, &request).await {
+        Err(ClientError::NoCommonVersion { .. }) => return Ok(None),
+        answer => answer?,
+    };
+    let Some(found) = answer.decode()?.groups.pop() else {
+        bail!("the coordinator's answer leaves it out");
+    };
+    match found.error_code {
+        ErrorCode::None => Ok(Some(Group::of_share(found))),
+        ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => Ok(None),
+        code => Err(refused(code, found.error_message.as_deref())),
+    }
 }
 
 async fn consumer_group(client: &mut Client, group: &str) -> Result<Option<Group>> {
@@ -153,6 +193,23 @@ impl Group {
         }
     }
 
+    fn of_share(found: shared::DescribedGroup<'_>) -> Self {
+        Self {
+            name: found.group_id.into_owned(),
+            kind: share::TYPE,
+            state: found.group_state.into_owned(),
+            protocol_type: share::TYPE.to_owned(),
+            assignor: found.assignor_name.into_owned(),
+            epoch: Some(found.group_epoch),
+            assignment_epoch: Some(found.assignment_epoch),
+            members: found.members.into_iter().map(Member::of_share).collect(),
+        }
+    }
+
+    pub(super) fn is_share(&self) -> bool {
+        self.kind == share::TYPE
+    }
+
     /// Nobody reads for the group.
     pub(super) fn is_idle(&self) -> bool {
         self.members.is_empty() && matches!(self.state.as_str(), "Empty" | "Dead")
@@ -160,14 +217,39 @@ impl Group {
 
     /// Who reads a partition: in a rebalance it may be two for a moment, then the first.
     pub(super) fn reader(&self, topic: &str, partition: i32) -> Option<&Member> {
-        self.members.iter().find(|member| {
-            let mut assigned = member.assignment.iter().flatten();
-            assigned.any(|one| one.topic == topic && one.partitions.contains(&partition))
-        })
+        self.members
+            .iter()
+            .find(|member| member.reads(topic, partition))
     }
 }
 
 impl Member {
+    pub(super) fn reads(&self, topic: &str, partition: i32) -> bool {
+        let mut assigned = self.assignment.iter().flatten();
+        assigned.any(|one| one.topic == topic && one.partitions.contains(&partition))
+    }
+
+    fn of_share(member: shared::Member<'_>) -> Self {
+        let topics = member.assignment.topic_partitions.into_iter();
+        let assignment = topics.map(|topic| Assigned {
+            topic: topic.topic_name.into_owned(),
+            partitions: topic.partitions,
+        });
+        let names = member.subscribed_topic_names.into_iter();
+        Self {
+            id: member.member_id.into_owned(),
+            instance_id: None,
+            client_id: member.client_id.into_owned(),
+            host: member.client_host.into_owned(),
+            rack: member.rack_id.map(String::from),
+            epoch: Some(member.member_epoch),
+            subscribed_topics: names.map(String::from).collect(),
+            subscribed_regex: None,
+            assignment: Some(assignment.collect()),
+            target_assignment: None,
+        }
+    }
+
     fn of_consumers(member: consumer::Member<'_>) -> Self {
         let names = member.subscribed_topic_names.into_iter();
         let regex = member

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_client::{At, Client, CommittedOffsets, Isolation};
 use tokio::task::JoinSet;
 
+use super::share;
 use crate::say;
 
 /// Takes the groups by coordinator. The result lacks the groups whose lag is not known.
@@ -40,6 +41,17 @@ pub(super) async fn of_groups(
     let lags = committed.into_iter();
     lags.filter_map(|(group, offsets)| Some((group, total(&offsets, &ends)?)))
         .collect()
+}
+
+/// The coordinator of a share group computes the lag itself.
+pub(super) async fn of_share_group(client: &mut Client, group: &str) -> Option<i64> {
+    let partitions = share::partitions(client, group).await;
+    let partitions = partitions.inspect_err(|error| {
+        say(&format!(
+            "warning: the lag of {group} is not known: {error}"
+        ));
+    });
+    share::total(&partitions.ok()?, |one| one.lag)
 }
 
 /// `None` unless the group has offsets and the lag of each is known.

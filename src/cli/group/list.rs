@@ -9,7 +9,7 @@ use ottla_metadata::GROUP_TOPIC;
 use ottla_wire::messages::list_groups::ListGroupsRequest;
 use serde::Serialize;
 
-use super::lag;
+use super::{lag, share};
 use crate::output::{Report, Table, joined, named, optional, print};
 use crate::value::one_of;
 use crate::{Reporting, coordinators, say};
@@ -33,7 +33,7 @@ pub(crate) struct Options {
     /// Only groups in these states, such as Stable or Empty
     #[arg(long, value_name = "STATE,...", value_delimiter = ',', value_parser = state)]
     state: Vec<&'static str>,
-    /// Only groups of these types, such as consumer or classic
+    /// Only groups of these types, such as consumer, classic or share
     #[arg(long = "type", value_name = "TYPE,...", value_delimiter = ',', value_parser = group_type)]
     types: Vec<&'static str>,
     #[command(flatten)]
@@ -109,13 +109,17 @@ pub(super) async fn run(options: Options) -> Result<()> {
     });
     groups.sort_by(|a, b| a.group.cmp(&b.group));
     let mut by_coordinator = BTreeMap::<_, Vec<_>>::new();
-    for one in &groups {
+    for one in groups.iter().filter(|one| one.group_type != share::TYPE) {
         let names = by_coordinator.entry(one.coordinator).or_default();
         names.push(one.group.clone());
     }
     let lags = lag::of_groups(&mut client, by_coordinator).await;
     for one in &mut groups {
-        one.lag = lags.get(&one.group).copied();
+        one.lag = if one.group_type == share::TYPE {
+            lag::of_share_group(&mut client, &one.group).await
+        } else {
+            lags.get(&one.group).copied()
+        };
     }
     let list = List {
         groups,

@@ -16,8 +16,9 @@ use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use self::goal::{Goal, GoalFlags, Known};
-use super::inspect::inspect;
+use super::inspect::{inspect, offsets};
 use super::scope::TopicScope;
+use super::share;
 use crate::output::{OutputFormat, Report, Table, optional, print};
 use crate::{Reporting, say};
 
@@ -30,6 +31,9 @@ pub(crate) struct Options {
     scope: ScopeFlags,
     #[command(flatten)]
     goal: GoalFlags,
+    /// Create a share group, not a consumer group, if the group does not exist
+    #[arg(long)]
+    queue: bool,
     /// Only show what would change (default)
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
@@ -54,6 +58,8 @@ struct ScopeFlags {
 #[derive(Debug, Serialize)]
 struct Reset {
     group: String,
+    #[serde(skip)]
+    is_share: bool,
     executed: bool,
     /// The moment that was understood, where one was asked for.
     time: Option<String>,
@@ -107,12 +113,13 @@ type Partitions = Vec<(String, i32)>;
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let goal = options.goal.goal()?;
-    refuse_if_busy(&mut client, &options.group).await?;
-    let committed = client.committed(&options.group).await?;
+    let is_share = check_group(&mut client, &options.group, options.queue).await?;
+    let committed = offsets(&mut client, &options.group, is_share).await?;
     let partitions = partitions(&mut client, &options, &committed).await?;
     let goals = partitions.into_iter().map(|key| (key, goal)).collect();
     let reset = Reset {
         group: options.group,
+        is_share,
         executed: options.execute,
         time: goal.time(),
         partitions: plan(&mut client, &goals, &committed).await?,
@@ -143,7 +150,8 @@ async fn conclude(client: &mut Client, mut reset: Reset, format: OutputFormat) -
     }
 }
 
-async fn refuse_if_busy(client: &mut Client, group: &str) -> Result<()> {
+/// Refuses a group that has members, and returns whether the group is a share group or will be created as one.
+async fn check_group(client: &mut Client, group: &str, wants_share: bool) -> Result<bool> {
     let found = inspect(client, group).await;
     match found.with_context(|| format!("group {group}"))? {
         Some(found) if !found.is_idle() => {
@@ -154,7 +162,9 @@ async fn refuse_if_busy(client: &mut Client, group: &str) -> Result<()> {
                  `ottla group describe {group} --members` shows them"
             )
         }
-        _ => Ok(()),
+        Some(found) if wants_share && !found.is_share() => Err(share::of_another_type(group)),
+        Some(found) => Ok(found.is_share()),
+        None => Ok(wants_share),
     }
 }
 
@@ -285,11 +295,15 @@ async fn execute(client: &mut Client, reset: &mut Reset) -> Result<()> {
         .partitions
         .iter()
         .map(|one| ((one.topic.clone(), one.partition), one.after));
-    let outcomes = client.commit(&reset.group, &offsets.collect()).await?;
+    let outcomes = if reset.is_share {
+        share::alter(client, &reset.group, &offsets.collect()).await?
+    } else {
+        client.commit(&reset.group, &offsets.collect()).await?
+    };
     for one in &mut reset.partitions {
         let code = outcomes.get(&(one.topic.clone(), one.partition));
         let code = code.copied().unwrap_or(ErrorCode::UnknownServerError);
-        if code == ErrorCode::UnknownMemberId {
+        if matches!(code, ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup) {
             bail!(
                 "group {0} has got members meanwhile: stop them first; \
                  `ottla group describe {0} --members` shows them",

@@ -9,10 +9,16 @@ use crate::output::{Report, Table, joined, optional};
 impl Report for Description {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
         let sections = self.sections;
+        let has = |is_share| {
+            self.groups
+                .iter()
+                .any(|one| one.group.is_share() == is_share)
+        };
         let tables = [
             (sections.state, "STATE", self.states()),
             (sections.members, "MEMBERS", self.members()),
-            (sections.offsets, "OFFSETS", self.offsets()),
+            (sections.offsets && has(false), "OFFSETS", self.offsets()),
+            (sections.offsets && has(true), "RECORDS", self.records()),
         ];
         let wanted: Vec<_> = tables.iter().filter(|(is_wanted, ..)| *is_wanted).collect();
         for (position, (_, title, table)) in wanted.iter().enumerate() {
@@ -110,7 +116,7 @@ impl Description {
             "CLIENT-ID",
             "METADATA",
         ]);
-        for one in &self.groups {
+        for one in self.groups.iter().filter(|one| !one.group.is_share()) {
             for row in &one.partitions {
                 table.row([
                     &one.group.name,
@@ -128,6 +134,41 @@ impl Description {
             }
         }
         self.shown(table, &["LEADER-EPOCH", "METADATA"])
+    }
+
+    fn records(&self) -> Table {
+        let mut table = Table::new(&[
+            "GROUP",
+            "TOPIC",
+            "PARTITION",
+            "START-OFFSET",
+            "LOG-END-OFFSET",
+            "LAG",
+            "WAITING",
+            "LENT",
+            "DEAD",
+            "MEMBERS",
+        ]);
+        for one in &self.groups {
+            for row in &one.partitions {
+                let Some(counts) = row.counts else { continue };
+                let members = one.group.members.iter();
+                let readers = members.filter(|member| member.reads(&row.topic, row.partition));
+                table.row([
+                    &one.group.name,
+                    &row.topic,
+                    &row.partition,
+                    &current(row),
+                    &end(row),
+                    &optional(row.lag),
+                    &optional(counts.waiting),
+                    &optional(counts.lent),
+                    &optional(counts.dead),
+                    &readers.count(),
+                ]);
+            }
+        }
+        table
     }
 
     /// Some columns are for `--verbose` only.
@@ -189,6 +230,7 @@ mod tests {
             metadata: None,
             log_end_offset,
             lag: None,
+            counts: None,
             member_id: None,
             client_id: None,
             host: None,

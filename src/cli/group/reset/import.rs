@@ -8,9 +8,9 @@ use anyhow::{Context as _, Result};
 use ottla_client::Topics;
 
 use super::goal::Goal;
-use super::{Reset, conclude, of_scopes, plan, refuse_if_busy};
-use crate::group::offsets_file;
+use super::{Reset, check_group, conclude, of_scopes, plan};
 use crate::group::scope::TopicScope;
+use crate::group::{inspect, offsets_file};
 use crate::{Reporting, say};
 
 #[derive(Debug, clap::Args)]
@@ -22,6 +22,9 @@ pub(crate) struct Options {
     /// standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// Create a share group, not a consumer group, if the group does not exist
+    #[arg(long)]
+    queue: bool,
     /// Only show what would change (default)
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
@@ -41,7 +44,7 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         say(remark);
     }
     let mut client = options.reporting.connect.client()?;
-    refuse_if_busy(&mut client, &group).await?;
+    let is_share = check_group(&mut client, &group, options.queue).await?;
     let mut names: Vec<_> = file.offsets.keys().map(|key| key.0.clone()).collect();
     names.dedup();
     let asked = Topics::Named {
@@ -55,10 +58,11 @@ pub(crate) async fn run(options: Options) -> Result<()> {
     let partitions = of_scopes(&scopes.collect::<Vec<_>>(), &client.metadata(asked).await?)
         .with_context(|| format!("nothing was imported from {name}"))?;
     let goals = file.offsets.values().map(|offset| Goal::Offset(*offset));
-    let committed = client.committed(&group).await?;
+    let committed = inspect::offsets(&mut client, &group, is_share).await?;
     let goals = partitions.into_iter().zip(goals).collect();
     let reset = Reset {
         group,
+        is_share,
         executed: options.execute,
         time: None,
         partitions: plan(&mut client, &goals, &committed).await?,

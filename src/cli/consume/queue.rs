@@ -1,0 +1,322 @@
+//! `ottla consume --queue`: reads as a member of a share group.
+//!
+//! - A record is acknowledged only after it has been printed and flushed.
+//! - Every delivery counts towards a record's limit, so the command borrows no record that it will not print. It therefore asks one
+//!   leader at a time, and the first signal lets the current fetch finish.
+
+mod membership;
+mod receipt;
+mod session;
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use ottla_client::{At, Client, ClientError, Isolation, Metadata, RETRY_BACKOFF, Said, Topics};
+use ottla_wire::error_code::ErrorCode;
+use tokio::time::{Instant, sleep};
+
+use self::membership::Membership;
+use self::receipt::Verdict;
+use self::session::Session;
+use super::Options;
+use super::member::Part;
+use super::patience::Patience;
+use super::printer::Printer;
+use crate::group::share;
+use crate::stops::Stops;
+use crate::{message, say};
+
+/// How long one round over all leaders waits for records, after a round that found none.
+const ROUND_WAIT: Duration = Duration::from_millis(300);
+const RECORDS_PER_FETCH: u16 = 500;
+/// If printing takes longer than this, the next fetch asks for one record, so that a slow reader does not outlast the locks.
+const SLOW_OUTPUT: Duration = Duration::from_millis(500);
+/// Apache Kafka reports no start offset before the first acknowledgement, so `--exit` waits this long for records there.
+const UNREPORTED_WAIT: Duration = Duration::from_secs(10);
+
+struct Worker<'a> {
+    options: &'a Options,
+    client: Client,
+    metadata: Metadata,
+    membership: Membership,
+    sessions: BTreeMap<i32, Session>,
+    /// The most records of the next fetch.
+    appetite: u16,
+    /// When the latest records arrived.
+    last_loan: Option<Instant>,
+    /// Whether the latest acknowledgement lacks its confirmation.
+    is_unconfirmed: bool,
+}
+
+pub(super) async fn run(
+    options: &Options,
+    group: &str,
+    (mut client, metadata): (Client, Metadata),
+    partitions: Vec<(String, i32)>,
+    printer: &mut Printer,
+) -> Result<()> {
+    if options.from_beginning {
+        start_at_beginning(&mut client, group, partitions).await?;
+    }
+    let mut worker = Worker {
+        options,
+        client,
+        metadata,
+        membership: Membership::new(group),
+        sessions: BTreeMap::new(),
+        appetite: if options.release {
+            RECORDS_PER_FETCH
+        } else {
+            1
+        },
+        last_loan: None,
+        is_unconfirmed: false,
+    };
+    let (mut signals, is_stopping) = (Stops::listen()?, Cell::new(false));
+    let work = async {
+        let outcome = worker.read(printer, &is_stopping).await;
+        worker.leave().await;
+        outcome
+    };
+    let second_signal = async {
+        signals.next().await;
+        is_stopping.set(true);
+        signals.next().await;
+    };
+    tokio::select! {
+        outcome = work => outcome,
+        () = second_signal => bail!("stopped without leaving the group; the last records may be delivered again"),
+    }
+}
+
+/// Gives the group the oldest record as its start in each partition that it has not started to read.
+async fn start_at_beginning(
+    client: &mut Client,
+    group: &str,
+    mut partitions: Vec<(String, i32)>,
+) -> Result<()> {
+    // The second look finds the offsets of another member that has started at the same time.
+    for _ in 0..2 {
+        let known = share::partitions(client, group).await?;
+        partitions.retain(|key| {
+            known
+                .get(key)
+                .is_none_or(|one| one.start_offset.is_none() && !one.error.is_error())
+        });
+        if partitions.is_empty() {
+            return Ok(());
+        }
+        let starts = client
+            .all_offsets(&partitions, At::Earliest, Isolation::ReadUncommitted)
+            .await?;
+        let starts = starts
+            .into_iter()
+            .map(|(key, start)| (key, start.unwrap_or(0)));
+        let outcomes = share::alter(client, group, &starts.collect()).await?;
+        match outcomes.into_iter().find(|(_, code)| code.is_error()) {
+            None => return Ok(()),
+            Some((_, ErrorCode::NonEmptyGroup)) => {}
+            Some(((topic, partition), code)) => bail!("{topic}-{partition}: {}", Said(code)),
+        }
+    }
+    bail!(
+        "--from-beginning cannot set the start of group {group} while it has members; leave the flag out, \
+         after `ottla group config set {group} share.auto.offset.reset=earliest`"
+    )
+}
+
+impl Worker<'_> {
+    async fn read(&mut self, printer: &mut Printer, is_stopping: &Cell<bool>) -> Result<()> {
+        let (mut patience, mut wait) = (Patience::default(), Duration::ZERO);
+        let began = Instant::now();
+        while !printer.is_full() && !is_stopping.get() {
+            // Another round would get the released records again, until they reach their delivery limit.
+            if self.options.release && self.last_loan.is_some() {
+                break;
+            }
+            match self.round(printer, wait).await {
+                Ok(has_records) => {
+                    patience.over();
+                    let is_idle = !has_records && !wait.is_zero();
+                    if self.options.exit && is_idle && self.is_drained(began).await? {
+                        break;
+                    }
+                    wait = if has_records {
+                        Duration::ZERO
+                    } else {
+                        ROUND_WAIT
+                    };
+                }
+                Err(error) if may_pass(&error) => {
+                    patience.failed(self.client.timeout(), &message(&error))?;
+                    sleep(RETRY_BACKOFF).await;
+                    self.refresh().await?;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if self.is_unconfirmed {
+            bail!("the acknowledgement of the last records was not confirmed");
+        }
+        Ok(())
+    }
+
+    /// Fetches once from each leader, and returns whether any had records. A leader that fails does not exclude the others.
+    async fn round(&mut self, printer: &mut Printer, wait: Duration) -> Result<bool> {
+        self.membership
+            .keep(&mut self.client, &self.options.topics)
+            .await?;
+        let (mut leaders, mut failure) = (BTreeMap::<i32, Vec<Part>>::new(), None);
+        for &part in self.membership.assignment() {
+            match self.leader_of(part) {
+                Ok(leader) => leaders.entry(leader).or_default().push(part),
+                Err(error) => failure = Some(error.into()),
+            }
+        }
+        if leaders.is_empty() {
+            sleep(wait).await;
+            self.refresh().await?;
+        }
+        let wait = wait / u32::try_from(leaders.len().max(1))?;
+        let mut has_records = false;
+        for (leader, parts) in leaders {
+            if printer.is_full() {
+                break;
+            }
+            match self.visit(leader, parts, wait, printer).await {
+                Ok(has_some) => has_records |= has_some,
+                Err(error) if may_pass(&error) => failure = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+        failure.map_or(Ok(has_records), Err)
+    }
+
+    fn leader_of(&self, (id, partition): Part) -> Result<i32, ClientError> {
+        let topic = self
+            .metadata
+            .topics
+            .iter()
+            .find(|(_, topic)| topic.id == id);
+        let leader = topic.and_then(|(_, topic)| topic.partitions.get(&partition)?.leader);
+        leader.ok_or_else(|| ClientError::Partition {
+            topic: topic.map_or_else(|| id.to_string(), |(name, _)| name.clone()),
+            partition,
+            code: ErrorCode::LeaderNotAvailable,
+        })
+    }
+
+    /// Borrows records from one leader, prints them and acknowledges them.
+    async fn visit(
+        &mut self,
+        leader: i32,
+        parts: Vec<Part>,
+        wait: Duration,
+        printer: &mut Printer,
+    ) -> Result<bool> {
+        let link = self.client.broker(leader)?;
+        let session = self
+            .sessions
+            .entry(leader)
+            .or_insert_with(|| Session::new(&self.membership));
+        let answer = session
+            .fetch(&link, parts, printer.room(self.appetite), wait)
+            .await?;
+        let verdict = match (self.options.release, self.options.reject) {
+            (true, _) => Verdict::Release,
+            (_, true) => Verdict::Reject,
+            _ => Verdict::Accept,
+        };
+        let received = Instant::now();
+        let (topics, outcome) = receipt::print(&answer.decode()?, &self.metadata, printer, verdict);
+        printer.flush()?;
+        let has_records = !topics.is_empty();
+        if has_records {
+            self.last_loan = Some(received);
+            self.appetite = if received.elapsed() < SLOW_OUTPUT {
+                RECORDS_PER_FETCH.min(self.appetite * 2)
+            } else {
+                1
+            };
+            let acknowledged = session.acknowledge(&link, topics).await;
+            self.is_unconfirmed = acknowledged.is_err();
+            if let Err(error) = acknowledged {
+                say(&format!(
+                    "warning: records that were printed may be delivered again: {}",
+                    message(&error)
+                ));
+            }
+        }
+        outcome.map(|()| has_records)
+    }
+
+    /// Looks the leaders up again. Fails if a topic has been deleted.
+    async fn refresh(&mut self) -> Result<()> {
+        let names = &self.options.topics;
+        match self
+            .client
+            .metadata(Topics::Named {
+                names,
+                may_create: false,
+            })
+            .await
+        {
+            Ok(metadata) => self.metadata = metadata,
+            Err(error) if error.is_transient() => {}
+            Err(error) => return Err(error.into()),
+        }
+        for name in names {
+            self.metadata.existing(name)?;
+        }
+        Ok(())
+    }
+
+    /// Whether no record waits in the topics, including the partitions of other members.
+    async fn is_drained(&mut self, began: Instant) -> Result<bool> {
+        if self.membership.assignment().is_empty() {
+            return Ok(false);
+        }
+        let mut partitions = share::partitions(&mut self.client, self.membership.group()).await?;
+        partitions.retain(|(topic, _), _| self.options.topics.contains(topic));
+        // Such records count as waiting, but no member will receive them.
+        if let Some(problem) = partitions.values().find_map(|one| one.problem.as_ref()) {
+            bail!(
+                "group {} cannot finish its records: {problem}",
+                self.membership.group()
+            );
+        }
+        let has_counts = partitions.values().any(|one| one.counts.waiting.is_some());
+        let has_waited =
+            !has_counts && self.last_loan.unwrap_or(began).elapsed() >= UNREPORTED_WAIT;
+        Ok(partitions.values().all(|one| {
+            let is_unread = one.start_offset.is_none() && !one.error.is_error();
+            (is_unread && has_waited) || one.counts.waiting.or(one.lag) == Some(0)
+        }))
+    }
+
+    async fn leave(&mut self) {
+        for (leader, session) in &self.sessions {
+            if let Ok(link) = self.client.broker(*leader) {
+                session.close(&link).await;
+            }
+        }
+        if let Err(error) = self.membership.leave(&mut self.client).await {
+            say(&format!(
+                "warning: the group keeps this member until its session times out: {error}"
+            ));
+        }
+    }
+}
+
+fn may_pass(error: &anyhow::Error) -> bool {
+    match error.downcast_ref() {
+        Some(
+            ClientError::Refused { code, .. }
+            | ClientError::Told { code, .. }
+            | ClientError::Partition { code, .. },
+        ) => code.is_retriable(),
+        other => other.is_some_and(ClientError::is_transient),
+    }
+}

@@ -1,0 +1,119 @@
+//! `ottla group config`: the settings of one group. They are independent of the group, so they can be set before it exists.
+
+use std::io::{self, Write};
+
+use anyhow::Result;
+use serde::Serialize;
+
+use crate::Reporting;
+use crate::configs::{self, Change, Entry, Kind};
+use crate::output::{Report, Table, optional, print};
+use crate::value::KeyValue;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// List a group's settings with their values and sources
+    #[command(visible_alias = "ls")]
+    List(Subject),
+    /// Change settings of a group, which need not exist yet
+    Set {
+        #[command(flatten)]
+        subject: Subject,
+        /// The new values
+        #[arg(required = true, value_name = "KEY=VALUE")]
+        settings: Vec<KeyValue>,
+    },
+    /// Return settings of a group to their defaults
+    Unset {
+        #[command(flatten)]
+        subject: Subject,
+        /// The settings whose values to remove
+        #[arg(required = true, value_name = "KEY")]
+        keys: Vec<String>,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Subject {
+    /// The group
+    #[arg(value_name = "GROUP")]
+    group: String,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Debug, Serialize)]
+struct Settings<'a> {
+    group: &'a str,
+    settings: Vec<Entry>,
+}
+
+#[derive(Debug, Serialize)]
+struct Changed<'a> {
+    group: &'a str,
+    settings: Vec<NewValue<'a>>,
+}
+
+#[derive(Debug, Serialize)]
+struct NewValue<'a> {
+    key: &'a str,
+    /// Null if the setting has returned to its default.
+    value: Option<&'a str>,
+}
+
+pub(super) async fn run(command: Command) -> Result<()> {
+    let (subject, settings): (_, Vec<_>) = match &command {
+        Command::List(subject) => return list(subject).await,
+        Command::Set { subject, settings } => {
+            let values = settings.iter().map(|one| NewValue {
+                key: &one.key,
+                value: Some(&one.value),
+            });
+            (subject, values.collect())
+        }
+        Command::Unset { subject, keys } => (
+            subject,
+            keys.iter()
+                .map(|key| NewValue { key, value: None })
+                .collect(),
+        ),
+    };
+    let Subject { group, reporting } = subject;
+    let change = Change {
+        kind: Kind::Group,
+        name: group.clone(),
+        configs: settings
+            .iter()
+            .map(|one| (one.key, one.value.map(str::to_owned)))
+            .collect(),
+    };
+    configs::alter(&mut reporting.connect.client()?, &[change], false, "group").await?;
+    print(&Changed { group, settings }, reporting.format())
+}
+
+async fn list(Subject { group, reporting }: &Subject) -> Result<()> {
+    let mut client = reporting.connect.client()?;
+    let mut settings = configs::entries(&mut client, Kind::Group, group).await?;
+    settings.sort();
+    print(&Settings { group, settings }, reporting.format())
+}
+
+impl Report for Settings<'_> {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut table = Table::new(&["KEY", "VALUE", "SOURCE"]);
+        for one in &self.settings {
+            table.row([&one.key, &optional(one.value.as_ref()), &one.source]);
+        }
+        table.write(out)
+    }
+}
+
+impl Report for Changed<'_> {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut table = Table::new(&["GROUP", "KEY", "VALUE"]);
+        for one in &self.settings {
+            table.row([&self.group, &one.key, &one.value.unwrap_or("(default)")]);
+        }
+        table.write(out)
+    }
+}

@@ -1,0 +1,209 @@
+//! The progress of a share group, and the requests that change it. Its start offsets take the place of committed offsets.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result, bail};
+use ottla_client::{Client, CommitOutcomes, Committed, CommittedOffsets, printable, told};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::alter_share_group_offsets::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
+    AlterShareGroupOffsetsRequestTopic,
+};
+use ottla_wire::messages::delete_share_group_offsets::{
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
+};
+use ottla_wire::messages::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+    DescribeShareGroupOffsetsResponsePartition,
+};
+use serde::Serialize;
+
+/// The type of a share group, as `ListGroups` names it.
+pub(super) const TYPE: &str = "share";
+
+/// The records of a share group by state. A count is null if it is unknown, as all of them are with Apache Kafka.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(crate) struct Counts {
+    pub(crate) waiting: Option<i64>,
+    pub(super) lent: Option<i64>,
+    pub(super) dead: Option<i64>,
+}
+
+#[derive(Debug)]
+pub(crate) struct SharePartition {
+    /// The oldest record that is not finished. `None` if the group has not started to read the partition.
+    pub(crate) start_offset: Option<i64>,
+    /// The records that are waiting or lent.
+    pub(crate) lag: Option<i64>,
+    pub(crate) counts: Counts,
+    pub(crate) error: ErrorCode,
+    /// Why the leader cannot write dead letters.
+    pub(crate) problem: Option<String>,
+}
+
+pub(crate) type SharePartitions = BTreeMap<(String, i32), SharePartition>;
+
+impl SharePartition {
+    fn of(found: &DescribeShareGroupOffsetsResponsePartition<'_>) -> Self {
+        let known = |number: i64| (number >= 0 && !found.error_code.is_error()).then_some(number);
+        let (lag, lent) = (known(found.lag), known(found.lent));
+        Self {
+            start_offset: known(found.start_offset),
+            lag,
+            counts: Counts {
+                waiting: lag.zip(lent).map(|(lag, lent)| (lag - lent).max(0)),
+                lent,
+                dead: known(found.dead),
+            },
+            error: found.error_code,
+            problem: found
+                .error_message
+                .as_deref()
+                .filter(|text| !text.is_empty() && !found.error_code.is_error())
+                .map(printable),
+        }
+    }
+}
+
+/// Empty if the group is not a share group.
+pub(crate) async fn partitions(client: &mut Client, group: &str) -> Result<SharePartitions> {
+    let request = DescribeShareGroupOffsetsRequest {
+        groups: vec![DescribeShareGroupOffsetsRequestGroup {
+            group_id: group.into(),
+            topics: None,
+        }],
+        with_counts: true,
+    };
+    let answer = client.call_coordinator(group, &request).await?;
+    let found = answer.decode()?.groups.pop();
+    let found = found.context("the coordinator's answer leaves the group out")?;
+    told(found.error_code, found.error_message.as_deref())?;
+    let mut partitions = SharePartitions::new();
+    for topic in &found.topics {
+        for one in &topic.partitions {
+            let key = (topic.topic_name.to_string(), one.partition_index);
+            partitions.insert(key, SharePartition::of(one));
+        }
+    }
+    Ok(partitions)
+}
+
+/// A sum over all partitions, if there are any and each has a value.
+pub(super) fn total(
+    partitions: &SharePartitions,
+    of: fn(&SharePartition) -> Option<i64>,
+) -> Option<i64> {
+    let values = partitions.values().map(of);
+    values.reduce(|sum, value| Some(sum?.saturating_add(value?)))?
+}
+
+pub(super) fn start_offsets(partitions: &SharePartitions) -> CommittedOffsets {
+    let offsets = partitions.iter().map(|(key, one)| {
+        let start = one.start_offset.map(|offset| Committed {
+            offset,
+            leader_epoch: None,
+            metadata: String::new(),
+        });
+        (
+            key.clone(),
+            if one.error.is_error() {
+                Err(one.error)
+            } else {
+                Ok(start)
+            },
+        )
+    });
+    offsets.collect()
+}
+
+/// Sets start offsets, and creates the group if it does not exist. If the group has members, each outcome says so.
+pub(crate) async fn alter(
+    client: &mut Client,
+    group: &str,
+    offsets: &BTreeMap<(String, i32), i64>,
+) -> Result<CommitOutcomes> {
+    let mut topics = BTreeMap::<&str, Vec<_>>::new();
+    for ((topic, partition), offset) in offsets {
+        topics
+            .entry(topic)
+            .or_default()
+            .push(AlterShareGroupOffsetsRequestPartition {
+                partition_index: *partition,
+                start_offset: *offset,
+            });
+    }
+    let topics = topics
+        .into_iter()
+        .map(|(name, partitions)| AlterShareGroupOffsetsRequestTopic {
+            topic_name: name.into(),
+            partitions,
+        });
+    let request = AlterShareGroupOffsetsRequest {
+        group_id: group.into(),
+        topics: topics.collect(),
+    };
+    let answer = client.call_coordinator(group, &request).await?;
+    let response = answer.decode()?;
+    let unanswered = match response.error_code {
+        ErrorCode::GroupIdNotFound => return Err(of_another_type(group)),
+        ErrorCode::NonEmptyGroup => ErrorCode::NonEmptyGroup,
+        code => {
+            told(code, response.error_message.as_deref()).map(|()| ErrorCode::UnknownServerError)?
+        }
+    };
+    let mut outcomes: CommitOutcomes = offsets
+        .keys()
+        .map(|key| (key.clone(), unanswered))
+        .collect();
+    for topic in &response.responses {
+        for one in &topic.partitions {
+            outcomes.insert(
+                (topic.topic_name.to_string(), one.partition_index),
+                one.error_code,
+            );
+        }
+    }
+    Ok(outcomes)
+}
+
+/// Deletes the group's progress in the whole topics of these offsets.
+pub(super) async fn delete(
+    client: &mut Client,
+    group: &str,
+    offsets: &CommittedOffsets,
+) -> Result<CommitOutcomes> {
+    let mut names: Vec<&str> = offsets.keys().map(|(topic, _)| topic.as_str()).collect();
+    names.dedup();
+    let topics = names
+        .into_iter()
+        .map(|name| DeleteShareGroupOffsetsRequestTopic {
+            topic_name: name.into(),
+        });
+    let request = DeleteShareGroupOffsetsRequest {
+        group_id: group.into(),
+        topics: topics.collect(),
+    };
+    let answer = client.call_coordinator(group, &request).await?;
+    let response = answer.decode()?;
+    if response.error_code == ErrorCode::NonEmptyGroup {
+        bail!(
+            "group {group} has members, which must stop first; `ottla group describe {group} --members` shows them"
+        );
+    }
+    told(response.error_code, response.error_message.as_deref())?;
+    let outcomes = offsets.keys().filter_map(|key| {
+        let topic = response
+            .responses
+            .iter()
+            .find(|one| one.topic_name == key.0)?;
+        Some((key.clone(), topic.error_code))
+    });
+    Ok(outcomes.collect())
+}
+
+/// The error for `--queue` with the name of a consumer group.
+pub(crate) fn of_another_type(group: &str) -> anyhow::Error {
+    anyhow::anyhow!(
+        "group {group} exists and is not a share group; choose another name, or remove it with `ottla group delete {group}`"
+    )
+}

@@ -1,0 +1,119 @@
+//! `consume --queue`, and `ottla group` with share groups.
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::member::Consumer;
+use super::numbers;
+use crate::lab::{Lab, until_answer};
+
+fn lab_with_jobs(count: u32) -> Lab {
+    let lab = Lab::with(super::GROUPS);
+    lab.run("topic create jobs -p 1", "");
+    lab.run("produce jobs", &numbers(0..count));
+    lab
+}
+
+fn counts(lab: &Lab) -> Value {
+    let group = &lab.json("group describe q")["groups"][0];
+    json!([group["waiting"], group["lent"], group["dead"]])
+}
+
+/// Records that were borrowed and not printed would use up their deliveries.
+#[test]
+fn a_limit_borrows_only_the_records_that_it_prints() {
+    let lab = lab_with_jobs(5);
+    let take = |flags: &str| {
+        let record = lab.json(&format!(
+            "consume jobs --queue q --from-beginning -n 1 {flags}"
+        ));
+        json!([record["value"], record["delivery_count"]])
+    };
+    assert_eq!(take(""), json!(["0", 1]));
+    assert_eq!(take("--release"), json!(["1", 1]));
+    assert_eq!(take("--reject"), json!(["1", 2]));
+    assert_eq!(counts(&lab), json!([3, 0, 1]));
+    assert_eq!(lab.json("group list --type share")["groups"][0]["lag"], 3);
+    assert_eq!(
+        lab.run("consume jobs --queue q --release", ""),
+        numbers(2..5)
+    );
+    assert_eq!(lab.run("consume jobs --queue q -e", ""), numbers(2..5));
+    assert_eq!(counts(&lab), json!([0, 0, 1]));
+}
+
+#[test]
+fn records_that_could_not_be_printed_are_not_accepted() {
+    let lab = lab_with_jobs(0);
+    let mut member = lab.background("consume jobs --queue q --from-beginning");
+    drop(member.stdout.take());
+    lab.run("produce jobs", &numbers(0..3));
+    member.wait().unwrap();
+    assert_eq!(lab.run("consume jobs --queue q -n 3", ""), numbers(0..3));
+}
+
+#[test]
+fn a_member_survives_a_restart_and_blocks_changes_until_it_leaves() {
+    let mut lab = lab_with_jobs(1);
+    let mut member = Consumer::of(lab.background("consume jobs --queue q --from-beginning"));
+    assert_eq!(member.line(), "0\n");
+    until_answer(|| counts(&lab), |counts| *counts == json!([0, 0, 0]));
+    lab.stop_and_restart(1);
+    lab.run("produce jobs", "1\n");
+    assert_eq!(member.line(), "1\n");
+    let reset = "group reset-offsets q --all-topics --shift-by -1 --execute";
+    let forget = "group delete-offsets q --topic jobs --yes";
+    for line in [reset, forget] {
+        lab.try_run(line, "").assert_failed(&["must stop first"]);
+    }
+    assert_eq!(member.end(Signal::TERM), "");
+
+    lab.run(reset, "");
+    let exported = lab.run("group export-offsets q", "");
+    assert_eq!(exported, "jobs,0,1\n");
+    lab.run("group import-offsets copy - --queue --execute", &exported);
+    assert_eq!(lab.run("consume jobs --queue copy -e", ""), "1\n");
+    lab.try_run("group delete-offsets q --topic jobs:0 --yes", "")
+        .assert_failed(&["whole topics"]);
+    lab.run(forget, "");
+    assert_eq!(
+        lab.json("group describe q")["groups"][0]["partitions"],
+        json!([])
+    );
+    lab.run("group delete q copy --yes", "");
+    assert_eq!(lab.json("group list")["groups"], json!([]));
+}
+
+#[test]
+fn the_name_of_a_consumer_group_is_refused() {
+    let lab = lab_with_jobs(1);
+    let reset = "group reset-offsets g --topic jobs --to-earliest --execute";
+    lab.run(reset, "");
+    for line in [
+        "consume jobs --queue g",
+        "consume jobs --queue g --from-beginning",
+        &format!("{reset} --queue"),
+    ] {
+        lab.try_run(line, "")
+            .assert_failed(&["is not a share group"]);
+    }
+    lab.try_run("consume jobs -g g --reject", "")
+        .assert_failed(&["add --queue"]);
+}
+
+#[test]
+fn settings_are_changed_and_a_missing_dead_letter_topic_is_reported() {
+    let lab = lab_with_jobs(1);
+    let key = "errors.deadletterqueue.topic.name";
+    lab.try_run("group config set q share.delivery.count.limit=99", "")
+        .assert_failed(&["2 to 10"]);
+    lab.run(&format!("group config set q {key}=dlq.missing"), "");
+    assert!(lab.run("group config list q", "").contains("dlq.missing"));
+    lab.run("consume jobs --queue q --from-beginning --reject -n 1", "");
+    until_answer(
+        || lab.try_run("group describe q", "").stderr(),
+        |said| said.contains("dlq.missing"),
+    );
+    lab.run(&format!("group config unset q {key}"), "");
+    assert!(!lab.run("group config list q", "").contains("dlq.missing"));
+}
