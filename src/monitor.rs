@@ -20,6 +20,7 @@ mod logs;
 mod mirrors;
 mod page;
 mod process;
+mod queues;
 mod rates;
 mod remote;
 mod replication;

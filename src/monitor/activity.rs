@@ -223,7 +223,12 @@ impl Monitor {
     }
 }
 
-fn read_group(GroupLag { group, backlogs }: &GroupLag, history: &History) -> GroupSample {
+fn read_group(
+    GroupLag {
+        group, backlogs, ..
+    }: &GroupLag,
+    history: &History,
+) -> GroupSample {
     let name = group.listed.group.to_string();
     let partitions = group
         .offsets

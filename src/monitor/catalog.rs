@@ -271,7 +271,7 @@ metrics! {
         Groups: gauge [state] ottla_groups
             = "Groups that this node coordinates, by state.";
         AllGroups: gauge [] kafka_coordinator_group_groupmetadatamanager_numgroups
-            = "Groups that this node coordinates, with either the classic or the consumer protocol.";
+            = "Groups that this node coordinates, of any type.";
         EmptyGroups: gauge [] kafka_coordinator_group_groupmetadatamanager_numgroupsempty
             = "Groups without members.";
         PreparingGroups: gauge [] kafka_coordinator_group_groupmetadatamanager_numgroupspreparingrebalance
@@ -290,6 +290,12 @@ metrics! {
             = "Age of the oldest record that the group has not yet committed, or 0 if it has no lag.";
         GroupUnknown: gauge [group] ottla_group_lag_unknown_partitions
             = "Partitions omitted from the group's lag because their leader did not respond or could not determine the record's age.";
+        ShareWaiting: gauge [group] ottla_share_group_waiting_records
+            = "Unfinished records of a share group that no member holds.";
+        ShareLent: gauge [group] ottla_share_group_lent_records
+            = "Records that the members of a share group hold.";
+        ShareDead: counter [group] ottla_share_group_dead_records_total
+            = "Records that a share group has rejected, or that have reached its delivery limit, since its offsets were last reset.";
     }
     "Tiered storage and backups, on brokers with an object store" {
         RemoteSize: gauge [] ottla_remote_size_bytes
@@ -411,9 +417,9 @@ metrics! {
     }
     "Groups, on /metrics/partitions" {
         Committed: gauge [group topic partition] ottla_group_partition_offset kafka_consumergroup_current_offset
-            = "The committed offset.";
+            = "The committed offset, or the start offset of a share group.";
         Lag: gauge [group topic partition] ottla_group_partition_lag_records kafka_consumergroup_lag
-            = "The high watermark minus the committed offset, or 0 if the difference is negative.";
+            = "The high watermark minus the committed offset, or 0 if the difference is negative. For a share group, its waiting and lent records.";
         LagTime: gauge [group topic partition] ottla_group_partition_lag_seconds
             = "Age of the record at the committed offset, or 0 if that record does not exist yet.";
         CommittedSum: gauge [group topic] kafka_consumergroup_current_offset_sum

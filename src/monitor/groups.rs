@@ -1,4 +1,4 @@
-//! Metrics of consumer groups and their lag.
+//! Metrics of consumer groups, share groups and their lag.
 
 use std::time::Duration;
 
@@ -28,11 +28,23 @@ pub(super) fn of_node(page: &mut Page, groups: &[GroupLag]) {
             page.set(gauge, count);
         }
     }
-    for GroupLag { group, backlogs } in groups {
+    for GroupLag {
+        group,
+        backlogs,
+        counts,
+    } in groups
+    {
         let labels: Labels<'_> = &[&group.listed.group];
         page.add(Metric::GroupMembers, labels, group.member_count);
         page.add(Metric::GroupEpoch, labels, group.epoch);
-        let unknown = backlogs.iter().filter(|backlog| backlog.age_ms.is_none());
+        if let Some(counts) = counts {
+            page.add(Metric::ShareWaiting, labels, counts.waiting);
+            page.add(Metric::ShareLent, labels, counts.lent);
+            page.add(Metric::ShareDead, labels, counts.dead);
+        }
+        let unknown = backlogs
+            .iter()
+            .filter(|backlog| backlog.age_ms.is_none() || backlog.records.is_none());
         let known = backlogs.iter().filter_map(|backlog| backlog.records);
         page.add(Metric::GroupUnknown, labels, unknown.count());
         if let Some(records) = known.reduce(u64::saturating_add) {
@@ -45,7 +57,10 @@ pub(super) fn of_node(page: &mut Page, groups: &[GroupLag]) {
 }
 
 pub(super) fn of_partitions(page: &mut Page, groups: &[GroupLag]) {
-    for GroupLag { group, backlogs } in groups {
+    for GroupLag {
+        group, backlogs, ..
+    } in groups
+    {
         let (id, mut backlogs) = (&group.listed.group, backlogs.iter());
         for offsets in group
             .offsets

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
+use super::queues::{self, Counts};
 use crate::broker::controller_channel::{Carry as _, CarryClass};
 use crate::broker::{Broker, backlog};
 use crate::coordinator::group::request::{Survey, Surveyed, TopicPartition};
@@ -24,6 +25,8 @@ pub struct GroupLag {
     pub(super) group: Surveyed,
     /// One for each of the group's offsets.
     pub(super) backlogs: Vec<Backlog>,
+    /// The totals of a share group, if those of all its partitions are known.
+    pub(super) counts: Option<Counts>,
 }
 
 pub(super) async fn of_groups(
@@ -34,6 +37,7 @@ pub(super) async fn of_groups(
     let (image, deadline) = (broker.metadata.image(), Instant::now() + WITHIN);
     let mut groups = survey(broker, &image, deadline).await;
     groups.retain(|one| is_wanted(&one.group));
+    let counting = queues::begin(broker, &groups);
     // Each position with its place: which group, which of its offsets.
     let mut by_leader = BTreeMap::<BrokerId, Vec<_>>::new();
     for (group, lag) in groups.iter().enumerate() {
@@ -61,6 +65,7 @@ pub(super) async fn of_groups(
     }
     // A call that runs into its own timeout gives its connection up; one that is dropped would not.
     calls.detach_all();
+    queues::finish(counting, &mut groups, deadline).await;
     groups
 }
 
@@ -82,6 +87,7 @@ async fn survey(broker: &Broker, image: &MetadataImage, deadline: Instant) -> Ve
             group.offsets.retain(|(_, offset)| *offset >= 0);
             GroupLag {
                 backlogs: vec![Backlog::default(); group.offsets.len()],
+                counts: None,
                 group,
             }
         }));

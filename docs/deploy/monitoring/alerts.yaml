@@ -85,6 +85,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind"}
+      - alert: OttlaDeadRecords
+        expr: max by (job, group) (increase(ottla_share_group_dead_records_total[15m])) > 0
+        labels: {severity: warning}
+        annotations: {summary: "Share group {{ $labels.group }} has given up records"}
       - alert: OttlaProduceErrors
         expr: rate(ottla_failed_produces_total[5m]) / rate(ottla_produces_total[5m]) > 0.01
         for: 10m
