@@ -206,6 +206,13 @@ def stepwise() -> None:
     javac("stepwise", "java/libs", files(CLIENTS / "stepwise", "*.java"), "-Xlint:all,-path", "-Werror")
 
 
+def queues() -> None:
+    """Members of share groups."""
+    install("java", "python")
+    javac("queues", "java/libs", [CLIENTS / "queues/Worker.java"], "-Xlint:all,-path", "-Werror")
+    go_build("queues/worker", CLIENTS / "queues/worker.go")
+
+
 PARTS: dict[str, Callable[[], None]] = {
     "java": java,
     "tools": tools,
@@ -224,6 +231,7 @@ PARTS: dict[str, Callable[[], None]] = {
     "stepwise": stepwise,
     "seaweedfs": lambda: conda("seaweedfs", "seaweedfs=4.18"),
     "kafka-tiered": lambda: jars(CLIENTS / "kafka-tiered/pom.xml", "kafka-tiered"),
+    "queues": queues,
 }
 
 

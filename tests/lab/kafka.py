@@ -25,14 +25,16 @@ STOCK_JVM = ("-Xms1G", "-Xmx1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMilli
 CLUSTER_ID = "Rm9yLWNvbXBhcmluZy0xMg"
 DEFAULTS = ["process.roles=broker,controller", "controller.listener.names=CONTROLLER", "offsets.topic.replication.factor=1",
             "offsets.topic.num.partitions=4", "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1",
-            "group.initial.rebalance.delay.ms=0"]
+            "group.initial.rebalance.delay.ms=0", "share.coordinator.state.topic.replication.factor=1", "share.coordinator.state.topic.min.isr=1",
+            "share.coordinator.state.topic.num.partitions=4"]
 #: Settings for few threads and small buffers. The short session lets a killed broker register again soon.
 LEAN = ["num.network.threads=1", "num.io.threads=2", "background.threads=2", "log.cleaner.dedupe.buffer.size=4194304",
         "log.index.size.max.bytes=262144", "transaction.state.log.num.partitions=4", "broker.heartbeat.interval.ms=500",
         "broker.session.timeout.ms=6000"]
 #: Settings with which a cluster of three survives the loss of a node.
 REPLICATED = ["default.replication.factor=3", "min.insync.replicas=2", "offsets.topic.replication.factor=3",
-              "transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2"]
+              "transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2",
+              "share.coordinator.state.topic.replication.factor=3", "share.coordinator.state.topic.min.isr=2"]
 #: For each release, the part of `lab.install` that provides it, which is also its directory in tests/.work.
 RELEASES = {"4": "kafka", "3.9": "kafka-3", "2.8": "kafka-2"}
 
