@@ -10,7 +10,7 @@ from answers.world import SERVED
 KIND_OF = {
     "topicId": lambda id: id if id == ZERO else "<id>", "clusterId": "<cluster>", "port": "<port>",
     "errorMessage": lambda text: "<text>" if text else text, "message": lambda text: "<text>" if text else text,
-    "batchIndexErrorMessage": lambda text: "<text>" if text else text,
+    **dict.fromkeys(("batchIndexErrorMessage", "acknowledgeErrorMessage"), lambda text: "<text>" if text else text),
     "logDir": "<dir>",
     "totalBytes": lambda n: n if n < 0 else "<bytes>", "usableBytes": lambda n: n if n < 0 else "<bytes>",
     "sessionId": lambda id: "<session>" if id else id, "documentation": lambda text: "<text>" if text else text,
@@ -21,6 +21,8 @@ KIND_OF = {
     **dict.fromkeys(("timestamp", "lastTimestamp", "transactionStartTimeMs"), lambda ms: "<now>" if is_recent(ms) else ms),
 }
 NAMES = {"name", "topic", "topicName", "resourceName", "groupId", "group", "key", "transactionalId"}
+#: Kafka raises the epoch of a share group once more when the state of its partitions is ready.
+SHARE_EPOCHS = {"memberEpoch", "groupEpoch", "assignmentEpoch"}
 QUORUM = {"leaderEpoch", "highWatermark", "logEndOffset", "lastFetchTimestamp", "lastCaughtUpTimestamp"}
 
 
@@ -43,6 +45,8 @@ def normal(value, api, name="", producers=None):
         return sorted((normal(one, api, "", producers) for one in value), key=lambda one: json.dumps(one, sort_keys=True))
     if api == 55 and name in QUORUM and value >= 0:
         return "<number>"
+    if api in (76, 77) and name in SHARE_EPOCHS and value > 0:
+        return "<epoch>"
     if name == "producerId" and value >= 0:
         return f"<producer of {normal(producers[value], api, 'name')}>" if value in (producers or ()) else "<producer>"
     if name in NAMES and isinstance(value, str):

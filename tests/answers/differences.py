@@ -2,6 +2,9 @@
 
 import json
 import re
+from typing import Any
+
+from answers.cases import ZERO
 
 CASES = {
     (18, "plain"): "ottla has feature levels of its own, and of Kafka's only transaction.version",
@@ -27,7 +30,12 @@ CASES = {
 # The reason, and fields that ottla's answer has then. These must differ.
 ZOMBIE = "a fenced producer changes nothing (C4); in Kafka its InitProducerId aborts the transaction of its successor"
 NO_PRODUCER = "a transactional batch without a producer id or an epoch is invalid; Kafka appends the one and fences the other"
+NO_SHARE_GROUP = "a fetch for a group that is not a share group gets a retriable error; Kafka fails with UNKNOWN_SERVER_ERROR"
+NO_START = "a partition that a share group does not read has no start offset; Kafka fails, or does not answer within 5 s"
 EXACTLY = {
+    **{(78, label): (NO_SHARE_GROUP, {"errorCode": 3, "acquiredRecords": []}) for label in ("a classic group", "an unknown group")},
+    **{(90, label): (NO_START, {"startOffset": -1}) for label in ("an unknown partition", "empty group id, one partition")},
+    (90, "all"): ("the start offset includes the latest acknowledgement; Kafka's does not", {"startOffset": 2}),
     **{(22, f"a zombie's bump while open, version {version}: state"): (ZOMBIE, {"transactionState": "Ongoing", "producerEpoch": 1})
        for version in (1, 2)},
     (0, "in a transaction, no producer id"): (NO_PRODUCER, {"errorCode": 87}),
@@ -37,6 +45,8 @@ EXACTLY = {
 # Fields that do not matter to a client where the answer is otherwise the same.
 FIELDS = {
     "errorMessage": "texts: ottla has one where Kafka has none, or null for an empty one",
+    "acknowledgeErrorMessage": "ottla says why it refuses an acknowledgement, where Kafka has no text",
+    "no leader": "a share partition with an error names no leader; Kafka names broker 0, to which franz-go then moves",
     "logStartOffset": "of a refused batch: ottla does not tell it",
     "abortedTransactions": "of a partition with an error: null or empty",
     "configSource": "min.insync.replicas is a dynamic default in a Kafka with ELR",
@@ -50,7 +60,7 @@ def reason(case, expected, found):
         return CASES[int(key), label]
     if (int(key), label) in EXACTLY:
         why, wanted = EXACTLY[int(key), label]
-        has = all(re.search(rf'"{field}": {json.dumps(value)}[,}}]', json.dumps(found)) for field, value in wanted.items())
+        has = all(re.search(rf'"{field}": {re.escape(json.dumps(value))}[,}}]', json.dumps(found)) for field, value in wanted.items())
         return why if has else None
     fields = {field for field in differing(expected, found)}
     if fields and fields <= set(FIELDS):
@@ -64,6 +74,8 @@ def differing(one, other, name=""):
         for key in {*one, *other}:
             if key in ("abortedTransactions", "logStartOffset") and not one.get("errorCode") and one.get(key) != other.get(key):
                 yield f"{key} of a partition without an error"
+            elif key == "currentLeader" and (one.get(key), other.get(key)) == tuple({"leaderId": n, "leaderEpoch": n} for n in (0, -1)):
+                yield "no leader"
             elif key in FIELDS and key in one and key in other and one[key] != other[key]:
                 yield key
             elif key not in one or key not in other:
@@ -101,8 +113,17 @@ SECURED = {
 }
 
 
+def without_denied_ids(answer: dict[str, Any]) -> dict[str, Any]:
+    """An answer to AlterShareGroupOffsets that does not reveal which of the denied topics exist."""
+    topics = [{"partitions": topic["partitions"], "topicId": ZERO, "topicName": topic["topicName"]}
+              if topic["partitions"][0]["errorCode"] == 29 else topic for topic in answer["responses"]]
+    return {**answer, "responses": sorted(topics, key=lambda topic: json.dumps(topic, sort_keys=True))}
+
+
 def secured_reason(case, expected, found):
     key, _, label, _ = case.split("/")
+    if (int(key), label) == (91, "offsets") and found == without_denied_ids(expected):
+        return "a denied topic has no id; Kafka reveals it even to a principal who may not describe the topic"
     why, codes = SECURED.get((int(key), label), (None, None))
     if why == NO_LOGIN and found.get("step 1") != {"closed": True}:
         return None

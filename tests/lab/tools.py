@@ -18,6 +18,9 @@ CLASSES = {
     "kafka-console-producer": "org.apache.kafka.tools.ConsoleProducer",
     "kafka-consumer-groups": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
     "kafka-console-consumer": "org.apache.kafka.tools.consumer.ConsoleConsumer",
+    "kafka-share-groups": "org.apache.kafka.tools.consumer.group.ShareGroupCommand",
+    "kafka-console-share-consumer": "org.apache.kafka.tools.consumer.ConsoleShareConsumer",
+    "kafka-groups": "org.apache.kafka.tools.GroupsCommand",
     "kafka-get-offsets": "org.apache.kafka.tools.GetOffsetShell",
     "kafka-log-dirs": "org.apache.kafka.tools.LogDirsCommand",
     "kafka-delete-records": "org.apache.kafka.tools.DeleteRecordsCommand",
@@ -35,7 +38,8 @@ JVM = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", f"-XX:
        "-cp", f"{WORK}/tools/*:{WORK}/resident"]
 #: These scripts read no input and keep no state, so they can take turns in one JVM.
 RESIDENT = {"kafka-topics", "kafka-configs", "kafka-consumer-groups", "kafka-reassign-partitions", "kafka-get-offsets", "kafka-log-dirs",
-            "kafka-delete-records", "kafka-metadata-quorum", "kafka-cluster", "kafka-features", "kafka-dump-log"}
+            "kafka-delete-records", "kafka-metadata-quorum", "kafka-cluster", "kafka-features", "kafka-dump-log", "kafka-share-groups",
+            "kafka-groups"}
 #: The JVMs that have no script to run. Each exits when its input closes, at the latest with this process.
 IDLE_RESIDENTS = queue.SimpleQueue()
 SECONDS = 60
