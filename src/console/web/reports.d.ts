@@ -27,7 +27,9 @@ export interface Voter { id: number; role: string; process_roles: string[] | nul
 export interface Move { topic: string; partition: number; adding: number[]; removing: number[]; copied_bytes: number; total_bytes: number; waits_for: number[] }
 export interface DirectoryMove { topic: string; partition: number; broker: number; to: string; copied_bytes: number; total_bytes: number }
 export interface Member { member_id: string; client_id: string; host: string; assignment: { topic: string; partitions: number[] }[] | null }
-export interface Progress { topic: string; partition: number; committed_offset: number | null; log_end_offset: number | null; lag: number | null; client_id: string | null }
+/** Only share groups have these. */
+export interface Counts { waiting?: number | null; lent?: number | null; dead?: number | null }
+export interface Progress extends Counts { topic: string; partition: number; committed_offset: number | null; log_end_offset: number | null; lag: number | null; client_id: string | null }
 export interface Reset { topic: string; partition: number; before: number | null; after: number; log_end_offset: number }
 export interface Transaction { transactional_id: string; state: string; producer_id: number; coordinator: number }
 export interface Producer { topic: string; partition: number; producer_id: number; epoch: number; last_timestamp_ms: number | null; start_offset: number | null }
@@ -80,7 +82,7 @@ export interface Reports {
   find: { records: Message[]; searched: number; timed_out: boolean; has_more: boolean; resume: string; leaderless: number[] };
   produce: { partitions: { partition: number; first_offset: number | null }[] };
   "producer list": { producers: Producer[] };
-  "group describe": { groups: [{ state: string; type: string; members: Member[]; coordinator: { id: number }; lag: number | null; partitions: Progress[] }] };
+  "group describe": { groups: [Counts & { state: string; type: string; members: Member[]; coordinator: { id: number }; lag: number | null; partitions: Progress[]; problems?: string[] }] };
   "group reset-offsets": { partitions: Reset[] };
   "txn list": { transactions?: Transaction[]; producers?: Producer[] };
   "txn describe": { state: string; producer_id: number; epoch: number; timeout_ms: number; started_at_ms: number | null; topics: { topic: string; partitions: number[] }[] };

@@ -1,4 +1,4 @@
-// One consumer group: its lag over time and by partition, its members, and the editor of its offsets.
+// One consumer group or share group: its lag over time and by partition, its members, and the editor of its offsets.
 
 import { commandLine, run, user } from "../api.js";
 import { chart } from "../chart.js";
@@ -96,6 +96,17 @@ export function group(place, name) {
     { title: "Behind since", value: (one) => one.behind?.behind_ms, show: (one) => since(one.behind), number: count },
     { title: "Consumer", value: (one) => one.client_id, wide: true },
   ], { empty: "The group has no offsets." });
+  const records = table((/** @type {Progress & { behind?: Lag }} */ one) => partitionKey(one), [
+    TOPIC,
+    PARTITION,
+    { title: "Start offset", value: (one) => one.committed_offset, number: count, wide: true },
+    { title: "End offset", value: (one) => one.log_end_offset, number: count, wide: true },
+    { title: "Waiting", value: (one) => one.waiting, number: count },
+    { title: "Lent", value: (one) => one.lent, number: count },
+    { title: "Dead", value: (one) => one.dead, number: count },
+    { title: "Behind since", value: (one) => one.behind?.behind_ms, show: (one) => since(one.behind), number: count, wide: true },
+  ], { empty: "The group has not read any topic yet." });
+  const progress = h("div", {}, offsets.node);
   const members = table((/** @type {Member} */ member) => member.member_id, [
     { title: "Client id", value: (member) => member.client_id },
     { title: "Host", value: (member) => member.host },
@@ -114,9 +125,14 @@ export function group(place, name) {
     const [{ groups: [described] }, { lag = [] }] = await Promise.all([run("group describe", [name]), run("top", ["lag", name])]);
     const behind = new Map(lag.map((one) => [partitionKey(one), one]));
     topics = [...new Set(described.partitions.map(({ topic }) => topic))];
-    figures.set({ State: groupState(described.state), Lag: count(described.lag), Members: described.members.length, Protocol: described.type, Coordinator: brokerLink(described.coordinator.id) });
-    offsets.set(described.partitions.map((one) => ({ ...one, behind: behind.get(partitionKey(one)) })));
+    const isShare = described.type === "share";
+    const counts = isShare && { Waiting: count(described.waiting), Lent: count(described.lent), Dead: count(described.dead) };
+    const shown = isShare ? records : offsets;
+    if (!progress.contains(shown.node)) progress.replaceChildren(shown.node);
+    figures.set({ State: groupState(described.state), Lag: count(described.lag), ...counts, Members: described.members.length, Protocol: described.type, Coordinator: brokerLink(described.coordinator.id) });
+    shown.set(described.partitions.map((one) => ({ ...one, behind: behind.get(partitionKey(one)) })));
     members.set(described.members);
+    return described.problems;
   }
 
   const remove = destroyer("Delete", `Delete the group ${name} with its offsets?`, async () => {
@@ -126,6 +142,6 @@ export function group(place, name) {
   return stack(
     row(h("h1", {}, clip(name)), button("Edit offsets", () => editOffsets(name, topics), "primary"), user.may_change && remove),
     panel(place, { title: "Lag over time" }, lookAtLag, figures.node, history.node),
-    panel(place, { title: "Partitions", command: `${commandLine("group describe", [name])}; ${commandLine("top", ["lag", name])}` }, lookAtOffsets, offsets.node, h("h2", {}, "Members"), members.node),
+    panel(place, { title: "Partitions", command: `${commandLine("group describe", [name])}; ${commandLine("top", ["lag", name])}` }, lookAtOffsets, progress, h("h2", {}, "Members"), members.node),
   );
 }

@@ -1,4 +1,4 @@
-// All consumer groups, those that are furthest behind first.
+// All consumer groups and share groups, those that are furthest behind first.
 
 import { run } from "../api.js";
 import { badge, h, panel, stack } from "../dom.js";

@@ -1,0 +1,30 @@
+"""The page and the metrics of a share group, compared with what its members did."""
+
+from lab.console.browser import Tab, same
+from lab.install import install
+from lab.monitoring import Lab
+from lab.proof import wait_for
+from lab.queues.workers import Worker
+
+
+def queue(tab: Tab, lab: Lab) -> None:
+    install("queues")
+    lab.ottla("topic create chores -p 1")
+    lab.ottla("group config set crew share.record.lock.duration.ms=60000")
+    lab.ottla("produce chores", "bad\n" + "0,ACCEPT:600000,ACCEPT:600000\n" * 2)
+    lab.ottla("consume chores --queue crew --from-beginning --reject -n 1")
+    worker = Worker("librdkafka", 0, lab.home, lab.cluster.bootstrap, "crew", "chores")
+    wait_for("a member that holds two records", lambda: len(worker.loans()) == 2)
+    lab.ottla("produce chores", "later\n" * 7)
+    lab.ottla("consume chores --queue crew -n 3")
+    series = ("group_lag_records", "share_group_waiting_records", "share_group_lent_records", "share_group_dead_records_total")
+    same("metrics", lambda: [lab.values(f'ottla_{name}{{group="crew"}}') for name in series], [[6], [4], [2], [1]])
+    tab.open("groups")
+    same("the list", lambda: [row for row in tab.rows("Group", "Lag") if row[0] == "crew"], [("crew", "6")])
+    tab.click("crew")
+    same("totals", lambda: tab.facts("Protocol", "Lag", "Waiting", "Lent", "Dead"), ("share", "6", "4", "2", "1"))
+    same("partitions", lambda: tab.rows("Start offset", "Waiting", "Lent", "Dead"), [("1", "4", "2", "1")])
+    tab.inspect("share-group")
+    worker.kill()
+    same("released records", lambda: tab.facts("Waiting", "Lent"), ("6", "0"))
+    lab.ottla("topic delete chores --yes")
