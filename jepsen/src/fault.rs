@@ -23,6 +23,7 @@ mod outcome;
 mod page;
 mod passing;
 mod plan;
+mod queue;
 mod recorder;
 mod replicas;
 mod report;

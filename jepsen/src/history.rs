@@ -29,6 +29,10 @@ pub use file::{Format, ReadError, Reader, Writer};
 pub(crate) const OFFSETS: &str = "offsets";
 /// What a client does that names the keys of the copy workload.
 pub(crate) const LEVELS: &str = "levels";
+/// The operations of the queue workload.
+pub(crate) const BORROW: &str = "borrow";
+pub(crate) const ACKNOWLEDGE: &str = "acknowledge";
+pub(crate) const DEAD_LETTERS: &str = "dead-letters";
 
 /// A partition by its number in the history; which topic it is, only the harness knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]

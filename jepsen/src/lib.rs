@@ -9,6 +9,7 @@ pub mod launch;
 pub mod load;
 pub mod lossy;
 pub mod proxy;
+mod queue;
 pub mod relay;
 pub mod sim;
 mod table;

@@ -96,7 +96,7 @@ struct RunArguments {
     /// What is done: a name of `ottla-fault list`, or random
     #[arg(default_value = fault::scenario::RANDOM)]
     scenario: String,
-    /// What clients do: w1 (sends and polls), w3 (transactions), w4 (an exactly-once copy through three groups)
+    /// What clients do: w1 (sends and polls), w3 (transactions), w4 (an exactly-once copy through three groups), queue (a share group)
     #[arg(long, default_value = "w1")]
     workload: Workload,
     /// How many nodes
@@ -123,7 +123,7 @@ struct RunArguments {
     /// Further replicated partitions that are mostly idle: a few of them get a record now and then
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=100_000))]
     idle_partitions: u32,
-    /// Client threads [default: 100 for w1, 20 for w3, 10 for w4]
+    /// Client threads [default: 100 for w1, 20 for w3, 10 for w4, 40 for queue]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     workers: Option<u64>,
     /// How links are cut: namespaces (root), proxies, or plain for no cuts [default: what is needed and allowed]
@@ -254,6 +254,7 @@ impl RunArguments {
                 Workload::W1 => 100,
                 Workload::W3 => 20,
                 Workload::W4 => 10,
+                Workload::Queue => 40,
             }),
             network: self.network,
             config: self.config,

@@ -114,15 +114,26 @@ impl Shared {
     }
 
     async fn set_assignments(&self, node: i32, value: Option<&str>) -> Result<(), Trouble> {
+        self.configure((BROKER, &node.to_string()), &[(ASSIGNMENTS, value)])
+            .await
+    }
+
+    /// Sets the settings of a resource, and removes those without a value.
+    pub(super) async fn configure(
+        &self,
+        (resource_type, name): (i8, &str),
+        settings: &[(&str, Option<&str>)],
+    ) -> Result<(), Trouble> {
+        let configs = settings.iter().map(|&(key, value)| AlterableConfig {
+            name: key.into(),
+            config_operation: if value.is_some() { SET } else { DELETE },
+            value: value.map(Into::into),
+        });
         let request = IncrementalAlterConfigsRequest {
             resources: vec![AlterConfigsResource {
-                resource_type: BROKER,
-                resource_name: node.to_string().into(),
-                configs: vec![AlterableConfig {
-                    name: ASSIGNMENTS.into(),
-                    config_operation: if value.is_some() { SET } else { DELETE },
-                    value: value.map(Into::into),
-                }],
+                resource_type,
+                resource_name: name.into(),
+                configs: configs.collect(),
             }],
             validate_only: false,
         };

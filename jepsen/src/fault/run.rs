@@ -31,11 +31,11 @@ use super::scenario::met;
 use super::setup::Setup;
 use super::shared::{Shared, TOPIC};
 use super::worker::Worker;
-use super::workload::{Client, Workload, finish_transactions};
+use super::workload::{Client, Workload, finish_queue, finish_transactions};
 use crate::history::{self, Attempt, History, MicroOp};
 use crate::rng::Rng;
-use crate::txn::{self, Thread};
-use crate::w3;
+use crate::txn::Thread;
+use crate::{queue, w3};
 
 /// How long the cluster may take to serve at first, to become whole after a fault, which takes it two seconds, and to be
 /// read: not as long if something is known to be wrong.
@@ -46,7 +46,7 @@ const LEFTOVERS_WITHIN: Duration = Duration::from_secs(10);
 /// A cluster at rest has nothing to ask the controller for so long.
 const QUIET_FOR: Duration = Duration::from_millis(500);
 /// Readers of everything at the end.
-const READER_COUNT: u64 = 2;
+pub(super) const READER_COUNT: u64 = 2;
 /// Topics beside that of the log workload, by what is done to them.
 const HABITS: [(Habit, usize); 3] = [
     (Habit::Use, 4),
@@ -175,6 +175,9 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     let create = async {
         let topic = (TOPIC, i32::try_from(options.partitions)?, copies);
         shared.create_topic(topic, &configs, START_WITHIN).await?;
+        if options.workload == Workload::Queue {
+            super::queue::prepare(&shared, copies, &configs, START_WITHIN).await?;
+        }
         // With a generator of its own, a seed draws the same faults with and without idle partitions.
         let client = (Rc::clone(&shared), Rng::new(!options.seed));
         let size = (options.idle_partitions, copies);
@@ -231,12 +234,16 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     };
     let now = clock::uptime();
     let reading = async {
-        if !options.workload.has_transactions() {
-            return read_everything(options, &shared, now + within, &mut rng).await;
+        if options.workload.has_transactions() {
+            let reader = thread(options, options.workers);
+            finish_transactions(clients, &shared, reader, patience(&shared)).await;
+            return Ok(());
         }
-        let reader = thread(options, options.workers);
-        finish_transactions(clients, &shared, reader, patience(&shared)).await;
-        Ok(())
+        read_everything(options, &shared, now + within, &mut rng).await?;
+        if options.workload == Workload::Queue {
+            finish_queue(clients, &shared, patience(&shared)).await;
+        }
+        anyhow::Ok(())
     };
     let finishing = beside.finish(now + within.min(patience(&shared)));
     tokio::join!(reading, finishing).0?;
@@ -267,6 +274,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     met.extend(shared.met.borrow().iter());
     met.extend(cluster.borrow().network().met());
     met.extend(w3::events(&history));
+    met.extend(queue::events(&history));
     met.insert(met::LEADER_CHANGE, view.leader_changes);
     met.insert(met::UNCLEAR_AND_WRITTEN, unclear_and_written(&history));
     let is_met = |event: &&str| met.get(event).is_some_and(|count| *count > 0);
@@ -449,12 +457,9 @@ impl Beside {
 }
 
 fn cluster_options(options: &Options, setup: &Setup) -> ClusterOptions {
-    let of_transactions = txn::CONFIG
-        .iter()
-        .filter(|_| options.workload.has_transactions());
     let config = CONFIG
         .iter()
-        .chain(of_transactions)
+        .chain(options.workload.config())
         .map(ToString::to_string);
     ClusterOptions {
         program: options.program.clone(),

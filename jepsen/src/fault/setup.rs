@@ -119,13 +119,15 @@ impl Setup {
 fn check_workload(options: &Options) -> Result<()> {
     let workload = options.workload;
     ensure!(
-        !workload.has_transactions() || options.older.is_none(),
-        "--older does not go with {workload}: older releases have no transactions"
+        workload == Workload::W1 || options.older.is_none(),
+        "--older does not go with {workload}: older releases have no transactions or share groups"
     );
     let (workers_min, partitions_min) = match workload {
         Workload::W1 => (1, 1),
         // One for each transaction version.
         Workload::W3 => (2, 1),
+        // Half of the workers are members, and two of those must compete.
+        Workload::Queue => (4, 1),
         Workload::W4 => (txn::copy::PARTS, txn::copy::PARTS),
     };
     ensure!(

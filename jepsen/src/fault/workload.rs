@@ -10,13 +10,15 @@ use ottla::clock;
 use ottla_storage::time::WallMillis;
 use uuid::Uuid;
 
+use super::queue::{self as share_group, Member};
+use super::run::READER_COUNT;
 use super::shared::{Shared, TOPIC};
 use super::worker::Worker;
 use crate::history::{Action, History, Index, Key, Kind, Note, Offset, Value, Verb};
 use crate::rng::Rng;
 use crate::txn::{Run, Thread, copy, mix};
 use crate::w1::{self, Rules, Verdict};
-use crate::{w3, w4};
+use crate::{queue, txn, w3, w4};
 
 /// What clients do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,16 +29,23 @@ pub enum Workload {
     W3,
     /// An exactly-once copy through three groups.
     W4,
+    /// Sends and polls, while a share group works on the records.
+    Queue,
 }
 
 impl Workload {
-    const ALL: [Self; 3] = [Self::W1, Self::W3, Self::W4];
+    const ALL: [Self; 4] = [Self::W1, Self::W3, Self::W4, Self::Queue];
 
     /// The one that has made a history.
     pub fn of(history: &History) -> Self {
         let mut attempts = history.attempts().iter();
         if w4::Levels::of(history).is_some() {
             Self::W4
+        } else if attempts
+            .clone()
+            .any(|attempt| queue::Operation::of(&attempt.action).is_some())
+        {
+            Self::Queue
         } else if attempts.any(|attempt| w3::Account::of(attempt).is_some()) {
             Self::W3
         } else {
@@ -50,11 +59,21 @@ impl Workload {
             Self::W1 => w1::check(history, Rules::default()),
             Self::W3 => w3::check(history),
             Self::W4 => w4::check(history),
+            Self::Queue => queue::check(history),
         }
     }
 
     pub(super) fn has_transactions(self) -> bool {
-        self != Self::W1
+        matches!(self, Self::W3 | Self::W4)
+    }
+
+    /// The settings of the nodes that its clients need.
+    pub(super) fn config(self) -> &'static [&'static str] {
+        match self {
+            Self::W1 => &[],
+            Self::W3 | Self::W4 => &txn::CONFIG,
+            Self::Queue => &share_group::CONFIG,
+        }
     }
 }
 
@@ -64,6 +83,7 @@ impl fmt::Display for Workload {
             Self::W1 => "w1",
             Self::W3 => "w3",
             Self::W4 => "w4",
+            Self::Queue => "queue",
         })
     }
 }
@@ -73,7 +93,7 @@ impl FromStr for Workload {
 
     fn from_str(name: &str) -> Result<Self, String> {
         let found = Self::ALL.into_iter().find(|one| one.to_string() == name);
-        found.ok_or_else(|| format!("{name:?} is no workload: w1, w3, w4"))
+        found.ok_or_else(|| format!("{name:?} is no workload: w1, w3, w4, queue"))
     }
 }
 
@@ -83,13 +103,17 @@ pub(super) enum Client {
     Log(Box<Worker>),
     Mix(Box<mix::Worker>),
     Copy(Box<copy::Worker>),
+    Member(Box<Member>),
 }
 
 impl Client {
     pub(super) fn new(workload: Workload, shared: &Rc<Shared>, thread: Thread, rng: Rng) -> Self {
         let run: Rc<dyn Run> = Rc::<Shared>::clone(shared);
         match workload {
-            Workload::W1 => {
+            Workload::Queue if thread.number >= (thread.count - READER_COUNT) / 2 => {
+                Self::Member(Box::new(Member::new(Rc::clone(shared), thread, rng)))
+            }
+            Workload::W1 | Workload::Queue => {
                 let worker = Worker::new(Rc::clone(shared), thread.number, thread.count, rng);
                 Self::Log(Box::new(worker))
             }
@@ -105,6 +129,7 @@ impl Client {
             Self::Log(worker) => worker.step().await,
             Self::Mix(worker) => worker.step().await,
             Self::Copy(worker) => worker.step().await,
+            Self::Member(member) => member.step().await,
         }
     }
 }
@@ -120,7 +145,7 @@ pub(super) async fn finish_transactions(
     let (mut mixing, mut copying) = (Vec::new(), Vec::new());
     for client in clients {
         match client {
-            Client::Log(_) => {}
+            Client::Log(_) | Client::Member(_) => {}
             Client::Mix(worker) => mixing.push(*worker),
             Client::Copy(worker) => copying.push(*worker),
         }
@@ -130,6 +155,15 @@ pub(super) async fn finish_transactions(
     } else {
         copy::finish(copying, &run, reader, &shared.keys, within).await;
     }
+}
+
+/// After the log has been read, the members of the share group finish its records.
+pub(super) async fn finish_queue(clients: Vec<Client>, shared: &Shared, within: Duration) {
+    let members = clients.into_iter().filter_map(|client| match client {
+        Client::Member(member) => Some(*member),
+        _ => None,
+    });
+    share_group::finish(members.collect(), shared, within).await;
 }
 
 impl Run for Shared {

@@ -41,6 +41,12 @@ pub enum Class {
     ReorderedCopy,
     /// Two committed transactions have consumed the same offset.
     ConsumedTwice,
+    /// A share group has neither accepted a record nor made a dead letter of it.
+    Unfinished,
+    /// A record was lent after its acceptance had been confirmed.
+    LentAfterAcceptance,
+    /// A record was lent to two members within one leader epoch and lock period.
+    LentTwice,
     /// A poll ended before the send of what it returned began.
     FutureRead,
     /// Within one operation, a poll passes over a value.
@@ -119,6 +125,9 @@ impl Class {
             Self::PhantomCopy => "phantom-copy",
             Self::ReorderedCopy => "reordered-copy",
             Self::ConsumedTwice => "consumed-twice",
+            Self::Unfinished => "unfinished",
+            Self::LentAfterAcceptance => "lent-after-acceptance",
+            Self::LentTwice => "lent-twice",
             Self::FutureRead => "future-read",
             Self::IntPollSkip => "int-poll-skip",
             Self::IntNonmonotonicPoll => "int-nonmonotonic-poll",

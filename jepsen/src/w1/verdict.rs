@@ -58,6 +58,9 @@ impl Rules {
             | Class::PhantomCopy
             | Class::ReorderedCopy
             | Class::ConsumedTwice
+            | Class::Unfinished
+            | Class::LentAfterAcceptance
+            | Class::LentTwice
             | Class::FutureRead
             | Class::IntPollSkip
             | Class::IntNonmonotonicPoll

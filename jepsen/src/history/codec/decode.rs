@@ -1,8 +1,8 @@
 //! A map as an operation: every field is looked at, and what does not fit is named.
 
 use super::{KINDS, Problem, UNJUDGED};
+use crate::history::{ACKNOWLEDGE, BORROW, DEAD_LETTERS, LEVELS, OFFSETS, Record, Value, Verb};
 use crate::history::{Action, Datum, Index, Key, MicroOp, Name, Note, Offset, Operation, Process};
-use crate::history::{LEVELS, OFFSETS, Record, Value, Verb};
 
 /// The operation that a map stands for.
 pub(in crate::history) fn decode(datum: Datum) -> Result<Operation, Problem> {
@@ -143,7 +143,9 @@ fn decode_action(function: Name, value: Datum) -> Result<Action, Problem> {
             field: "value",
             expected: "nil",
         }),
-        UNJUDGED | OFFSETS | LEVELS => Ok(Action::Other(function, value)),
+        UNJUDGED | OFFSETS | LEVELS | BORROW | ACKNOWLEDGE | DEAD_LETTERS => {
+            Ok(Action::Other(function, value))
+        }
         other => Err(Problem::UnknownFunction(other.to_owned())),
     }
 }
