@@ -5,7 +5,7 @@ from collections.abc import Callable
 from functools import cache, partial
 from pathlib import Path
 
-from lab import WORK
+from lab import CLIENTS, WORK
 from lab.binaries import built, named
 from lab.install import files, install, javac, need, once, use_python, venv
 from lab.proof import output
@@ -61,6 +61,13 @@ def java_probes() -> None:
     javac(TOOLS.name, "java/libs", files(PROBES, "*.java"), "-Xlint:all,-path", "-Werror")
 
 
+def queue_probe() -> None:
+    """Uses the franz-go of the proofs' driver, but is built with optimisation."""
+    need("go", "golang-go")
+    source, module = PROBES / "queue.go", CLIENTS / "go"
+    once("bench-queue", [source, module / "go.mod"], lambda: output("go", "build", "-buildvcs=false", "-o", TOOLS / "queue", source, cwd=module))
+
+
 def nats() -> None:
     def build() -> None:
         for program in NATS:
@@ -77,6 +84,7 @@ PARTS: dict[str, Callable[[], object]] = {
     "librdkafka": librdkafka,
     "librdkafka-tls": librdkafka_tls,
     "java-probes": java_probes,
+    "queue-probe": queue_probe,
     "nats": nats,
 }
 
