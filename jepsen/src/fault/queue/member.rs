@@ -26,7 +26,9 @@ const HEARTBEAT_EVERY: Duration = Duration::from_millis(500);
 /// Every member releases the multiples of this value, so they reach the delivery limit.
 const POISON: i64 = 97;
 const WORK_MS_MAX: u64 = 30;
-const RECORDS_MAX: u64 = 40;
+/// Small loans make many operations during the faults, and large ones finish the backlog afterwards.
+const RECORDS_MAX: u64 = 6;
+const FINAL_RECORDS_MAX: u64 = 200;
 
 #[derive(Debug)]
 pub(in crate::fault) struct Member {
@@ -125,8 +127,13 @@ impl Member {
             Some(session) => session,
             None => Session::connect(&self.shared, node, &self.id).await?,
         };
+        let most = if self.shared.is_over() {
+            FINAL_RECORDS_MAX
+        } else {
+            RECORDS_MAX
+        };
         let loan = session
-            .borrow(key, 1 + self.rng.below(RECORDS_MAX), self.rng.chance(50))
+            .borrow(key, 1 + self.rng.below(most), self.rng.chance(50))
             .await?;
         Ok((session, loan))
     }
@@ -135,15 +142,15 @@ impl Member {
     async fn work(&mut self, session: &mut Session, loan: &Loan) -> bool {
         match self.rng.below(100) {
             // The member is killed, and a new one takes its place.
-            0 => {
+            0..3 => {
                 *self = Self::new(Rc::clone(&self.shared), self.thread, self.rng.fork());
                 return false;
             }
             // Its locks expire.
-            1 | 2 => sleep(LOCK * 11 / 10).await,
+            3..8 => sleep(LOCK * 11 / 10).await,
             // It works for longer than one lock lasts, but renews in time.
-            3 | 4 => {
-                sleep(LOCK * 6 / 10).await;
+            8..16 => {
+                sleep(LOCK * 3 / 10).await;
                 let renewals = loan
                     .records
                     .iter()
@@ -154,7 +161,7 @@ impl Member {
                 {
                     return false;
                 }
-                sleep(LOCK * 6 / 10).await;
+                sleep(LOCK * 8 / 10).await;
             }
             _ => sleep(Duration::from_millis(self.rng.below(WORK_MS_MAX))).await,
         }
