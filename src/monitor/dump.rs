@@ -108,9 +108,9 @@ fn replicas(monitor: &Monitor) -> String {
             "directory_failure": dir.and_then(|dir| dir.failure()).map(|failure| failure.source.to_string()),
             "log": dir.map(|dir| format!("{:?}", dir.status(key))),
             "start": extent.map(|extent| extent.start.get()),
-            "remote": broker.metadata.load().remote().log(replica.key().topic, replica.key().partition).map(|log| format!("{log:?}")),
             "high_watermark": extent.map(|extent| extent.high_watermark.get()),
             "end": extent.map(|extent| extent.end.get()),
+            "remote": broker.metadata.load().remote().log(replica.key().topic, replica.key().partition).map(|log| format!("{log:?}")),
             "recovery_point": journal.as_ref().map(|state| state.recovery_point.get()),
             "dirty": journal.map(|state| state.is_dirty),
         })
