@@ -253,3 +253,69 @@ impl Cache {
         Poll::Pending
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use ottla_metadata::{PartitionIndex, TopicId};
+    use ottla_storage::fs::{Fs, OpenMode, StdFs};
+
+    use super::*;
+
+    fn place(offset: u32) -> Place {
+        let key = ReplicaKey {
+            topic: TopicId::new(ottla_wire::Uuid::max()),
+            partition: PartitionIndex::default(),
+        };
+        (key, 0, offset.into())
+    }
+
+    fn at(seconds: u64) -> MonoMillis {
+        MonoMillis::from_millis(seconds * 1000)
+    }
+
+    /// Brings the ten offsets from `start` on into a cache for two chunks, and returns whether there was room.
+    fn bring(cache: &mut Cache, now: MonoMillis, start: u32, is_awaited: bool) -> bool {
+        let need = cache.begin(now, place(start + 10), (start.into(), 100), is_awaited, 200);
+        assert!(cache.bytes() <= 200);
+        if matches!(need, Need::Download(_) | Need::Verification(_)) {
+            let file = StdFs.open("/dev/null".as_ref(), OpenMode::Read).unwrap();
+            cache.finish(
+                now,
+                place(start + 10),
+                Some(Stored {
+                    view: Arc::new(LogView::unwritten(None)),
+                    file,
+                }),
+            );
+        }
+        !matches!(need, Need::Room)
+    }
+
+    #[test]
+    fn a_chunk_stays_until_its_reader_has_passed_it_or_has_gone() {
+        let mut cache = Cache::default();
+        assert!(bring(&mut cache, at(0), 0, true) && bring(&mut cache, at(0), 10, false));
+        assert!(
+            !bring(&mut cache, at(0), 20, false),
+            "reading ahead evicts nothing that is unread"
+        );
+        assert!(
+            bring(&mut cache, at(0), 50, true),
+            "a waiting reader comes before reading ahead"
+        );
+        assert!(cache.read(at(1), place(0), true).is_some());
+        assert!(!bring(&mut cache, at(1), 70, true));
+        assert!(cache.read(at(1), place(10), true).is_none());
+        assert!(bring(&mut cache, at(1), 10, true));
+        assert!(!bring(&mut cache, at(19), 70, true) && bring(&mut cache, at(20), 70, true));
+    }
+
+    #[test]
+    fn s9_a_chunk_is_verified_again_before_it_is_served_after_a_pause() {
+        let mut cache = Cache::default();
+        bring(&mut cache, at(0), 0, true);
+        assert!(cache.read(at(10), place(5), true).is_none() && cache.has_wishes());
+        bring(&mut cache, at(10), 0, true);
+        assert!(cache.read(at(10), place(5), true).is_some());
+    }
+}
