@@ -203,6 +203,11 @@ fn c4_a_reset_reaches_a_session_that_stayed_open_and_new_partitions_start_at_0()
     );
     one.request.topics[0].partitions[0].partition_index = 1;
     assert_eq!(one.take(1), "c1");
+
+    lab.run("topic delete t --yes", "");
+    lab.run("topic create t -p 1", "");
+    lab.run("produce t", "d\n");
+    assert_eq!(Member::join(&lab, 1, "one").take(1), "d1");
 }
 
 #[test]

@@ -115,7 +115,7 @@ impl ShareGroup {
         };
         let wants_assignment = topics.is_some() || epoch != member.epoch;
         member.rack = rack.or(member.rack);
-        let mut is_new_epoch = false;
+        let mut is_new_epoch = self.is_target_stale && self.adopt_awaited(cx.image);
         if let Some(topics) = topics.filter(|topics| *topics != member.topics) {
             member.topics = topics;
             self.members.insert(id.clone(), member.clone());

@@ -25,6 +25,16 @@ impl ShareGroup {
         is_new
     }
 
+    /// The same for the topics that were created after a member had subscribed to them. All their partitions count as added later.
+    pub(super) fn adopt_awaited(&mut self, image: &MetadataImage) -> bool {
+        let count_before = self.value.topics.len();
+        let names = self.members.values().flat_map(|member| &member.topics);
+        for topic in names.filter_map(|name| image.topics().by_name(name)) {
+            self.value.topics.entry(topic.id()).or_insert(0);
+        }
+        self.value.topics.len() > count_before
+    }
+
     /// The state of a partition, if the group uses its topic. A partition that was added later starts at its first record.
     fn stored(&self, of: SharePartition) -> Option<Stored> {
         let is_added = of.1.get() >= *self.value.topics.get(&of.0)?;
