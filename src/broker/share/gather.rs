@@ -11,6 +11,7 @@ use std::time::Duration;
 use ottla_config::share::ShareRules;
 use ottla_coordinator::share::{Appetite, Lent, Revision};
 use ottla_replica::view::Led;
+use ottla_security::shortened;
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
@@ -265,7 +266,17 @@ impl<'a> Gathering<'a> {
         let (cx, limits) = (self.cx, &mut self.limits);
         let log_start = log::start(&cx.broker, &lender.replica, led);
         if from < log_start {
-            lender.change(|window, _| window.follow_log_start(log_start));
+            let skipped = lender.change(|window, _| window.follow_log_start(log_start));
+            if let Some(count @ 1..) = skipped {
+                let (group, topic) = (shortened(lender.group.as_str()), &**lender.replica.topic());
+                tracing::warn!(
+                    group,
+                    topic,
+                    partition = key.1,
+                    count,
+                    "share groups: skipped offsets that were deleted before the group had processed them"
+                );
+            }
             return Ok(Again::Now);
         }
         let wanted = log::Wanted {

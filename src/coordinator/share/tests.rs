@@ -136,3 +136,13 @@ fn c6_offsets_that_an_unclean_election_has_reused_are_delivered() {
     );
     assert_eq!(Queue::new(&progress, 2).fetch(3, true), [(2, 4, 1)]);
 }
+
+#[test]
+fn retention_counts_the_waiting_offsets_once_and_spares_the_lent_ones() {
+    let mut queue = queue();
+    queue.fetch(8, false);
+    queue.ack(&[(0, 2, &[2, 1, 2])]).unwrap();
+    assert_eq!(queue.0.follow_log_start(12), 6);
+    assert_eq!(queue.0.follow_log_start(12), 0);
+    assert_eq!(queue.0.lent_count(), 5);
+}

@@ -157,14 +157,19 @@ impl Window {
             .or_else(|| (self.room(rules) > 0).then(|| self.end()))
     }
 
-    /// Finishes the waiting records that retention has deleted. Members may still acknowledge those that they hold.
-    pub fn follow_log_start(&mut self, log_start: i64) {
-        let available = self.runs.iter().find(|run| run.state == State::Available);
-        let first = available.map_or_else(|| self.end(), |run| run.offsets.start);
-        if first < log_start {
-            self.touch();
-            self.take_available(&[(first..log_start, None)]);
+    /// Finishes the waiting offsets that retention has deleted, and returns their number. Members may still acknowledge the records
+    /// that they hold.
+    pub fn follow_log_start(&mut self, log_start: i64) -> i64 {
+        let mut count = (log_start - self.end()).max(0);
+        for run in self.runs.iter().filter(|run| run.state == State::Available) {
+            count += (run.offsets.end.min(log_start) - run.offsets.start).max(0);
         }
+        if count > 0 {
+            self.touch();
+            let deleted = self.start..log_start;
+            self.take_available(&[(deleted, None)]);
+        }
+        count
     }
 
     /// Reserves available records of `batches`, which are all that the log has from the offset `from` up to their end. Offsets
