@@ -279,6 +279,15 @@ fn offsets_that_compaction_has_removed_are_not_lent() {
     }
 }
 
+#[test]
+fn a_group_writes_no_dead_letter_to_the_topic_of_the_record() {
+    let lab = lab(&[EARLIEST, (DEAD_LETTERS[0].0, "t")], &["a"]);
+    let mut one = Member::join(&lab, 1, "one");
+    one.take(1);
+    one.acknowledge(0, &[REJECT]);
+    await_counts(&lab, [1, 0, 0, 1]);
+}
+
 fn leader(lab: &Lab) -> i32 {
     let (request, running) = (
         MetadataRequest {

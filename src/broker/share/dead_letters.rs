@@ -101,7 +101,8 @@ async fn write_some(
         &broker.config_layers(&image, None),
         image.group_overrides(lender.group.as_str()),
     );
-    if config.topic.is_empty() {
+    // A record of the dead-letter topic is already there, and the group would receive a letter about it as another record.
+    if config.topic.is_empty() || config.topic.as_str() == &**replica.topic() {
         return Ok(letters);
     }
     let topic = destination(cx, &config).await?;
@@ -143,6 +144,7 @@ async fn write_some(
         topic: replica.topic().clone(),
         partition: replica.key().partition.get(),
         letters: letters.clone(),
+        copies_record: config.copies_record,
         bytes_max: limits.batch_size_max.min(limits.record_size_max) as usize,
         now: clock::wall(),
     };
@@ -207,7 +209,7 @@ async fn destination(cx: &Context, config: &DeadLetterConfig) -> Result<Arc<Topi
     let image = cx.broker.metadata.load();
     let Some(topic) = image.topics().by_name(&config.topic) else {
         return Err(format!(
-            "topic {name} does not exist. Create it with {TAKES_DEAD_LETTERS}=true"
+            "topic {name} does not exist. Run `ottla topic create {name} -c {TAKES_DEAD_LETTERS}=true`"
         ));
     };
     match image
@@ -216,7 +218,7 @@ async fn destination(cx: &Context, config: &DeadLetterConfig) -> Result<Arc<Topi
     {
         Some(value) if value == "true" => Ok(topic.clone()),
         _ => Err(format!(
-            "topic {name} does not allow them. Set {TAKES_DEAD_LETTERS}=true on it"
+            "topic {name} does not allow them. Run `ottla topic alter {name} --set {TAKES_DEAD_LETTERS}=true`"
         )),
     }
 }

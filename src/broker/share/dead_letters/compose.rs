@@ -22,6 +22,7 @@ pub(super) struct Draft {
     pub(super) topic: Arc<str>,
     pub(super) partition: i32,
     pub(super) letters: Vec<DeadLetters>,
+    pub(super) copies_record: bool,
     /// The largest batch that the dead-letter topic accepts.
     pub(super) bytes_max: usize,
     pub(super) now: WallMillis,
@@ -84,6 +85,8 @@ impl Draft {
         if size > self.bytes_max && record.is_some() {
             copy = [None, None];
             message.push_str(" The record is too large to be copied to this topic.");
+        } else if self.copies_record && record.is_none() {
+            message.push_str(" The record was deleted or is unreadable, so it is not copied.");
         }
         let [partition, offset, count] =
             [self.partition.into(), offset, letter.delivery_count.into()].map(|it| it.to_string());
