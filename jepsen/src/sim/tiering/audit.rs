@@ -11,6 +11,7 @@ use ottla_remote::backup::LogBackup;
 use ottla_remote::name::{Directory, Kind, Name};
 use ottla_remote::{Error, Result};
 
+use super::leader::SEGMENT_RECORDS;
 use super::log::Log;
 use super::world::{Cluster, View};
 
@@ -262,7 +263,8 @@ impl Cluster {
         );
         let is_done = !self.view.store().is_held
             && log.inherited_bytes == 0
-            && (!self.view.is_tiered() || log.end >= local.stable_end);
+            && (!self.view.is_tiered()
+                || log.end + SEGMENT_RECORDS[self.leader] >= local.stable_end);
         self.sim.check(
             is_done,
             "progress",

@@ -15,7 +15,7 @@ use ottla_storage::time::WallMillis;
 use super::world::{NODE_COUNT, Node, View, World};
 
 /// The replicas' segments end at different offsets.
-const SEGMENT_RECORDS: [i64; NODE_COUNT] = [4, 5, 7];
+pub(super) const SEGMENT_RECORDS: [i64; NODE_COUNT] = [4, 5, 7];
 
 pub(super) struct Term {
     world: World,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
+use ottla_remote::name::Name;
 use ottla_remote::{Error, Listed, Listing, Result, Store, async_trait};
 
 use super::executor::{Executor, Owner};
@@ -66,28 +67,33 @@ impl Link {
         Err(Error::Store("timeout".to_owned()))
     }
 
-    fn damage(&self, bytes: Bytes, [cut, flipped]: [&'static str; 2]) -> Bytes {
+    /// Each direction flips its own four bits of a byte, because no check can notice a download that undoes an upload's damage.
+    fn damage(&self, bytes: Bytes, lowest_bit: u8, [cut, flipped]: [&'static str; 2]) -> Bytes {
         if self.fault(cut) {
             bytes.slice(..self.sim.index(bytes.len()))
         } else if !bytes.is_empty() && self.fault(flipped) {
             let mut copy = bytes.to_vec();
-            copy[self.sim.index(bytes.len())] ^= 1 << self.sim.below(8);
+            copy[self.sim.index(bytes.len())] ^= lowest_bit << self.sim.below(4);
             copy.into()
         } else {
             bytes
         }
     }
 
-    fn confuse(&self, bytes: Bytes) -> Bytes {
+    /// Another object of the same size. It has another number, because an intact twin would hide an upload's damage from any check.
+    fn confuse(&self, name: &str, bytes: Bytes) -> Bytes {
         if !self.fault("download returns another object") {
             return bytes;
         }
         let objects = self.prefix.objects.borrow();
+        let number = |name: &str| Name::parse(name).map(|it| it.number);
         let alike: Vec<_> = objects
-            .values()
-            .filter(|it| it.len() == bytes.len())
+            .iter()
+            .filter(|(other, it)| it.len() == bytes.len() && number(other) != number(name))
             .collect();
-        alike[self.sim.index(alike.len())].clone()
+        alike
+            .get(self.sim.index(alike.len()))
+            .map_or(bytes, |(_, it)| Bytes::clone(it))
     }
 
     /// Changes the prefix now, or after the caller has given up.
@@ -158,7 +164,7 @@ impl Store for Link {
         }
         let (name, bytes) = (
             name.to_owned(),
-            self.damage(bytes, ["upload cut", "bit flipped in an upload"]),
+            self.damage(bytes, 0x01, ["upload cut", "bit flipped in an upload"]),
         );
         self.write("upload lands late", |prefix| {
             drop(prefix.objects.borrow_mut().insert(name, bytes))
@@ -176,7 +182,8 @@ impl Store for Link {
             .cloned()
             .ok_or_else(|| Error::Missing(name.to_owned()))?;
         let mut bytes = self.damage(
-            self.confuse(bytes),
+            self.confuse(name, bytes),
+            0x10,
             ["download cut", "bit flipped in a download"],
         );
         while !bytes.is_empty() && take(bytes.split_to(bytes.len().min(200))) {}
