@@ -109,7 +109,7 @@ enum Command {
     Find(consume::find::Options),
     /// Show the live activity of topics, partitions, clients and groups
     Top(top::Options),
-    /// List, describe and delete consumer groups, and reset their offsets
+    /// Manage consumer groups and share groups (queues), with their offsets and settings
     #[command(subcommand)]
     Group(group::Command),
     /// List, describe and abort transactions

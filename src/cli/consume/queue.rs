@@ -12,10 +12,10 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use ottla_client::{At, Client, ClientError, Isolation, Metadata, RETRY_BACKOFF, Said, Topics};
 use ottla_wire::error_code::ErrorCode;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::membership::Membership;
 use self::receipt::Verdict;
@@ -35,6 +35,8 @@ const RECORDS_PER_FETCH: u16 = 500;
 const SLOW_OUTPUT: Duration = Duration::from_millis(500);
 /// Apache Kafka reports no start offset before the first acknowledgement, so `--exit` waits this long for records there.
 const UNREPORTED_WAIT: Duration = Duration::from_secs(10);
+/// How long the command tries to leave its group in order.
+const STOP_WITHIN: Duration = Duration::from_secs(10);
 
 struct Worker<'a> {
     options: &'a Options,
@@ -77,17 +79,19 @@ pub(super) async fn run(
     let (mut signals, is_stopping) = (Stops::listen()?, Cell::new(false));
     let work = async {
         let outcome = worker.read(printer, &is_stopping).await;
-        worker.leave().await;
+        if timeout(STOP_WITHIN, worker.leave()).await.is_err() {
+            say("warning: the group keeps this member until its session times out");
+        }
         outcome
     };
-    let second_signal = async {
+    let forced_stop = async {
         signals.next().await;
         is_stopping.set(true);
-        signals.next().await;
+        let _ = timeout(STOP_WITHIN, signals.next()).await;
     };
     tokio::select! {
         outcome = work => outcome,
-        () = second_signal => bail!("stopped without leaving the group; the last records may be delivered again"),
+        () = forced_stop => bail!("stopped without leaving the group; the last records may be delivered again"),
     }
 }
 
@@ -130,16 +134,27 @@ async fn start_at_beginning(
 impl Worker<'_> {
     async fn read(&mut self, printer: &mut Printer, is_stopping: &Cell<bool>) -> Result<()> {
         let (mut patience, mut wait) = (Patience::default(), Duration::ZERO);
-        let began = Instant::now();
+        let (began, mut has_explained) = (Instant::now(), false);
         while !printer.is_full() && !is_stopping.get() {
             // Another round would get the released records again, until they reach their delivery limit.
             if self.options.release && self.last_loan.is_some() {
+                say(
+                    "each released record has used up one delivery, and is dead if that was its last",
+                );
                 break;
             }
             match self.round(printer, wait).await {
                 Ok(has_records) => {
                     patience.over();
                     let is_idle = !has_records && !wait.is_zero();
+                    if is_idle && self.last_loan.is_none() && !has_explained {
+                        has_explained = true;
+                        let group = self.membership.group();
+                        say(&format!(
+                            "group {group} has no record for this member now; by default a share group starts at the end of a topic, {}",
+                            share::how_to_move(group)
+                        ));
+                    }
                     if self.options.exit && is_idle && self.is_drained(began).await? {
                         break;
                     }
@@ -150,7 +165,7 @@ impl Worker<'_> {
                     };
                 }
                 Err(error) if may_pass(&error) => {
-                    patience.failed(self.client.timeout(), &message(&error))?;
+                    patience.failed(self.client.timeout(), &message(&error)).context("the queue is unavailable (`ottla cluster health` shows the state of the nodes)")?;
                     sleep(RETRY_BACKOFF).await;
                     self.refresh().await?;
                 }

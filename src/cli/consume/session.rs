@@ -475,7 +475,8 @@ impl Session {
             },
             // Joining makes a group that is not there: this one is of the other protocol.
             code @ ErrorCode::GroupIdNotFound if !self.member.has_joined() => {
-                bail!(self.refusal(code, response.error_message.as_deref()))
+                let refusal = self.refusal(code, response.error_message.as_deref());
+                bail!("{refusal}; if it is a share group, use --queue instead of --group")
             }
             code => match verdict(code) {
                 Verdict::Fenced => {

@@ -3,12 +3,16 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_client::Client;
+use ottla_config::share::TAKES_DEAD_LETTERS;
 use serde::Serialize;
 
-use crate::Reporting;
+use super::inspect::inspect;
+use super::share;
 use crate::configs::{self, Change, Entry, Kind};
 use crate::output::{Report, Table, optional, print};
 use crate::value::KeyValue;
+use crate::{Reporting, say};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -87,8 +91,52 @@ pub(super) async fn run(command: Command) -> Result<()> {
             .map(|one| (one.key, one.value.map(str::to_owned)))
             .collect(),
     };
-    configs::alter(&mut reporting.connect.client()?, &[change], false, "group").await?;
+    let mut client = reporting.connect.client()?;
+    configs::alter(&mut client, &[change], false, "group").await?;
+    if matches!(command, Command::Set { .. }) {
+        advise(&mut client, group, &settings).await;
+    }
     print(&Changed { group, settings }, reporting.format())
+}
+
+/// Points out new values that have no effect yet. The change has been made, so a failed lookup is not an error.
+async fn advise(client: &mut Client, group: &str, settings: &[NewValue<'_>]) {
+    let value_of = |key: &str| {
+        settings
+            .iter()
+            .find(|one| one.key == key)
+            .and_then(|one| one.value)
+    };
+    let is_for_queues = settings
+        .iter()
+        .any(|one| ottla_config::share::is_key(one.key));
+    match inspect(client, group).await {
+        Ok(None) => say(&format!(
+            "group {group} does not exist yet; the settings apply once it does"
+        )),
+        Ok(Some(found)) if is_for_queues && !found.is_share() => {
+            say(&format!(
+                "warning: group {group} is not a share group, so it ignores the settings of share groups"
+            ));
+        }
+        Ok(Some(_)) if value_of("share.auto.offset.reset").is_some() => say(&format!(
+            "warning: share.auto.offset.reset applies only to topics that the group has not read, {}",
+            share::how_to_move(group)
+        )),
+        _ => {}
+    }
+    let Some(topic) = value_of("errors.deadletterqueue.topic.name").filter(|name| !name.is_empty())
+    else {
+        return;
+    };
+    let names = [topic.to_owned()];
+    let found = configs::described(client, Kind::Topic, &names, &[TAKES_DEAD_LETTERS]).await;
+    let is_enabled = found.is_ok_and(|values| values.iter().any(|(_, value)| value == "true"));
+    if !is_enabled || !topic.starts_with("dlq.") {
+        say(&format!(
+            "warning: {topic} may not accept dead letters; by default, the topic must exist, start with `dlq.` and have {TAKES_DEAD_LETTERS}=true"
+        ));
+    }
 }
 
 async fn list(Subject { group, reporting }: &Subject) -> Result<()> {

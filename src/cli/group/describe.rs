@@ -112,6 +112,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
         say(&format!("group {} has no members now", group.group.name));
     }
     for one in &groups {
+        for topic in one.unassigned_topics() {
+            say(&format!(
+                "warning: group {} subscribes to {topic} but has none of its partitions; check that the topic exists",
+                one.group.name
+            ));
+        }
         for problem in &one.problems {
             say(&format!("warning: group {}: {problem}", one.group.name));
         }
@@ -132,6 +138,17 @@ pub(super) async fn run(options: Options) -> Result<()> {
             }
             bail!("{failed} of {all} groups could not be described")
         }
+    }
+}
+
+impl GroupDescription {
+    /// The topics that the members of a share group wait for. Their clients do not report a topic that is missing.
+    fn unassigned_topics(&self) -> BTreeSet<&String> {
+        let members = self.group.members.iter().filter(|_| self.group.is_share());
+        let topics = members.flat_map(|member| &member.subscribed_topics);
+        topics
+            .filter(|topic| self.partitions.iter().all(|row| row.topic != **topic))
+            .collect()
     }
 }
 

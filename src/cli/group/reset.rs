@@ -159,7 +159,7 @@ async fn check_group(client: &mut Client, group: &str, wants_share: bool) -> Res
             let members = if count == 1 { "member" } else { "members" };
             bail!(
                 "group {group} has {count} {members} and is {state}: its consumers must stop first; \
-                 `ottla group describe {group} --members` shows them"
+                 `ottla group describe {group} --members` shows them. A member that was killed stays until its session times out"
             )
         }
         Some(found) if wants_share && !found.is_share() => Err(share::of_another_type(group)),

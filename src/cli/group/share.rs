@@ -201,9 +201,14 @@ pub(super) async fn delete(
     Ok(outcomes.collect())
 }
 
+/// The end of a message to somebody who expects a share group to start elsewhere.
+pub(crate) fn how_to_move(group: &str) -> String {
+    format!("and once it has started, only `ottla group reset-offsets {group}` moves it")
+}
+
 /// The error for `--queue` with the name of a consumer group.
 pub(crate) fn of_another_type(group: &str) -> anyhow::Error {
     anyhow::anyhow!(
-        "group {group} exists and is not a share group; choose another name, or remove it with `ottla group delete {group}`"
+        "group {group} exists and is not a share group; choose another name, or read it with `ottla consume --group {group}`"
     )
 }

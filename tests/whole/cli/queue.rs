@@ -107,7 +107,11 @@ fn settings_are_changed_and_a_missing_dead_letter_topic_is_reported() {
     let key = "errors.deadletterqueue.topic.name";
     lab.try_run("group config set q share.delivery.count.limit=99", "")
         .assert_failed(&["2 to 10"]);
-    lab.run(&format!("group config set q {key}=dlq.missing"), "");
+    let set = lab.try_run(&format!("group config set q {key}=dlq.missing"), "");
+    set.succeeded();
+    for advice in ["does not exist yet", "may not accept dead letters"] {
+        assert!(set.stderr().contains(advice), "{}", set.stderr());
+    }
     assert!(lab.run("group config list q", "").contains("dlq.missing"));
     lab.run("consume jobs --queue q --from-beginning --reject -n 1", "");
     until_answer(
