@@ -312,6 +312,7 @@ async fn run_sweep(agent: &Agent, work: Work) -> Result<SweepReport> {
             });
         agent.office.broken.replace(broken.collect());
         agent.office.last_sweep.replace(Some(report.clone()));
+        connection.cloud.remove_probes().await?;
     }
     Ok(report)
 }

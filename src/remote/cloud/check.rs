@@ -61,6 +61,19 @@ impl Cloud {
         })
     }
 
+    /// Deletes what interrupted probes have left. A probe that is under way tries again.
+    pub async fn remove_probes(&self) -> Result<()> {
+        let names = self
+            .list(PROBES)
+            .try_filter_map(async |it| Ok(Some(it.name).filter(|name| name.starts_with(PROBES))));
+        let names: Vec<_> = names.try_collect().await?;
+        if names.is_empty() {
+            Ok(())
+        } else {
+            self.delete(names).await
+        }
+    }
+
     /// Marks this prefix as the directory of a cluster.
     pub async fn mark(&self, cluster_id: &str) -> Result<()> {
         let text = format!(
