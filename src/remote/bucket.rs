@@ -9,6 +9,7 @@ use futures_util::TryStreamExt;
 use ottla_metadata::remote::ObjectRef;
 use tokio::sync::Semaphore;
 
+use crate::buffers::Buffers;
 use crate::manifest::Remembered;
 use crate::name::{Directory, Kind, Name};
 use crate::{Error, Result, Store, frame};
@@ -47,6 +48,8 @@ pub struct Bucket {
     pub uploads: Semaphore,
     pub checksum_failures: Cell<u64>,
     pub(crate) remembered: RefCell<Remembered>,
+    /// The buffers for chunks. Other objects are small, and would tie up large ones.
+    buffers: Buffers,
 }
 
 /// Counts the attempts of one operation.
@@ -74,6 +77,7 @@ impl Bucket {
             uploads: Semaphore::new(0),
             checksum_failures: Cell::new(0),
             remembered: RefCell::default(),
+            buffers: Buffers::default(),
         }
     }
 
@@ -150,7 +154,12 @@ impl Bucket {
         let store = origin.map_or(&*self.store, |(store, _)| &**store);
         let mut attempts = Attempts::default();
         loop {
-            let (mut whole, mut parts) = (None, Vec::new());
+            let mut buffer = if name.kind == Kind::Chunk {
+                self.buffers.take()
+            } else {
+                Buffers::default().take()
+            };
+            let (mut whole, parts) = (None, &mut buffer.bytes);
             let mut take = |part: Bytes| {
                 // A file comes in one piece, which needs no copy.
                 if parts.is_empty() && Some(part.len() as u64) == size {
@@ -163,7 +172,7 @@ impl Bucket {
                 parts.len() as u64 <= size.unwrap_or(UNLISTED_BYTES_MAX)
             };
             let read = store.get(&name.to_string(), &mut take).await;
-            let bytes = whole.unwrap_or_else(|| parts.into());
+            let bytes = whole.unwrap_or_else(|| Bytes::from_owner(buffer));
             match read.and_then(|()| check(&bytes)) {
                 Ok(()) => return Ok(bytes),
                 Err(error) => attempts.failed(store, self.counted(error)).await?,

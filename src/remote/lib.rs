@@ -14,6 +14,7 @@
 mod adopt;
 pub mod backup;
 mod bucket;
+mod buffers;
 mod cloud;
 pub mod copy;
 mod frame;

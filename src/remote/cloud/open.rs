@@ -97,6 +97,10 @@ fn client(
                     value(S3::Token),
                 ],
             )?;
+            // Uploads are read back and compared, so hashing them for the signature would only cost time on both sides.
+            if retries == 0 && std::env::var_os("AWS_UNSIGNED_PAYLOAD").is_none() {
+                builder = builder.with_unsigned_payload(true);
+            }
             match (access_key, secret_key) {
                 // A session token from the environment belongs to other keys.
                 (Some(id), Some(secret)) => {
