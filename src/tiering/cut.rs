@@ -30,6 +30,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 const PARTITIONS_AT_ONCE: usize = 16;
 
+/// The generation, the newest backup, and [`Anew::all`].
+type Basis = (u64, Option<BackupRef>, Option<i64>);
+
 /// The copies that must not build on those of the last backup.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Anew {
@@ -73,8 +76,8 @@ pub(super) struct Cuts {
     attempt: RefCell<Option<Rc<Attempt>>>,
     /// The latest copy of each partition. It outlasts a failed attempt.
     copies: RefCell<BTreeMap<ReplicaKey, Progress>>,
-    /// The generation, the newest backup and the [`Anew::all`] for which `copies` is valid. A sweep deletes the copies that no backup names.
-    basis: Cell<Option<(u64, Option<BackupRef>, Option<i64>)>>,
+    /// What `copies` is valid for. A sweep deletes the copies that no backup names.
+    basis: Cell<Option<Basis>>,
 }
 
 #[derive(Default)]

@@ -275,7 +275,7 @@ fn t4_uploaded_records_survive_an_unclean_election() {
             lab.node(follower),
             &["continues at the end of the remote log"],
         );
-        assert_eq!(consumed(&lab), Vec::from_iter(0..count));
+        assert_eq!(consumed(&lab), (0..count).collect::<Vec<_>>());
         lab.start_all();
         until_in_sync(&lab, &[1, 2]);
     }

@@ -167,7 +167,7 @@ impl Store for Link {
             self.damage(bytes, 0x01, ["upload cut", "bit flipped in an upload"]),
         );
         self.write("upload lands late", |prefix| {
-            drop(prefix.objects.borrow_mut().insert(name, bytes))
+            drop(prefix.objects.borrow_mut().insert(name, bytes));
         })
         .await
     }

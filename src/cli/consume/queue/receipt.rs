@@ -76,7 +76,7 @@ fn batches(
             if last.last_offset == first_offset - 1
                 && last.acknowledge_types == [verdict as i8] =>
         {
-            last.last_offset = last_offset
+            last.last_offset = last_offset;
         }
         _ => batches.push(AcknowledgementBatch {
             first_offset,
