@@ -21,6 +21,9 @@ use super::plan::Act;
 use super::store::LATE_MS_MAX;
 use super::world::{Cluster, NODE_COUNT, Node, View, World};
 
+/// How often the end of a history waits for the tasks that are still running.
+const SETTLE_WAITS_MAX: usize = 60;
+
 impl World {
     pub(super) fn step(&self, act: Act, wait_ms: i64) {
         if !self.sim.has_failed() {
@@ -34,7 +37,14 @@ impl World {
     /// Ends the faults. The cluster must then finish its work.
     pub(super) fn settle(&self) {
         self.sim.faults.set(0);
-        let step = |act| self.step(act, LATE_MS_MAX);
+        let is_busy = |node| self.sim.runs(Owner::Leader(node)) || self.sim.runs(Owner::Job(node));
+        let step = |act| {
+            self.step(act, LATE_MS_MAX);
+            // Each damaged or missing object that a task meets costs it all of its retries.
+            for _ in (0..SETTLE_WAITS_MAX).take_while(|_| (0..NODE_COUNT).any(is_busy)) {
+                self.step(Act::CatchUp(0), LATE_MS_MAX);
+            }
+        };
         for act in [Act::Commit(None), Act::Round, Act::Commit(None), Act::Round] {
             step(act);
         }
