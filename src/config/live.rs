@@ -253,7 +253,9 @@ mod tests {
                 || synonyms.contains(&key.name)
                 || key.name == "producer.id.expiration.ms"
                 || key.name == crate::cordon::CORDONED_LOG_DIRS
-                // The controller looks at it with every decision.
+                // These are read for each dead letter.
+|| key.name.starts_with("errors.deadletterqueue.")
+// The controller looks at it with every decision.
                 || [ASSIGNMENTS, "balance.enable"].contains(&key.name);
             assert!(
                 !is_dynamic || is_read_again,
