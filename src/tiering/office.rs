@@ -29,6 +29,7 @@ use crate::mirror::broker_in_charge;
 use crate::replica::ReplicaKey;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CLAIM_WITHIN: Duration = Duration::from_secs(5);
 
 /// The pause after periodic work has failed, unless its interval is shorter.
 const RETRY_AFTER: Duration = Duration::from_mins(1);
@@ -91,7 +92,7 @@ impl Agent {
         broker_in_charge(&self.image()) == Some(self.broker.id)
     }
 
-    pub(super) fn order(&self, action: &str) -> Result<Ticket> {
+    pub(super) async fn order(&self, action: &str) -> Result<Ticket> {
         let work = match action {
             orders::BACKUP => Work::Backup,
             orders::FULL_BACKUP => Work::FullBackup,
@@ -100,6 +101,11 @@ impl Agent {
             orders::SWEEP_DRY_RUN => Work::DryRun,
             _ => return Err(local("this broker does not know the action")),
         };
+        // A new cluster gets its directory just after its start.
+        let mut versions = self.broker.metadata.versions();
+        let claimed = versions
+            .wait_for(|_| self.broker.config.remote.url.is_none() || self.connection().is_ok());
+        drop(tokio::time::timeout(CLAIM_WITHIN, claimed).await);
         self.connection()?;
         let mut waiting = self.office.waiting.borrow_mut();
         if waiting.len() >= JOBS_MAX {

@@ -35,7 +35,7 @@ pub(super) async fn take(agent: &Rc<Agent>, step: &[u8]) -> Result<Vec<u8>> {
     match parsed(step)? {
         Step::Status => json(&status::of_broker(agent)),
         Step::Settings => json(&super::agreement::settings(agent).await?),
-        Step::Order(action) => json(&agent.order(&action)?),
+        Step::Order(action) => json(&agent.order(&action).await?),
         Step::Backup(id, step) => json(&cut::take(agent, id, step).await?),
     }
 }

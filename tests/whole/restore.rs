@@ -38,8 +38,9 @@ pub(crate) fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     for path in fs::read_dir(dir).unwrap().map(|it| it.unwrap().path()) {
         if path.is_dir() {
             all.extend(files(&path));
-        } else {
-            all.insert(path.clone(), fs::read(path).unwrap());
+        } else if let Ok(bytes) = fs::read(&path) {
+            // A running node may have deleted its probe meanwhile.
+            all.insert(path, bytes);
         }
     }
     all
