@@ -54,6 +54,7 @@ fn object(lab: &Lab, part: &str) -> (PathBuf, Vec<u8>) {
         .unwrap()
 }
 
+/// This checks B1.
 #[test]
 fn b1_three_nodes_go_on_from_the_backup_of_one_without_its_open_transaction() {
     let old = Lab::with(&SETTINGS);
@@ -115,6 +116,7 @@ fn b1_three_nodes_go_on_from_the_backup_of_one_without_its_open_transaction() {
     assert_eq!(read(&new, "orders"), "b\nopen\nc\nd\n");
 }
 
+/// This checks B2.
 #[test]
 fn b2_tiered_records_are_copied_out_of_a_prefix_that_is_only_read() {
     let mut old = Lab::with(&SETTINGS);

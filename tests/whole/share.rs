@@ -53,6 +53,7 @@ fn await_counts(lab: &Lab, expected: [i64; 4]) {
     until_answer(|| counts(lab), |it| *it == Some((expected, String::new())));
 }
 
+/// This checks C5.
 #[test]
 fn c5_confirmed_acknowledgements_and_the_first_start_offset_survive_a_crash() {
     let mut lab = lab(&[], &["old"]);
@@ -96,6 +97,7 @@ fn waiting_fetches_get_new_records_and_those_of_closed_connections_and_expired_l
     assert_eq!(two.fetch(1, 0).error, ErrorCode::InvalidShareSessionEpoch);
 }
 
+/// This checks C6.
 #[test]
 fn c6_a_record_is_kept_until_its_dead_letter_is_written() {
     let lab = lab(

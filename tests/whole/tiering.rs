@@ -169,6 +169,7 @@ fn t1_without_its_store_a_node_starts_and_keeps_its_records_until_they_expire() 
     assert_eq!(consumed(&lab), [2]);
 }
 
+/// This checks T2.
 #[test]
 fn t2_a_damaged_object_is_reported_and_never_served() {
     let lab = Lab::with(&SETTINGS);
@@ -252,6 +253,7 @@ fn an_empty_follower_can_begin_at_the_end_of_the_remote_log() {
     );
 }
 
+/// This checks T4.
 #[test]
 fn t4_uploaded_records_survive_an_unclean_election() {
     // The follower has no files at all, or a log that is too short.
@@ -281,6 +283,7 @@ fn t4_uploaded_records_survive_an_unclean_election() {
     }
 }
 
+/// This checks T3.
 #[test]
 fn t3_after_a_recovery_forgotten_uploads_are_found_and_sweeps_wait() {
     recover_with_stale("raft");
