@@ -96,7 +96,9 @@ pub(crate) fn create(lab: &Lab, replicas: &[i32], settings: &[(&str, &str)]) {
             .call(7, &request, |response| response.topics[0].error_code);
         code == ErrorCode::None
     });
-    until_in_sync(lab, replicas);
+    let mut sorted = replicas.to_vec();
+    sorted.sort_unstable();
+    until_in_sync(lab, &sorted);
 }
 
 /// Creates the topic with [`RECORDS`] records. Each value starts with the record's offset.

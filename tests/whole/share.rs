@@ -14,6 +14,7 @@ use ottla::wire::messages::metadata::MetadataRequest;
 use crate::lab::records::{batch, produce};
 use crate::lab::run::finish;
 use crate::lab::{Lab, until, until_answer};
+use crate::repair::create;
 use crate::tiering::{self, until_local_start};
 use member::{Member, beat, configure, coordinator, counts};
 
@@ -319,11 +320,12 @@ fn c5_the_progress_outlives_the_leader() {
             "errors.deadletterqueue.auto.create.topics.enable=true",
         ],
     );
-    lab.run("topic create t -p 1 -r 3", "");
+    // The coordinator never leads the partition, so the saves cross the network.
+    let last = coordinator(&lab);
+    create(&lab, &[last % 3 + 1, (last + 1) % 3 + 1, last], &[]);
     lab.run("produce t", "a\nb\nc\nd\n");
     configure(&lab, &[EARLIEST, DEAD_LETTERS[0], DEAD_LETTERS[1]]);
     let first = leader(&lab);
-    assert_ne!(first, coordinator(&lab), "the saves must cross the network");
     let mut one = Member::join(&lab, first, "one");
     assert_eq!(one.take(4), "a1 b1 c1 d1");
     assert_eq!(
