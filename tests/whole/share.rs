@@ -98,6 +98,21 @@ fn waiting_fetches_get_new_records_and_those_of_closed_connections_and_expired_l
     assert_eq!(two.fetch(1, 0).error, ErrorCode::InvalidShareSessionEpoch);
 }
 
+#[test]
+fn an_acknowledgement_is_saved_while_its_fetch_waits_for_records() {
+    let mut lab = lab(&[EARLIEST], &["a"]);
+    let mut one = Member::join(&lab, 1, "one");
+    assert_eq!(one.take(1), "a1");
+    (one.request.max_records, one.request.max_wait_ms) = (1, i32::MAX);
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(one.acknowledge(0, &[ACCEPT]), ErrorCode::None));
+        await_counts(&lab, [1, 0, 0, 0]);
+        write(&lab, &["b"]);
+    });
+    lab.crash_and_restart(1);
+    assert_eq!(Member::join(&lab, 1, "one").take(1), "b1");
+}
+
 /// This checks C6.
 #[test]
 fn c6_a_record_is_kept_until_its_dead_letter_is_written() {

@@ -60,8 +60,8 @@ impl Requested {
                 .shares
                 .lender(&session.group, replica.key())
                 .ok_or(AckError::NotHeld(first))?;
-            let revision =
-                lender.change(|window, _| window.acknowledge(&session.member, &acks, now, &rules));
+            let revision = lender
+                .change_lazily(|window, _| window.acknowledge(&session.member, &acks, now, &rules));
             Ok(Some((
                 lender,
                 revision.unwrap_or(Err(AckError::NotHeld(first)))?,
@@ -80,6 +80,11 @@ impl Requested {
 impl Applied {
     /// The outcome for each partition, in their order. Success has the code NONE.
     pub(crate) async fn confirm(self, deadline: MonoMillis) -> Vec<(Key, Refusal)> {
+        for (_, receipt) in &self.receipts {
+            if let Ok(Some((lender, revision))) = receipt {
+                lender.hurry(*revision);
+            }
+        }
         let mut outcomes = Vec::with_capacity(self.receipts.len());
         for (key, receipt) in self.receipts {
             let refusal = match receipt {

@@ -1,6 +1,6 @@
 //! The task of a lender. It loads the progress, expires locks, and saves the window whenever that has changed.
 //!
-//! One save is under way at a time, and all changes made meanwhile share the next one. Without locks or changes, the task has no timer.
+//! One save is under way at a time, and all changes made meanwhile share the next one. Without locks or recent changes, the task has no timer.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,6 +25,9 @@ use crate::partitions;
 /// The pause after a failure grows by this much each time, up to [`PAUSE_STEPS`] times as much.
 const PAUSE: Duration = Duration::from_millis(20);
 const PAUSE_STEPS: u32 = 25;
+
+/// For this long after a save, changes that no request waits for do not start a save of their own.
+const LINGER: Duration = Duration::from_millis(10);
 
 struct Driver {
     cx: Context,
@@ -134,11 +137,17 @@ impl Driver {
 
     async fn serve(&mut self, epoch: LeaderEpoch, dying: &Notify) {
         let lender = self.lender.clone();
+        let mut linger_end = None;
         loop {
+            let now = clock::mono();
+            linger_end = linger_end.filter(|end| now < *end);
+            lender
+                .is_lingering
+                .store(linger_end.is_some(), Ordering::SeqCst);
             let rules = super::rules(&self.cx.broker, &lender.group);
             lender.set_rules(rules);
             let due = lender.with_window(|window, _| {
-                window.expire(clock::mono(), &rules);
+                window.expire(now, &rules);
                 match window.dead_letters().1 {
                     letters if letters.is_empty() => {}
                     _ if rules.has_dead_letters => dying.notify_one(),
@@ -154,6 +163,7 @@ impl Driver {
                     Ok(_) => {
                         self.failure_count = 0;
                         lender.saved(revision);
+                        linger_end = Some(clock::mono().saturating_add(LINGER));
                     }
                     Err(ErrorCode::FencedStateEpoch | ErrorCode::GroupIdNotFound) => return,
                     Err(code) if self.pause(code).await => {}
@@ -163,7 +173,7 @@ impl Driver {
             if !self.leads(Some(epoch)) || lender.retire() {
                 return;
             }
-            match deadline {
+            match deadline.into_iter().chain(linger_end).min() {
                 _ if !is_idle => {}
                 Some(at) => drop(
                     tokio::time::timeout(at.since(clock::mono()), lender.work.notified()).await,

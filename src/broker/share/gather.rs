@@ -107,7 +107,7 @@ impl<'a> Gathering<'a> {
         for (key, loan) in &mut self.loans {
             let lent = self.session.while_open(|| {
                 let reservation = loan.reservation.take()?;
-                loan.lender.change(|window, rules| {
+                loan.lender.change_lazily(|window, rules| {
                     window.hand_over(reservation, &self.session.member, clock::mono(), rules)
                 })
             });

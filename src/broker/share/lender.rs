@@ -3,6 +3,7 @@
 //! New records wake one fetch, which wakes the next if it leaves any. So their cost does not grow with the number of members.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use ottla_config::share::ShareRules;
@@ -26,6 +27,8 @@ pub(super) struct Lender {
     pub(super) replica: Arc<Replica>,
     /// Wakes the driver.
     pub(super) work: Notify,
+    /// Whether the driver will soon look at the window without being woken. It sets this before each look.
+    pub(super) is_lingering: AtomicBool,
     /// Why the dead letters cannot be written.
     pub(super) trouble: Mutex<Option<String>>,
     /// Wakes the requests that wait for a save.
@@ -84,6 +87,7 @@ impl Lender {
             group: group.clone(),
             replica: replica.clone(),
             work: Notify::new(),
+            is_lingering: AtomicBool::new(false),
             trouble: Mutex::default(),
             saves: Notify::new(),
             me: me.clone(),
@@ -183,6 +187,25 @@ impl Lender {
         let result = self.with_window(act);
         self.work.notify_one();
         result
+    }
+
+    /// Makes a change that no request waits for yet. In a busy queue, it shares the save of the next fetch.
+    pub(super) fn change_lazily<T>(
+        &self,
+        act: impl FnOnce(&mut Window, &ShareRules) -> T,
+    ) -> Option<T> {
+        let result = self.with_window(act);
+        if !self.is_lingering.load(Ordering::SeqCst) {
+            self.work.notify_one();
+        }
+        result
+    }
+
+    /// Has the driver save a revision now.
+    pub(super) fn hurry(&self, revision: Revision) {
+        if lock(&self.state).saved < revision {
+            self.work.notify_one();
+        }
     }
 
     /// Waits until the coordinator has replicated a revision. After an error it may or may not have.
