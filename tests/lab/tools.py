@@ -47,26 +47,26 @@ SECONDS = 60
 START_SECONDS = 0.5
 
 
-def run_resident(name, words):
+def run_resident(name, words, seconds=SECONDS):
     time.sleep(START_SECONDS)
     try:
         jvm = IDLE_RESIDENTS.get_nowait()
     except queue.Empty:
         jvm = subprocess.Popen([*JVM, "Resident"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-    print(json.dumps({"script": CLASSES[name], "arguments": list(map(str, words)), "seconds": SECONDS}), file=jvm.stdin, flush=True)
+    print(json.dumps({"script": CLASSES[name], "arguments": list(map(str, words)), "seconds": seconds}), file=jvm.stdin, flush=True)
     if not (line := jvm.stdout.readline()):
-        raise OSError(f"{name} {words} did not finish in {SECONDS} s, or ended its JVM (exit code {jvm.wait()})")
+        raise OSError(f"{name} {words} did not finish in {seconds} s, or ended its JVM (exit code {jvm.wait()})")
     IDLE_RESIDENTS.put(jvm)
     result = json.loads(line)
     return subprocess.CompletedProcess(words, result["code"], base64.b64decode(result["stdout"]), base64.b64decode(result["stderr"]))
 
 
-def tool(name, *words, stdin=None, binary=False, aloud=False):
+def tool(name, *words, stdin=None, binary=False, aloud=False, seconds=SECONDS):
     """Runs it; its output, or Refused with what it said. `aloud`: it says more than what fails it."""
     if name in RESIDENT and stdin is None:
-        done = run_resident(name, words)
+        done = run_resident(name, words, seconds)
     else:
-        done = subprocess.run([*JVM, CLASSES[name], *words], input=stdin, capture_output=True, timeout=SECONDS)
+        done = subprocess.run([*JVM, CLASSES[name], *words], input=stdin, capture_output=True, timeout=seconds)
     # The console consumer says what it read on stderr; an exit code or an exception is a failure.
     if done.returncode or b"Exception" in done.stderr and not aloud:
         said = (done.stderr + done.stdout).decode(errors="replace").strip()

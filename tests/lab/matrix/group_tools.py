@@ -16,6 +16,9 @@ from lab.tools import tool
 GROUPS, CONSOLE = "kafka-consumer-groups", "kafka-console-consumer"
 FORMATTERS = "org.apache.kafka.tools.consumer."
 OFFSETS = ("TOPIC", "PARTITION", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG")
+#: A reader of `__consumer_offsets` ends after 15 s of silence, or after 30 s if its poll takes exactly 15 s. The sessions of earlier
+#: members expire for up to 45 s, and the reader that leaves first breaks the silence of the other one.
+CONSOLE_SECONDS = 150
 
 
 class GroupTools:
@@ -276,7 +279,8 @@ class GroupTools:
         eventually(lambda: self.offsets(group), {"0": until}, "committed")
 
     def console(self, *words, patience=10_000):
-        return tool(CONSOLE, "--bootstrap-server", self.suite.broker.bootstrap, "--timeout-ms", str(patience), *words, binary=True)
+        return tool(CONSOLE, "--bootstrap-server", self.suite.broker.bootstrap, "--timeout-ms", str(patience), *words, binary=True,
+                    seconds=CONSOLE_SECONDS)
 
     def formatters(self):
         """Kafka's own readers of `__consumer_offsets` find what a group has committed, and what it was."""
