@@ -153,6 +153,24 @@ pub enum ValueError {
     },
 }
 
+/// A key that accepts any value of its kind, and can change while the node runs.
+pub(crate) const fn dynamic(
+    name: &'static str,
+    kind: Kind,
+    default: &'static str,
+    doc: &'static str,
+) -> ConfigKey {
+    ConfigKey {
+        name,
+        kind,
+        default: Some(default),
+        valid: Valid::Any,
+        update: Update::Dynamic,
+        effect: Effect::Used,
+        doc,
+    }
+}
+
 impl ConfigKey {
     /// The canonical text of `value`.
     ///

@@ -1,26 +1,9 @@
 //! The broker settings of share groups, with Kafka 4.4's names, defaults and ranges.
 
-use crate::key::{ConfigKey, Effect, Kind, Update, Valid};
+use crate::key::{ConfigKey, Kind, Update, Valid, dynamic};
 
 pub(super) fn find(name: &str) -> Option<ConfigKey> {
     SHARE_KEYS.iter().find(|key| key.name == name).copied()
-}
-
-const fn dynamic(
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    doc: &'static str,
-) -> ConfigKey {
-    ConfigKey {
-        name,
-        kind,
-        default: Some(default),
-        valid: Valid::Any,
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc,
-    }
 }
 
 const fn number(

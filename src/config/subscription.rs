@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use crate::key::{ConfigKey, Effect, Kind, Update, Valid, ValueError, list_items};
+use crate::key::{ConfigKey, Kind, ValueError, dynamic, list_items};
 use crate::pattern::Pattern;
 use crate::{Overrides, suggest};
 
@@ -18,42 +18,25 @@ pub const INTERVAL_MS_DEFAULT: u32 = 300_000;
 const INTERVALS_MS: RangeInclusive<u32> = 100..=3_600_000;
 
 static KEYS: [ConfigKey; 3] = [
-    key(
+    dynamic(
         INTERVAL,
         Kind::Int,
         "300000",
         "How often a client pushes its metrics.",
     ),
-    key(
+    dynamic(
         MATCH,
         Kind::List,
         "",
         "Which clients push: a list of SELECTOR=PATTERN, all of which must match. Empty for all clients.",
     ),
-    key(
+    dynamic(
         METRICS,
         Kind::List,
         "",
         "Prefixes of the names of the metrics that are pushed, or * for all.",
     ),
 ];
-
-const fn key(
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    doc: &'static str,
-) -> ConfigKey {
-    ConfigKey {
-        name,
-        kind,
-        default: Some(default),
-        valid: Valid::Any,
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc,
-    }
-}
 
 /// Every config of a subscription, by name.
 pub fn keys() -> &'static [ConfigKey] {
