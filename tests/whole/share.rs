@@ -341,6 +341,7 @@ fn c5_the_progress_outlives_the_leader() {
     lab.run("produce t", "a\nb\nc\nd\n");
     configure(&lab, &[EARLIEST, DEAD_LETTERS[0], DEAD_LETTERS[1]]);
     let first = leader(&lab);
+    assert_ne!(first, coordinator(&lab), "the saves must cross the network");
     let mut one = Member::join(&lab, first, "one");
     assert_eq!(one.take(4), "a1 b1 c1 d1");
     assert_eq!(
