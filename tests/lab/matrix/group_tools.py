@@ -18,7 +18,7 @@ FORMATTERS = "org.apache.kafka.tools.consumer."
 OFFSETS = ("TOPIC", "PARTITION", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG")
 #: A reader of `__consumer_offsets` ends after 15 s of silence, or after 30 s if its poll takes exactly 15 s. The sessions of earlier
 #: members expire for up to 45 s, and the reader that leaves first breaks the silence of the other one.
-CONSOLE_SECONDS = 150
+FORMATTER_SECONDS = 150
 
 
 class GroupTools:
@@ -278,9 +278,8 @@ class GroupTools:
         check(text == expected, f"{len(text)} bytes printed, {len(expected)} expected; {text[:80]!r}, expected {expected[:80]!r}")
         eventually(lambda: self.offsets(group), {"0": until}, "committed")
 
-    def console(self, *words, patience=10_000):
-        return tool(CONSOLE, "--bootstrap-server", self.suite.broker.bootstrap, "--timeout-ms", str(patience), *words, binary=True,
-                    seconds=CONSOLE_SECONDS)
+    def console(self, *words, patience=10_000, **options):
+        return tool(CONSOLE, "--bootstrap-server", self.suite.broker.bootstrap, "--timeout-ms", str(patience), *words, binary=True, **options)
 
     def formatters(self):
         """Kafka's own readers of `__consumer_offsets` find what a group has committed, and what it was."""
@@ -315,7 +314,7 @@ class GroupTools:
     def formatted(self, formatter, group):
         """(key, value) of what concerns the group, in order."""
         text = self.console("--topic", "__consumer_offsets", "--from-beginning", "--formatter", FORMATTERS + formatter,
-                            patience=15_000).decode()
+                            patience=15_000, seconds=FORMATTER_SECONDS).decode()
         decoder, at = json.JSONDecoder(), 0
         while at < len(text):
             found, at = decoder.raw_decode(text, at)
