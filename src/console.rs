@@ -6,10 +6,8 @@
 
 pub mod commands;
 pub mod files;
-mod relay;
 mod settings;
 
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -24,7 +22,8 @@ use crate::security::ClientSecurity;
 
 pub use ottla_cli::Outcome;
 pub use ottla_client::RelayError;
-pub use relay::Relay;
+
+pub use crate::relay::{Relay, User};
 
 /// Commands that run, or whose answers are being sent.
 const RUNNING_MAX: usize = 16;
@@ -43,13 +42,6 @@ pub struct Invocation {
 
 /// Runs a command. The command line lies above the node, so it is handed in.
 pub type Runner = fn(Invocation) -> Pin<Box<dyn Future<Output = Outcome>>>;
-
-/// Who uses the console.
-#[derive(Clone, Debug)]
-pub struct User {
-    pub principal: Arc<str>,
-    pub address: SocketAddr,
-}
 
 /// The console of one node.
 #[derive(Debug)]

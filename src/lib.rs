@@ -5,12 +5,14 @@
 
 pub mod cli;
 pub mod console;
+mod duty;
 pub mod fetcher;
 pub mod http;
 mod mirror;
 pub mod monitor;
 pub mod node;
 pub mod quorum;
+mod relay;
 pub mod testing;
 mod tiering;
 

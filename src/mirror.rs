@@ -37,6 +37,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::broker::Broker;
 use crate::broker::mirrors::{Asked, Call};
+use crate::duty::broker_in_charge;
 use crate::metadata::ImageVersion;
 use crate::metadata::mirror::{Mirror, MirrorState};
 use crate::monitor::Monitor;
@@ -47,7 +48,6 @@ use status::Scope;
 use sync::Findings;
 
 pub(crate) use status::BrokerReport;
-pub(crate) use sync::broker_in_charge;
 
 /// This broker's latest reports, from which the monitor takes its metrics.
 pub(crate) type Reports = ArcSwap<Vec<BrokerReport>>;

@@ -35,11 +35,11 @@ use tokio::task::spawn_local;
 pub(crate) use self::connection::check_new_url;
 use crate::broker::Broker;
 use crate::broker::remote::{Answer, Call};
-use crate::console::Relay;
 use crate::metadata::remote::{LogChange, RemoteChange};
 use crate::metadata::{ImageVersion, MetadataImage};
 use crate::monitor::Monitor;
 use crate::quorum::Carriers;
+use crate::relay::Relay;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::update_remote::UpdateRemoteRequest;
 

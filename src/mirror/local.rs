@@ -12,10 +12,10 @@ use tokio::time::{Instant, sleep};
 
 use super::status::{BrokerReport, Gathered, Scope};
 use crate::broker::Broker;
-use crate::console::Relay;
 use crate::metadata::mirror::{Mirror, MirrorChange, MirroredTopic};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::quorum::Carriers;
+use crate::relay::Relay;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
 use crate::wire::messages::update_mirror::UpdateMirrorRequest;

@@ -23,10 +23,10 @@ use super::topics::{self, Comparison, is_same_topic};
 use super::{aborts, listed};
 use crate::broker::apply::topic_config;
 use crate::clock;
+use crate::metadata::MetadataImage;
 use crate::metadata::mirror::{
     EPOCH_MARGIN, Mirror, MirrorChange, MirrorState, Phase, SourceTopic, Stop,
 };
-use crate::metadata::{BrokerId, MetadataImage};
 
 /// The first pause after a round with a problem, or with offsets beyond the first copy of the records. It doubles up to the sync interval.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -41,15 +41,6 @@ const ABORTS_OVERDUE: Duration = Duration::from_secs(30);
 pub(super) struct Findings {
     pub(super) status: SyncStatus,
     pub(super) late_writes: BTreeMap<String, Vec<OffsetRange>>,
-}
-
-pub(crate) fn broker_in_charge(image: &MetadataImage) -> Option<BrokerId> {
-    image
-        .brokers()
-        .iter()
-        .filter(|it| it.is_active())
-        .map(|it| it.id)
-        .min()
 }
 
 /// Runs until it is dropped.

@@ -10,8 +10,8 @@ use super::catalog::Metric;
 use super::page::Page;
 use crate::broker::Broker;
 use crate::clock;
+use crate::duty::broker_in_charge;
 use crate::metadata::MetadataImage;
-use crate::mirror::broker_in_charge;
 use crate::replica::ReplicaKey;
 
 /// The first offset that clients can read. In a tiered partition, the local log holds only the newest records.

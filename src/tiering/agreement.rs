@@ -5,7 +5,7 @@ use ottla_remote::{Error, Result};
 
 use super::steps::{Step, parsed};
 use super::{Agent, aside, local};
-use crate::mirror::broker_in_charge;
+use crate::duty::broker_in_charge;
 
 /// The names of the settings, each with a text that is equal where the values are.
 pub(super) async fn settings(agent: &Agent) -> Result<Vec<(String, String)>> {

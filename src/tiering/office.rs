@@ -22,10 +22,10 @@ use super::steps::Step;
 use super::{Agent, backup, local, status};
 use crate::clock;
 use crate::controller::command::RemoteError;
+use crate::duty::broker_in_charge;
 use crate::metadata::MetadataImage;
 use crate::metadata::record::REMOTE_SINCE;
 use crate::metadata::remote::RemoteChange;
-use crate::mirror::broker_in_charge;
 use crate::replica::ReplicaKey;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);

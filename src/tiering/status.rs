@@ -7,9 +7,9 @@ use ottla_client::remote::{BackupInfo, BackupStatus, BrokerStatus, RemoteStatus}
 use super::Agent;
 use super::problems::Subject;
 use super::steps::{Step, parsed};
+use crate::duty::broker_in_charge;
 use crate::metadata::record::REMOTE_SINCE;
 use crate::metadata::remote::BackupRef;
-use crate::mirror::broker_in_charge;
 
 pub(super) const fn info(backup: &BackupRef) -> BackupInfo {
     BackupInfo {

@@ -1,16 +1,25 @@
-//! Takes the Kafka requests of a command to a broker in the user's name: to this one directly, to others over the quorum's port.
+//! Carries the Kafka requests of a client inside the node to a broker, in the name of a user or of the node itself.
+//!
+//! Requests reach this broker directly, and other brokers over the quorum's port.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::{RelayError, Relayed};
 
-use super::User;
 use crate::broker::controller_channel::{Carry as _, CarryClass, CarryError};
 use crate::broker::{Broker, relay};
 use crate::metadata::BrokerId;
 use crate::quorum::{Carriers, peer_of};
 use crate::wire::relay::RelayCall;
+
+/// The user in whose name a relay makes its requests.
+#[derive(Clone, Debug)]
+pub struct User {
+    pub principal: Arc<str>,
+    pub address: SocketAddr,
+}
 
 /// The way of one user's requests.
 #[derive(Clone)]
