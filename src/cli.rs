@@ -10,7 +10,8 @@ use anyhow::{Result, bail};
 use crate::VERSION;
 use crate::config::NodeConfig;
 use crate::monitor::dump::DUMPS;
-use crate::node::{Disks, Ending, Node, StartError, import, recovery, restore};
+use crate::node::{Disks, Ending, Node, StartError};
+use crate::offline::{import, recovery, restore};
 
 /// Runs a command line; a node that it starts works on `disks`.
 pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> ExitCode {

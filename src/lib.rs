@@ -11,6 +11,7 @@ pub mod http;
 mod mirror;
 pub mod monitor;
 pub mod node;
+mod offline;
 pub mod quorum;
 mod relay;
 pub mod testing;

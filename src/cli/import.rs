@@ -5,9 +5,10 @@ mod report;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
-use ottla_config::NodeConfig;
+pub use ottla_client::offline::import::{
+    Finding, ImportReport, ImportRequest, ImportedTopic, Progress,
+};
 
-pub use self::report::{Finding, ImportReport, ImportedTopic};
 use crate::node::Start;
 use crate::output::{OutputFormat, print};
 use crate::{Server, say};
@@ -49,20 +50,6 @@ pub(crate) struct Options {
     )]
     start: Start,
 }
-
-/// What the operator has asked for. The fields are the command's flags.
-#[derive(Debug)]
-pub struct ImportRequest {
-    pub config: NodeConfig,
-    pub directories: Vec<PathBuf>,
-    pub metadata: Vec<PathBuf>,
-    pub is_dry_run: bool,
-    pub copies_all: bool,
-    pub allows_gaps: bool,
-}
-
-/// Is called from time to time with the number of logs that are done, and the number of all logs.
-pub type Progress = fn(usize, usize);
 
 pub(crate) fn run(Command::Kafka(options): Command, server: &Server<'_>) -> Result<()> {
     let request = ImportRequest {

@@ -12,6 +12,7 @@ use std::io::{self, BufWriter, StdoutLock, Write};
 use serde::Serialize;
 
 pub(crate) use ottla_client::printable;
+pub(crate) use ottla_client::text::counted;
 
 /// To the top left corner of a terminal, and nothing below it.
 pub(crate) const CLEAR: &str = "\x1b[H\x1b[2J";
@@ -164,11 +165,6 @@ pub(crate) fn joined<T: fmt::Display>(items: &[T]) -> String {
         .map(ToString::to_string)
         .collect::<Vec<_>>()
         .join(",")
-}
-
-/// `1 topic` or `2 topics`.
-pub(crate) fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// The first few names, and how many more there are.

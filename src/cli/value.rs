@@ -10,6 +10,8 @@ use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
 use ottla_telemetry::clock;
 
+pub(crate) use ottla_client::text::{bytes, rfc3339};
+
 /// `key=value`; the value may hold further `=` signs and may be empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeyValue {
@@ -78,24 +80,6 @@ pub(crate) fn rate(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Bytes as people read them: `640 B`, `1.5 KiB`, `12.0 GiB`.
-pub(crate) fn bytes(count: u64) -> String {
-    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
-    let mut tenths = u128::from(count) * 10;
-    let mut named = None;
-    for unit in UNITS {
-        if tenths < 10_240 {
-            break;
-        }
-        tenths /= 1024;
-        named = Some(unit);
-    }
-    match named {
-        Some(unit) => format!("{}.{} {unit}", tenths / 10, tenths % 10),
-        None => format!("{count} B"),
-    }
-}
-
 /// As [`bytes()`], in one word: the cells of a table are split at spaces.
 pub(crate) fn cell_bytes(count: u64) -> String {
     bytes(count).replace(' ', "")
@@ -149,13 +133,6 @@ pub(crate) fn absolute_moment_ms(text: &str) -> Result<i64, String> {
 
 /// A bare number below is more likely a year, a date without dashes, or in seconds: 3 March 1973.
 const BARE_MS_MIN: i64 = 100_000_000_000;
-
-/// Milliseconds since 1970 as RFC 3339 with milliseconds, or the number itself where no calendar
-/// reaches.
-pub(crate) fn rfc3339(ms: i64) -> String {
-    Timestamp::from_millisecond(ms)
-        .map_or_else(|_| ms.to_string(), |timestamp| format!("{timestamp:.3}"))
-}
 
 /// The milliseconds since a moment, or 0 if it lies in the future.
 pub(crate) fn age_ms(moment_ms: i64) -> u64 {

@@ -22,10 +22,12 @@ mod error;
 mod link;
 mod metadata;
 pub mod mirror;
+pub mod offline;
 mod offsets;
 mod relay;
 pub mod remote;
 mod security;
+pub mod text;
 mod versions;
 
 use std::collections::BTreeMap;

@@ -23,13 +23,13 @@ use crate::quorum::{ClusterIdentity, QuorumLog};
 use crate::replica::replicas::ReplicaMap;
 
 /// The key in `meta.properties` of the directory that holds the quorum's log.
-pub(super) const QUORUM_LOG: &str = "ottla.quorum.log";
+pub(crate) const QUORUM_LOG: &str = "ottla.quorum.log";
 /// The key in the same file of the id under which this node votes, once that is no longer the directory's id.
-pub(super) const QUORUM_VOTER: &str = "ottla.quorum.voter";
+pub(crate) const QUORUM_VOTER: &str = "ottla.quorum.voter";
 /// The key in the same file of the incarnation that a recovery of the quorum began.
-pub(super) const QUORUM_INCARNATION: &str = "ottla.quorum.incarnation";
+pub(crate) const QUORUM_INCARNATION: &str = "ottla.quorum.incarnation";
 /// The key in the same file that is present while `ottla quorum recover` changes the node.
-pub(super) const QUORUM_RECOVERY: &str = "ottla.quorum.recovery";
+pub(crate) const QUORUM_RECOVERY: &str = "ottla.quorum.recovery";
 /// The key that is present in every directory while `ottla import kafka` or `ottla cluster restore` fills it.
 pub(super) const IMPORT: &str = "ottla.import";
 
@@ -166,7 +166,7 @@ impl Directories {
 }
 
 /// Which of the data directories holds the quorum's log.
-pub(super) fn metadata_position(config: &NodeConfig) -> Result<usize, StartError> {
+pub(crate) fn metadata_position(config: &NodeConfig) -> Result<usize, StartError> {
     let position = config
         .storage
         .dirs
@@ -178,7 +178,7 @@ pub(super) fn metadata_position(config: &NodeConfig) -> Result<usize, StartError
 }
 
 /// Refuses what a node may not have before anything is changed in any of its directories. Returns their cluster, if they have one.
-pub(super) fn survey(config: &NodeConfig, fs: &dyn Fs) -> Result<Option<String>, StartError> {
+pub(crate) fn survey(config: &NodeConfig, fs: &dyn Fs) -> Result<Option<String>, StartError> {
     let all = &config.storage.dirs;
     let mut first: Option<(&PathBuf, String)> = None;
     for dir in all {
@@ -315,11 +315,11 @@ impl ClusterIdentity for DiskIdentity {
 }
 
 /// A cluster's id as clients see it.
-pub(super) fn cluster_id(cluster: Uuid) -> String {
+pub(crate) fn cluster_id(cluster: Uuid) -> String {
     LogId::new(cluster).to_string()
 }
 
-pub(super) fn parse(dir: &str, id: &str) -> Result<Uuid, StartError> {
+pub(crate) fn parse(dir: &str, id: &str) -> Result<Uuid, StartError> {
     let parsed = id.parse::<LogId>().map_err(|_| StartError::ClusterId {
         dir: dir.into(),
         id: id.to_owned(),
@@ -329,7 +329,7 @@ pub(super) fn parse(dir: &str, id: &str) -> Result<Uuid, StartError> {
 
 /// The cluster of an id that somebody chose: any text, as with Kafka. One that is no id of ours stands for the same cluster
 /// on every node, and clients are told the text.
-pub(super) fn cluster_of(id: &str) -> Uuid {
+pub(crate) fn cluster_of(id: &str) -> Uuid {
     if let Ok(id) = id.parse::<LogId>() {
         return id.uuid();
     }

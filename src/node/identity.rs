@@ -63,7 +63,7 @@ pub(super) fn complete(
 }
 
 /// The node id in the data directories.
-pub(super) fn stored_id(config: &NodeConfig, fs: &dyn Fs) -> Option<BrokerId> {
+pub(crate) fn stored_id(config: &NodeConfig, fs: &dyn Fs) -> Option<BrokerId> {
     let mut dirs = config.storage.dirs.iter();
     BrokerId::from_wire(dirs.find_map(|dir| LogDir::peek(fs, dir)?.node_id)?)
 }

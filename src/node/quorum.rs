@@ -46,7 +46,7 @@ use crate::security::{ClientSecurity, Security};
 use crate::telemetry::counters::Counters;
 
 /// Where the quorum's log lies in the metadata directory.
-pub(super) const DIRECTORY: &str = "raft";
+pub(crate) const DIRECTORY: &str = "raft";
 
 /// Between two looks whether a snapshot is there.
 const SNAPSHOT_PAUSE: Duration = Duration::from_millis(200);

@@ -3,9 +3,11 @@
 mod report;
 
 use anyhow::{Result, ensure};
-use ottla_config::NodeConfig;
+pub use ottla_client::offline::restore::{
+    BackupContent, FoundBackup, Progress, RestoreOutcome, RestoreReport, RestoreRequest,
+    RestoredTopic,
+};
 
-pub use self::report::{BackupContent, FoundBackup, RestoreOutcome, RestoreReport, RestoredTopic};
 use crate::node::Start;
 use crate::output::{OutputFormat, print};
 use crate::value::bytes;
@@ -52,44 +54,6 @@ pub(crate) struct Options {
     )]
     start: Start,
 }
-
-/// What the operator has asked for. The fields are the command's flags.
-#[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each one is a flag")]
-pub struct RestoreRequest {
-    pub config: NodeConfig,
-    pub from: String,
-    pub nodes: Vec<i32>,
-    pub backup: Option<i64>,
-    pub only_lists: bool,
-    pub omits_secrets: bool,
-    pub keeps_records: bool,
-    pub skipped_topics: Vec<String>,
-    pub is_dry_run: bool,
-}
-
-impl RestoreRequest {
-    /// The optional flags that all nodes must have in common.
-    pub fn choices(&self) -> Vec<String> {
-        let switches = [
-            self.omits_secrets.then_some("--without-secrets"),
-            self.keeps_records.then_some("--keep-records"),
-        ];
-        let skipped = self
-            .skipped_topics
-            .iter()
-            .map(|it| format!("--skip-topic {it}"));
-        switches
-            .into_iter()
-            .flatten()
-            .map(str::to_owned)
-            .chain(skipped)
-            .collect()
-    }
-}
-
-/// Is called from time to time with the bytes that are downloaded, and the bytes of all downloads.
-pub type Progress = fn(u64, u64);
 
 pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
     // A3: the URL appears in messages and in the metadata.

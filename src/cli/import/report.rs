@@ -1,66 +1,10 @@
 //! What an import has brought along, or would bring, and what it leaves behind.
 
-use std::fmt;
 use std::io::{self, Write};
 
-use serde::Serialize;
-
+use super::ImportReport;
 use crate::output::{Report, Table, printable};
 use crate::value::{bytes, cell_bytes};
-
-/// The result of `ottla import kafka`. docs/import.md describes the fields.
-#[derive(Debug, Default, Serialize)]
-pub struct ImportReport {
-    pub done: bool,
-    pub cluster_id: String,
-    pub node: i32,
-    pub import_id: String,
-    pub metadata_directory: String,
-    pub metadata_epoch: i32,
-    pub metadata_offset: i64,
-    pub topics: Vec<ImportedTopic>,
-    pub linked_bytes: u64,
-    pub copied_bytes: u64,
-    pub settings: usize,
-    pub acls: usize,
-    pub quotas: usize,
-    pub users: Vec<String>,
-    pub left_out: Vec<Finding>,
-    pub refused: Vec<Finding>,
-    pub warnings: Vec<String>,
-}
-
-/// A topic of the cluster, and this node's share of it.
-#[derive(Debug, Serialize)]
-pub struct ImportedTopic {
-    pub name: String,
-    pub id: String,
-    pub partitions: usize,
-    pub local_replicas: usize,
-    pub local_bytes: u64,
-}
-
-/// Something that is not imported.
-#[derive(Debug, Serialize)]
-pub struct Finding {
-    pub name: String,
-    pub reason: String,
-}
-
-impl Finding {
-    pub fn new(name: String, reason: &dyn fmt::Display) -> Self {
-        Self {
-            name,
-            reason: reason.to_string(),
-        }
-    }
-}
-
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.name, self.reason)
-    }
-}
 
 impl Report for ImportReport {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {

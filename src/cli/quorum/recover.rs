@@ -6,11 +6,11 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use ottla_client::HostPort;
-use ottla_config::NodeConfig;
-
-pub use self::report::{
-    Inventory, ListedLog, Plan, Position, RecoveryReport, TopicPartitions, UnknownLogs,
+pub use ottla_client::offline::recovery::{
+    Execute, Inventory, ListedLog, Plan, Position, RecoveryReport, RecoveryRequest,
+    TopicPartitions, UnknownLogs,
 };
+
 use crate::node::Start;
 use crate::output::{OutputFormat, print};
 use crate::{Server, confirm, say};
@@ -55,21 +55,6 @@ pub(crate) struct Options {
     start: Start,
 }
 
-/// What the operator has asked for. The fields are the command's flags.
-#[derive(Debug)]
-pub struct RecoveryRequest {
-    pub config: NodeConfig,
-    pub is_dry_run: bool,
-    pub rejoin: Option<String>,
-    pub survivors: Vec<Inventory>,
-    pub lost: Vec<i32>,
-    pub adopt: Vec<String>,
-    pub adopts_all: bool,
-    pub keeps_records: bool,
-}
-
-/// Carries a prepared recovery out. The node's directories stay locked until it is called or dropped.
-pub type Execute = Box<dyn FnOnce() -> Result<()>>;
 /// Reads a stopped node, and prepares its recovery without changing anything.
 pub type Prepare<'a> = &'a dyn Fn(RecoveryRequest) -> Result<(RecoveryReport, Execute)>;
 
@@ -95,7 +80,7 @@ pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
     if !options.dry_run {
         if !options.yes {
             let mut findings = Vec::new();
-            report.write_findings(&mut findings)?;
+            report::write_findings(&report, &mut findings)?;
             say(&String::from_utf8_lossy(&findings));
             let question = match report.plan {
                 Some(_) => "Are all other voters stopped for good, and do you accept these losses?",

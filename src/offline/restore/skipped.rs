@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use ottla_cli::import::Finding;
+use ottla_client::offline::import::Finding;
 use ottla_remote::backup::Backup;
 
 use crate::metadata::record::Record;

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use ottla_cli::import::ImportReport;
+use ottla_client::offline::import::ImportReport;
 use ottla_storage::LeaderEpoch;
 use ottla_storage::batch::BatchView;
 use ottla_storage::fs::{Fs as _, StdFs};

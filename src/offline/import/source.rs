@@ -19,7 +19,7 @@ use super::records::KafkaMetadata;
 use crate::metadata::BrokerId;
 
 pub(super) const METADATA_LOG: &str = "__cluster_metadata-0";
-pub(super) const LOCK: &str = ".lock";
+pub(crate) const LOCK: &str = ".lock";
 /// The limit for the text files of a directory.
 const TEXT_BYTES_MAX: u64 = 256 << 20;
 
@@ -175,7 +175,7 @@ impl KafkaDir {
 }
 
 /// The partition whose log has a directory of this name.
-pub(super) fn log_name(directory: &str) -> Option<LogName> {
+pub(crate) fn log_name(directory: &str) -> Option<LogName> {
     let (topic, partition) = directory.rsplit_once('-')?;
     Some(LogName {
         topic: topic.to_owned(),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cli::recovery::RecoveryRequest;
+use ottla_client::offline::recovery::RecoveryRequest;
 use ottla_raft::Remains;
 use uuid::Uuid;
 

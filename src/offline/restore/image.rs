@@ -13,7 +13,7 @@ use crate::metadata::image::{
 use crate::metadata::mirror::PRODUCER_ID_MARGIN;
 use crate::metadata::record::{PartitionState, REMOTE_SINCE, Record, Resource};
 use crate::metadata::{MetadataImage, is_internal};
-use crate::node::import::image::{at_level, awaited_broker, leaderless};
+use crate::offline::import::image::{at_level, awaited_broker, leaderless};
 
 const CONTRADICTION: &str = "the backup contradicts itself";
 

@@ -13,17 +13,17 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use ottla_cli::import::Finding;
-use ottla_cli::restore::{Progress, RestoreOutcome, RestoreReport, RestoreRequest};
+use ottla_client::offline::import::Finding;
+use ottla_client::offline::restore::{Progress, RestoreOutcome, RestoreReport, RestoreRequest};
 use ottla_remote::backup::Backup;
 use siphasher::sip128::SipHasher13;
 use uuid::Uuid;
 
-use super::directories::{cluster_id, cluster_of};
-use super::import::target::{self, Target};
+use super::target::{self, Target};
 use crate::config::NodeConfig;
 use crate::metadata::record::Record;
 use crate::metadata::{BrokerId, MetadataImage, snapshot};
+use crate::node::directories::{cluster_id, cluster_of};
 use choice::Chosen;
 
 /// Lists the backups, or restores one node.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cli::recovery::{
+use ottla_client::offline::recovery::{
     Inventory, ListedLog, Plan, RecoveryRequest, TopicPartitions, UnknownLogs,
 };
 use ottla_storage::LeaderEpoch;

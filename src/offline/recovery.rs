@@ -10,15 +10,17 @@ mod plan;
 
 use std::sync::{Arc, OnceLock};
 
-use ottla_cli::recovery::{Execute, Inventory, Position, RecoveryReport, RecoveryRequest};
+use ottla_client::offline::recovery::{
+    Execute, Inventory, Position, RecoveryReport, RecoveryRequest,
+};
 use ottla_raft::{Raft, Remains};
 use ottla_storage::journal::LogKey;
 
-use super::directories::cluster_id;
-use super::{Disks, StartError, identity};
 use crate::clock;
 use crate::controller::MetadataMachine;
 use crate::metadata::{MetadataImage, PartitionIndex, Publisher, TopicId, snapshot};
+use crate::node::directories::cluster_id;
+use crate::node::{Disks, StartError, identity};
 use crate::quorum::{broker_id, member, node_id};
 use disks::StoppedNode;
 use error::RecoveryError;

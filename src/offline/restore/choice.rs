@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use anyhow::{Result, anyhow, bail, ensure};
-use ottla_cli::restore::{BackupContent, FoundBackup, RestoreRequest};
+use ottla_client::offline::restore::{BackupContent, FoundBackup, RestoreRequest};
 use ottla_remote::backup::{Backup, LogBackup};
 use ottla_remote::name::{Directory, Kind, Name};
 use ottla_remote::{Bucket, Cloud, Error, Limits};

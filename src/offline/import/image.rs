@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use ottla_cli::import::{Finding, ImportReport, ImportedTopic};
+use ottla_client::offline::import::{Finding, ImportReport, ImportedTopic};
 use ottla_storage::DirectoryId;
 use uuid::Uuid;
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
-use ottla_cli::restore::Progress;
+use ottla_client::offline::restore::Progress;
 use ottla_remote::backup::{Backup, LogBackup};
 use ottla_remote::name::{Directory, Kind};
 use ottla_remote::{Bucket, Cloud, Error, Store as _};
@@ -28,7 +28,7 @@ use super::choice::{Chosen, bucket_at};
 use crate::clock;
 use crate::config::{Layers, NodeConfig, TopicConfig};
 use crate::metadata::{MetadataImage, TopicId};
-use crate::node::import::target::{JournalEntry, Target};
+use crate::offline::target::{JournalEntry, Target};
 
 /// The logs that are written at a time. Small ones mostly wait for their fsyncs.
 const LOG_COUNT: usize = 16;

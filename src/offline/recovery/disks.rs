@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ottla_cli::recovery::ListedLog;
+use ottla_client::offline::recovery::ListedLog;
 use ottla_storage::journal::LogKey;
 use ottla_storage::log_dir::{StoppedDir, StoredLog};
 use ottla_storage::{LeaderEpoch, LogId};

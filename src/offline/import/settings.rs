@@ -3,7 +3,7 @@
 //! A setting that fails them is left out and reported. If records could be deleted without it, the import is refused instead.
 
 use anyhow::Result;
-use ottla_cli::import::{Finding, ImportReport};
+use ottla_client::offline::import::{Finding, ImportReport};
 use ottla_storage::LogId;
 
 use super::records::{KafkaMetadata, TOPIC_RESOURCE};

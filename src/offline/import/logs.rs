@@ -6,7 +6,7 @@ use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use ottla_cli::import::{Finding, ImportReport, ImportRequest, Progress};
+use ottla_client::offline::import::{Finding, ImportReport, ImportRequest, Progress};
 use ottla_storage::batch::BatchView;
 use ottla_storage::checkpoint::{LOG_START_FILE, LogName, RECOVERY_POINT_FILE, REPLICATION_FILE};
 use ottla_storage::import::{ImportError, ImportOptions, ImportedLog, KafkaLog};
@@ -15,10 +15,10 @@ use ottla_storage::{LogId, clean_shutdown, partition_metadata};
 
 use super::continuity::Continuity;
 use super::source::{KafkaDir, log_name, read_text};
-use super::target::{JournalEntry, Target};
 use crate::clock;
 use crate::config::{Layers, NodeConfig, TopicConfig};
 use crate::metadata::{BrokerId, GROUP_TOPIC, MetadataImage, PartitionIndex, TopicImage};
+use crate::offline::target::{JournalEntry, Target};
 use crate::wire::reader::Reader;
 
 /// The threads mostly wait for the disks.

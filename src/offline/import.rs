@@ -8,21 +8,20 @@ mod logs;
 mod metadata_log;
 mod records;
 pub(super) mod settings;
-mod source;
-pub(super) mod target;
+pub(super) mod source;
 
 use std::hash::Hasher as _;
 
 use anyhow::{Result, ensure};
-use ottla_cli::import::{ImportReport, ImportRequest, Progress};
+use ottla_client::offline::import::{ImportReport, ImportRequest, Progress};
 use siphasher::sip128::{Hasher128 as _, SipHasher13};
 use uuid::Uuid;
 
-use super::directories::{cluster_id, cluster_of};
+use super::target::{self, Target};
 use crate::metadata::snapshot;
+use crate::node::directories::{cluster_id, cluster_of};
 use metadata_log::MetadataLog;
 use source::Source;
-use target::Target;
 
 /// Imports one node. If the report lists anything as refused, nothing was imported.
 pub(crate) fn run(request: &ImportRequest, progress: Progress) -> Result<ImportReport> {

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use ottla_cli::import::Finding;
-use ottla_cli::restore::{FoundBackup, RestoreReport, RestoredTopic};
+use ottla_client::offline::import::Finding;
+use ottla_client::offline::restore::{FoundBackup, RestoreReport, RestoredTopic};
 use ottla_remote::backup::LogBackup;
 use ottla_storage::time::WallMillis;
 
@@ -15,7 +15,7 @@ use crate::config::NodeConfig;
 use crate::metadata::MetadataImage;
 use crate::metadata::mirror::MirrorState;
 use crate::metadata::record::Record;
-use crate::node::import::settings;
+use crate::offline::import::settings;
 
 pub(super) fn of(
     plan: &Plan<'_>,

@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
-use ottla_cli::import::Finding;
+use ottla_client::offline::import::Finding;
 use ottla_storage::DirectoryId;
 use ottla_storage::fs::{Fs, StdFs, replace};
 use ottla_storage::journal::{self, Journal, LogKey, LogState};
@@ -17,7 +17,7 @@ use ottla_storage::log_dir::{self, LogDir, StoppedDir};
 use ottla_storage::meta_properties::{self, MetaProperties};
 use uuid::Uuid;
 
-use super::source::{LOCK, log_name};
+use super::import::source::{LOCK, log_name};
 use crate::config::NodeConfig;
 use crate::metadata::BrokerId;
 use crate::node::directories::{

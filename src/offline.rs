@@ -1,0 +1,9 @@
+//! The operations that create or change the directories of a node that is not running.
+//!
+//! Each of them marks the directories as [unfinished](crate::node::directories::Unfinished) while it writes. Their requests and reports
+//! are in [`ottla_client::offline`], which the command line shares.
+
+pub(crate) mod import;
+pub(crate) mod recovery;
+pub(crate) mod restore;
+mod target;
