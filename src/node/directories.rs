@@ -11,6 +11,7 @@ use std::sync::Arc;
 use ottla_storage::LogId;
 use ottla_storage::fs::Fs;
 use ottla_storage::log_dir::{self, LogDir, LogDirOptions, Tuning};
+use ottla_storage::meta_properties::MetaProperties;
 use siphasher::sip128::{Hasher128 as _, SipHasher13};
 use uuid::Uuid;
 
@@ -28,10 +29,38 @@ pub(crate) const QUORUM_LOG: &str = "ottla.quorum.log";
 pub(crate) const QUORUM_VOTER: &str = "ottla.quorum.voter";
 /// The key in the same file of the incarnation that a recovery of the quorum began.
 pub(crate) const QUORUM_INCARNATION: &str = "ottla.quorum.incarnation";
-/// The key in the same file that is present while `ottla quorum recover` changes the node.
-pub(crate) const QUORUM_RECOVERY: &str = "ottla.quorum.recovery";
-/// The key that is present in every directory while `ottla import kafka` or `ottla cluster restore` fills it.
-pub(super) const IMPORT: &str = "ottla.import";
+
+/// A mark in `meta.properties` that an offline operation sets with its first write and clears with its last. No node starts on a
+/// marked directory, so a crash in between cannot leave a node that serves half of the result.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Unfinished {
+    /// An import or a restore is filling the directory. The next attempt may empty it.
+    Import,
+    /// A recovery of the quorum is changing the node. The directory holds records that the next attempt must keep.
+    Recovery,
+}
+
+impl Unfinished {
+    const fn key(self) -> &'static str {
+        match self {
+            Self::Import => "ottla.import",
+            Self::Recovery => "ottla.quorum.recovery",
+        }
+    }
+
+    pub(crate) fn set(self, properties: &mut MetaProperties) {
+        let notes = &mut properties.other;
+        notes.insert(self.key().to_owned(), "unfinished".to_owned());
+    }
+
+    pub(crate) fn clear(self, properties: &mut MetaProperties) {
+        properties.other.remove(self.key());
+    }
+
+    pub(crate) fn is_set(self, properties: &MetaProperties) -> bool {
+        properties.other.contains_key(self.key())
+    }
+}
 
 /// The started directories, in the order of the configuration.
 #[derive(Debug)]
@@ -82,7 +111,10 @@ impl Directories {
                 }
             }
         }
-        if let Some(marked) = dirs.iter().find(|dir| dir.note(QUORUM_RECOVERY).is_some()) {
+        if let Some(marked) = dirs
+            .iter()
+            .find(|dir| dir.note(Unfinished::Recovery.key()).is_some())
+        {
             for dir in &dirs {
                 end_unused(dir);
             }
@@ -182,7 +214,7 @@ pub(crate) fn survey(config: &NodeConfig, fs: &dyn Fs) -> Result<Option<String>,
     let all = &config.storage.dirs;
     let mut first: Option<(&PathBuf, String)> = None;
     for dir in all {
-        if LogDir::peek(fs, dir).is_some_and(|it| it.other.contains_key(IMPORT)) {
+        if LogDir::peek(fs, dir).is_some_and(|it| Unfinished::Import.is_set(&it)) {
             return Err(StartError::ImportUnfinished { dir: dir.clone() });
         }
         let Some(cluster) = LogDir::survey(fs, dir, all, config.node_id.get())? else {

@@ -21,7 +21,7 @@ use super::import::source::{LOCK, log_name};
 use crate::config::NodeConfig;
 use crate::metadata::BrokerId;
 use crate::node::directories::{
-    IMPORT, QUORUM_INCARNATION, QUORUM_VOTER, cluster_id, metadata_position,
+    QUORUM_INCARNATION, QUORUM_VOTER, Unfinished, cluster_id, metadata_position,
 };
 use crate::quorum::IMPORTED_METADATA;
 
@@ -120,8 +120,8 @@ impl Target {
                 ),
                 ..MetaProperties::default()
             };
+            Unfinished::Import.set(&mut properties);
             let notes = &mut properties.other;
-            notes.insert(IMPORT.to_owned(), "unfinished".to_owned());
             notes.insert(QUORUM_INCARNATION.to_owned(), cluster_id(incarnation));
             if at == self.metadata {
                 // A node that is imported a second time has the same directory id, but has forgotten its votes.
@@ -159,7 +159,7 @@ impl Target {
         }
         for (dir, marked) in &self.begun {
             let mut properties = marked.clone();
-            properties.other.remove(IMPORT);
+            Unfinished::Import.clear(&mut properties);
             dir.write_properties(&properties)?;
         }
         Ok(())
@@ -220,7 +220,7 @@ fn resolve(path: &Path) -> io::Result<PathBuf> {
 }
 
 fn is_marked(dir: &Path) -> bool {
-    LogDir::peek(&StdFs, dir).is_some_and(|it| it.other.contains_key(IMPORT))
+    LogDir::peek(&StdFs, dir).is_some_and(|it| Unfinished::Import.is_set(&it))
 }
 
 fn check_empty(dir: &Path) -> Result<()> {

@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::error::RecoveryError;
 use crate::config::NodeConfig;
 use crate::node::directories::{
-    self, QUORUM_INCARNATION, QUORUM_LOG, QUORUM_RECOVERY, QUORUM_VOTER, cluster_id,
+    self, QUORUM_INCARNATION, QUORUM_LOG, QUORUM_VOTER, Unfinished, cluster_id,
 };
 use crate::node::{Disks, quorum};
 
@@ -95,7 +95,8 @@ impl StoppedNode {
     }
 
     pub(super) fn is_unfinished(&self) -> bool {
-        self.note(QUORUM_RECOVERY).is_some()
+        let mut dirs = self.dirs.iter();
+        dirs.any(|dir| Unfinished::Recovery.is_set(dir.properties()))
     }
 
     pub(super) fn list_logs(&self) -> Vec<ListedLog> {
@@ -137,9 +138,7 @@ impl StoppedNode {
         properties
             .other
             .insert(QUORUM_VOTER.to_owned(), LogId::new(voter).to_string());
-        properties
-            .other
-            .insert(QUORUM_RECOVERY.to_owned(), "unfinished".to_owned());
+        Unfinished::Recovery.set(&mut properties);
         first.write_properties(&properties)?;
         for dir in &self.dirs[1..] {
             dir.write_properties(&entered(dir))?;
@@ -157,7 +156,7 @@ impl StoppedNode {
         } else {
             properties.other.remove(QUORUM_LOG);
         }
-        properties.other.remove(QUORUM_RECOVERY);
+        Unfinished::Recovery.clear(&mut properties);
         Ok(first.write_properties(&properties)?)
     }
 }
