@@ -16,6 +16,7 @@ use std::time::Duration;
 use ottla_controller::QuorumView;
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion};
 use ottla_raft::{NodeId, Peer};
+use ottla_storage::pace::Backoff;
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use ottla_wire::api::ApiKey;
@@ -29,8 +30,7 @@ use tokio::sync::watch;
 use super::controller_service::ControllerService;
 
 /// Between two looks for the controller.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-const PAUSE_MAX: Duration = Duration::from_millis(100);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
 /// How often a call that waits looks whether the one it asked still leads.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// How long a former leader may still answer a client's request. The request itself may have made it hand over.
@@ -239,7 +239,7 @@ fn is_quorum_order(frame: &[u8]) -> bool {
 impl Inner {
     async fn call(&self, call: &Call, within: Duration) -> Result<Answered, Unanswered> {
         let deadline = clock::mono().saturating_add(within);
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF;
         loop {
             match self.attempt(call, deadline).await? {
                 Attempt::Answered(answered) => return Ok(answered),
@@ -248,11 +248,11 @@ impl Inner {
                 }
                 Attempt::Again => {}
             }
+            let pause = backoff.fail();
             if deadline.since(clock::mono()) <= pause {
                 return Err(Unanswered::NoController);
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
         }
     }
 

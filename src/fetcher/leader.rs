@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_storage::pace::Backoff;
 use ottla_storage::time::MonoMillis;
 use tokio::sync::mpsc;
 
@@ -24,8 +25,7 @@ use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::fetch::{FetchResponse, PartitionData};
 
 /// The first and the longest pause after a leader could not be reached.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 /// How long a node that is not registered waits.
 const UNREGISTERED: Duration = Duration::from_millis(20);
 
@@ -40,7 +40,7 @@ struct Leader {
     is_deserted: bool,
     partitions: Partitions,
     connection: Option<Arc<PeerConnection>>,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 /// Runs until nobody gives orders any more.
@@ -57,7 +57,7 @@ pub(super) async fn run(
         is_deserted: false,
         partitions: Partitions::default(),
         connection: None,
-        pause: PAUSE_MIN,
+        backoff: BACKOFF,
     };
     while !leader.is_ended {
         if let Err(error) = leader.round().await {
@@ -198,8 +198,7 @@ impl Leader {
     async fn failed(&mut self, error: &ExchangeError) {
         tracing::debug!(leader = %self.id, %error, "could not fetch");
         self.disconnect();
-        let pause = self.pause;
-        self.pause = (pause * 2).min(PAUSE_MAX);
+        let pause = self.backoff.fail();
         self.rest(pause).await;
     }
 
@@ -211,7 +210,7 @@ impl Leader {
         frame: Bytes,
         was_hurried: bool,
     ) -> Result<(), ExchangeError> {
-        self.pause = PAUSE_MIN;
+        self.backoff.reset();
         let mut reader = exchange::fetch_body(&frame)?;
         let response = FetchResponse::decode(&mut reader, ApiKey::Fetch.served().max)?;
         if response.error_code.is_error() {
@@ -252,7 +251,7 @@ impl Leader {
         );
         if !is_lost {
             tracing::debug!(leader = %self.id, ?code, "a fetch was refused");
-            self.rest(PAUSE_MIN).await;
+            self.rest(self.backoff.pause()).await;
         }
     }
 

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_storage::LeaderEpoch;
+use ottla_storage::pace::Backoff;
 use ottla_storage::time::MonoMillis;
 
 use super::answer::{end_after, records_of, state_of};
@@ -28,10 +29,9 @@ use crate::replica::{OPEN_PAUSE, Replica, ReplicaKey, Watching};
 use crate::throttle::{Side, Throttle};
 use crate::wire::messages::fetch::PartitionData;
 
-/// The first pause of a partition that can't be fetched: a leader may be a moment behind the metadata.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// The longest: `replica.fetch.backoff.ms`.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The pauses of a partition that cannot be fetched. The first is short, because a leader may be a moment behind the metadata.
+/// The longest is the default of `replica.fetch.backoff.ms`.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 /// How long the other partitions wait for a disk that is slow to flush.
 const FLUSH_WAIT_MAX: Duration = Duration::from_millis(100);
 /// How long after records that needed no flush the fetches do not wait for flushes.
@@ -64,7 +64,7 @@ struct Followed {
     is_paused: bool,
     /// When it is looked at again, whether or not it has changed.
     timer: Option<MonoMillis>,
-    pause: Duration,
+    backoff: Backoff,
     /// Whether the last answer brought all that is committed, while a throttle was set.
     has_caught_up: bool,
     _watching: Watching,
@@ -161,7 +161,7 @@ impl Partitions {
             leader_epoch,
             is_paused: false,
             timer: None,
-            pause: PAUSE_MIN,
+            backoff: BACKOFF,
             has_caught_up: false,
             _watching: watching,
         };
@@ -372,7 +372,7 @@ impl Partitions {
         if must_move && is_where_it_was {
             return self.back_off(now, key);
         }
-        followed.pause = PAUSE_MIN;
+        followed.backoff.reset();
         let has_grown = !records.is_empty() && !followed.is_paused;
         if has_grown && followed.replica.flushes_on_ack() {
             self.flushing.insert(key);
@@ -386,8 +386,7 @@ impl Partitions {
     /// Leaves a partition alone for a while.
     fn back_off(&mut self, now: MonoMillis, key: ReplicaKey) {
         if let Some(followed) = self.all.get_mut(&key) {
-            let longer = (followed.pause * 2).min(PAUSE_MAX);
-            let pause = std::mem::replace(&mut followed.pause, longer);
+            let pause = followed.backoff.fail();
             self.pause_until(key, now.saturating_add(pause));
         }
     }

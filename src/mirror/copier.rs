@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use ottla_client::{At, HostPort, Metadata, Said};
+use ottla_storage::pace::Backoff;
 use ottla_storage::{LeaderEpoch, Offset};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -29,8 +30,7 @@ use crate::throttle::Throttle;
 use crate::wire::error_code::ErrorCode;
 
 /// The shortest and the longest time between two looks at the source's metadata while a partition is not being fetched.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// How often the routes are checked otherwise. A leader that is cut off from its controller reports no error.
 const CHECK_EVERY: Duration = Duration::from_secs(30);
 
@@ -113,18 +113,16 @@ impl Copier {
             source: None,
             feeds: BTreeMap::new(),
         };
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF;
         loop {
             if let Err(error) = router.route_all().await {
                 for lane in self.lanes().iter().filter(|it| it.route().is_none()) {
                     lane.wait(error.to_string());
                 }
             }
-            sleep(pause).await;
-            if self.lanes().iter().any(|it| it.route().is_none()) {
-                pause = (pause * 2).min(PAUSE_MAX);
-            } else {
-                pause = PAUSE_MIN;
+            sleep(backoff.fail()).await;
+            if self.lanes().iter().all(|it| it.route().is_some()) {
+                backoff.reset();
                 let _ = timeout(CHECK_EVERY, self.unrouted.notified()).await;
             }
         }

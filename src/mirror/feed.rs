@@ -13,6 +13,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use bytes::Bytes;
 use ottla_client::{At, Link, Said};
+use ottla_storage::pace::Backoff;
 use ottla_storage::time::WallMillis;
 use ottla_storage::{LeaderEpoch, Offset};
 use tokio::sync::Notify;
@@ -89,7 +90,7 @@ pub(super) async fn run(
         bytes_max,
         session: Session::default(),
         names: Names::default(),
-        wait: WAIT_MIN,
+        wait: Backoff::new(WAIT_MIN, WAIT_MAX),
     };
     loop {
         if let Err(error) = task.round().await {
@@ -119,7 +120,7 @@ struct Task {
     bytes_max: i32,
     session: Session,
     names: Names,
-    wait: Duration,
+    wait: Backoff,
 }
 
 impl Task {
@@ -136,11 +137,11 @@ impl Task {
             self.session.want(key, position);
         }
         let is_settled = self.feed.changed.borrow().is_empty();
-        let wait = if is_settled { WAIT_MAX } else { self.wait };
-        self.wait = if is_settled {
-            WAIT_MIN
+        let wait = if is_settled {
+            self.wait.reset();
+            WAIT_MAX
         } else {
-            (self.wait * 2).min(WAIT_MAX)
+            self.wait.fail()
         };
         if self.session.is_empty() {
             let _ = timeout(wait, self.feed.wake.notified()).await;
@@ -323,7 +324,7 @@ impl Task {
         };
         let has_step = matches!(verdict, Ok(Some(_)));
         if lane.obey(&log, verdict).await {
-            self.wait = WAIT_MIN;
+            self.wait.reset();
         } else if has_step {
             // The log's files are not ready, and the source would send the same again at once.
             return Some(NOT_READY_PAUSE);

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use ottla_client::mirror::{OffsetRange, SyncStatus};
 use ottla_client::{At, Metadata, Topic};
+use ottla_storage::pace::Backoff;
 use tokio::time::sleep;
 
 use super::access::Here;
@@ -60,10 +61,8 @@ pub(super) async fn run(
                 .push(error.to_string());
         }
     };
-    let (interval, mut retry) = (
-        Duration::from_millis(mirror.options.sync_interval_ms),
-        RETRY_AFTER,
-    );
+    let interval = Duration::from_millis(mirror.options.sync_interval_ms);
+    let mut backoff = Backoff::new(RETRY_AFTER, interval);
     loop {
         let (began, before) = (clock::wall(), findings.borrow().clone());
         let mut late_writes = before.late_writes.clone();
@@ -92,13 +91,12 @@ pub(super) async fn run(
             status,
             late_writes,
         });
-        let is_calm = is_fine && sync.has_caught_up;
-        sleep(if is_calm { interval } else { retry }).await;
-        retry = if is_calm {
-            RETRY_AFTER
+        if is_fine && sync.has_caught_up {
+            backoff.reset();
+            sleep(interval).await;
         } else {
-            (retry * 2).min(interval)
-        };
+            sleep(backoff.fail()).await;
+        }
     }
 }
 

@@ -20,6 +20,7 @@ pub mod journal;
 pub mod log;
 pub mod log_dir;
 pub mod meta_properties;
+pub mod pace;
 pub mod partition_metadata;
 pub mod producer_state;
 mod properties;

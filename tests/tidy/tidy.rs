@@ -79,6 +79,7 @@ const PURE: &[&str] = &[
     "src/quorum/roster.rs",
     "raft/src/members.rs",
     "storage/src/batch",
+    "storage/src/pace.rs",
     "storage/src/producer_state",
     "storage/src/epoch_cache.rs",
     "storage/src/validate",

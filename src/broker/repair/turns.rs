@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use ottla_replica::ReplicaKey;
 use ottla_storage::Offset;
+use ottla_storage::pace::Backoff;
 use ottla_storage::time::MonoMillis;
 
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 
 #[derive(Debug, Default)]
 pub(super) struct Turns {
@@ -25,8 +25,8 @@ pub(super) struct Turns {
 #[derive(Debug)]
 struct Turn {
     holes: Vec<Range<Offset>>,
-    /// The number of attempts in a row that repaired nothing.
-    failures: u32,
+    /// Counts the attempts in a row that repaired nothing.
+    backoff: Backoff,
     due: MonoMillis,
 }
 
@@ -39,7 +39,7 @@ impl Turns {
             let unchanged = before.remove(&key).filter(|turn| turn.holes == holes);
             let turn = unchanged.unwrap_or(Turn {
                 holes,
-                failures: 0,
+                backoff: BACKOFF,
                 due: MonoMillis::ZERO,
             });
             if !self.running.contains(&key) {
@@ -58,7 +58,8 @@ impl Turns {
         self.next_due().filter(|due| *due <= now)?;
         let (_, key) = self.waiting.pop_first()?;
         self.running.insert(key);
-        Some((key, self.damaged.get(&key).map_or(0, |turn| turn.failures)))
+        let turn = self.damaged.get(&key);
+        Some((key, turn.map_or(0, |turn| turn.backoff.failures())))
     }
 
     pub(super) fn ended(&mut self, key: ReplicaKey, has_repaired: bool, now: MonoMillis) {
@@ -66,13 +67,12 @@ impl Turns {
         let Some(turn) = self.damaged.get_mut(&key) else {
             return;
         };
-        turn.failures = if has_repaired {
-            0
+        if has_repaired {
+            turn.backoff.reset();
         } else {
-            turn.failures.saturating_add(1)
-        };
-        let pause = PAUSE_MIN.saturating_mul(2_u32.saturating_pow(turn.failures));
-        turn.due = now.saturating_add(pause.min(PAUSE_MAX));
+            turn.backoff.fail();
+        }
+        turn.due = now.saturating_add(turn.backoff.pause());
         self.waiting.insert((turn.due, key));
     }
 }

@@ -14,6 +14,7 @@ use ottla_coordinator::share::DeadLetters;
 use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_security::shortened;
 use ottla_storage::LeaderEpoch;
+use ottla_storage::pace::Backoff;
 use ottla_telemetry::clock;
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
@@ -43,7 +44,7 @@ const SOURCE_BYTES: u64 = 1 << 20;
 
 /// Writes the lender's dead letters whenever `dying` says that there are some. It never returns.
 pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
-    let mut pause = RETRY_PAUSE;
+    let mut backoff = Backoff::new(RETRY_PAUSE, RETRY_PAUSE_MAX);
     loop {
         let (revision, letters) = lender
             .with_window(|window, _| window.dead_letters())
@@ -64,7 +65,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
         // Boxed, because most lenders never need this future's memory.
         match Box::pin(write_some(cx, lender, letters)).await {
             Ok(written) => {
-                pause = RETRY_PAUSE;
+                backoff.reset();
                 *lock(&lender.trouble) = None;
                 lender.change(|window, _| window.bury(&written));
             }
@@ -81,8 +82,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
                         "share groups: dead letters cannot be written, so their records are kept"
                     );
                 }
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(RETRY_PAUSE_MAX);
+                tokio::time::sleep(backoff.fail()).await;
                 // The group may have been deleted meanwhile.
                 lender.verify();
             }

@@ -12,6 +12,7 @@ use ottla_coordinator::core::{TopicPartition, by_topic};
 use ottla_coordinator::{Job, TransactionMachine};
 use ottla_metadata::{BrokerId, MetadataImage};
 use ottla_storage::batch::EndTxnMarker;
+use ottla_storage::pace::Backoff;
 use ottla_storage::producer_state::{MarkerAppend, TxnVersion};
 use ottla_storage::{ProducerEpoch, ProducerId};
 use ottla_telemetry::clock;
@@ -26,8 +27,7 @@ use crate::Broker;
 use crate::partitions::{Named, find_partition, find_topic};
 
 /// The first and the longest pause before markers are sent again.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(500));
 /// How often the operator is told of a transaction that does not complete.
 const WARN_EVERY: Duration = Duration::from_mins(1);
 
@@ -71,7 +71,7 @@ pub(super) async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachin
     // A later epoch in the partition means that a later coordinator has completed this transaction.
     // A mirrored partition refuses the marker, as it has refused the records.
     let ended = &[ErrorCode::InvalidProducerEpoch, ErrorCode::PolicyViolation];
-    let (mut pause, mut warned) = (PAUSE_MIN, clock::mono());
+    let (mut backoff, mut warned) = (BACKOFF, clock::mono());
     while job.is_wanted() {
         let mut failures = send_all(&broker, &broker.metadata.image(), marker, left, ended).await;
         left = failures.iter().map(|(of, _)| of.clone()).collect();
@@ -92,8 +92,7 @@ pub(super) async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachin
                 "transactions: a marker is not written yet, and its producer waits"
             );
         }
-        tokio::time::sleep(pause).await;
-        pause = PAUSE_MAX.min(pause * 2);
+        tokio::time::sleep(backoff.fail()).await;
     }
     false
 }
