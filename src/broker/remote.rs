@@ -75,9 +75,15 @@ impl Remote {
 
     /// The start of both tiers, which is the log start that clients see.
     pub fn log_start(&self, key: ReplicaKey, local: &LogView) -> Offset {
-        self.log(key)
-            .and_then(|it| Offset::from_wire(it.start))
-            .unwrap_or_else(|| local.log_start())
+        self.visible_start(key, local.log_start())
+    }
+
+    /// The same as [`Self::log_start`], for a caller that has only the start of the local log.
+    pub(crate) fn visible_start(&self, key: ReplicaKey, local: Offset) -> Offset {
+        let image = self.metadata.load();
+        image
+            .remote()
+            .visible_start(key.topic, key.partition, local)
     }
 
     /// A log that consists of the chunk with `offset`. If that is not cached, this returns `None` and has it downloaded.

@@ -6,7 +6,6 @@ use ottla_storage::Offset;
 
 use super::catalog::Metric;
 use super::page::{Labels, Page};
-use super::remote;
 use crate::broker::Broker;
 use crate::replica::stats::Extent;
 use crate::replica::view::View;
@@ -71,7 +70,8 @@ pub(super) fn for_each_log(
                 size
             }
         };
-        let start = remote::log_start(&image, replica.key(), extent.start);
+        let (key, remote) = (replica.key(), image.remote());
+        let start = remote.visible_start(key.topic, key.partition, extent.start);
         visit(&replica, &Extent { start, ..extent }, size);
     }
     sizes

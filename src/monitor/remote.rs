@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use ottla_client::remote::{BackupStatus, BrokerStatus, RemoteStatus};
-use ottla_storage::Offset;
 use ottla_storage::time::WallMillis;
 
 use super::catalog::Metric;
@@ -11,17 +10,6 @@ use super::page::Page;
 use crate::broker::Broker;
 use crate::clock;
 use crate::duty::broker_in_charge;
-use crate::metadata::MetadataImage;
-use crate::replica::ReplicaKey;
-
-/// The first offset that clients can read. In a tiered partition, the local log holds only the newest records.
-pub(super) fn log_start(image: &MetadataImage, key: ReplicaKey, local: Offset) -> Offset {
-    image
-        .remote()
-        .log(key.topic, key.partition)
-        .and_then(|log| Offset::from_wire(log.start))
-        .unwrap_or(local)
-}
 
 /// How many things are failing on this broker, or have failed in its last sweep.
 pub(super) fn problem_count(status: &RemoteStatus) -> usize {

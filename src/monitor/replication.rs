@@ -156,7 +156,9 @@ pub(super) fn of_partitions(page: &mut Page, broker: &Broker) {
             page.add(
                 Metric::Oldest,
                 labels,
-                remote.map_or_else(|| extent.start.get(), |log| log.start),
+                image
+                    .remote()
+                    .visible_start(topic.id(), index, extent.start),
             );
             if remote.is_some() {
                 page.add(Metric::LocalLogStart, labels, extent.start);

@@ -64,9 +64,9 @@ pub(crate) async fn handle<'r>(
                 .map(|done| {
                     cx.broker
                         .remote
-                        .log(replica.key())
-                        .map_or_else(|| done.log_start.get(), |it| it.start)
+                        .visible_start(replica.key(), done.log_start)
                 })
+                .map(Offset::get)
                 .map_err(|error| error.code()),
         });
     let mut result = |partition_index| match results.next() {

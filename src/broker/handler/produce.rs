@@ -445,10 +445,9 @@ fn answer(cx: &Context, plan: &Plan, wait: &Wait) -> Reply {
             (Err(code), _) => refused(part.partition, *code),
             (Ok(replica), outcome) => match outcome_or_timeout(outcome) {
                 Ok(done) => {
-                    let remote = image
-                        .remote()
-                        .log(replica.key().topic, replica.key().partition);
-                    accepted(part.partition, &done, remote.map(|it| it.start))
+                    let (key, remote) = (replica.key(), image.remote());
+                    let start = remote.visible_start(key.topic, key.partition, done.log_start);
+                    accepted(part.partition, &done, start.get())
                 }
                 Err(error) => failed(part.partition, &error),
             },
@@ -478,16 +477,12 @@ fn topic_response(topic: &Topic) -> TopicProduceResponse<'_> {
     }
 }
 
-fn accepted(
-    index: i32,
-    done: &Done,
-    remote_start: Option<i64>,
-) -> PartitionProduceResponse<'static> {
+fn accepted(index: i32, done: &Done, log_start_offset: i64) -> PartitionProduceResponse<'static> {
     PartitionProduceResponse {
         index,
         base_offset: done.base_offset.get(),
         log_append_time_ms: done.log_append_time.unwrap_or(WallMillis::NONE).as_millis(),
-        log_start_offset: remote_start.unwrap_or_else(|| done.log_start.get()),
+        log_start_offset,
         ..Default::default()
     }
 }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use ottla_storage::Offset;
+
 use super::MetadataImage;
 use super::cow_map::CowMap;
 use super::digest::Digest;
@@ -57,6 +59,15 @@ impl RemoteImage {
     /// The remote log of a tiered partition. A partition has none before its first upload or deletion.
     pub fn log(&self, topic: TopicId, partition: PartitionIndex) -> Option<&RemoteLog> {
         self.logs.find(&(topic, partition)).map(AsRef::as_ref)
+    }
+
+    /// Returns the first offset that clients can read, given the start of the replica's local log. In a tiered partition the remote
+    /// log decides, because the local log may lack older records or still hold deleted ones.
+    pub fn visible_start(&self, topic: TopicId, index: PartitionIndex, local: Offset) -> Offset {
+        let remote = self.log(topic, index);
+        remote
+            .and_then(|log| Offset::from_wire(log.start))
+            .unwrap_or(local)
     }
 
     /// All remote logs, including those of kept topics.
