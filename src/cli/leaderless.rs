@@ -139,6 +139,7 @@ mod tests {
             replicas: vec![1, 2, 3],
             isr: Vec::new(),
             offline: offline.to_vec(),
+            adding: Vec::new(),
         };
         let eligible = Eligible {
             elr: Some(elr.to_vec()),

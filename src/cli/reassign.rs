@@ -19,6 +19,8 @@ mod status;
 mod throttle;
 mod verify;
 
+use std::time::Duration;
+
 use anyhow::Result;
 use ottla_client::{Client, Metadata};
 
@@ -58,20 +60,30 @@ pub(super) async fn progress(client: &mut Client) -> Result<String> {
     })
 }
 
-/// The metadata without the replicas that moves are adding and that are not in sync yet.
-pub(super) async fn without_additions(
-    client: &mut Client,
-    metadata: &Metadata,
-) -> Result<Metadata> {
-    let mut settled = metadata.clone();
-    for ((topic, index), ongoing) in moves::ongoing(client).await? {
-        let topic = settled.topics.get_mut(&topic);
-        if let Some(partition) = topic.and_then(|topic| topic.partitions.get_mut(&index)) {
-            let copying = moves::without(&ongoing.adding, &partition.isr);
-            partition.replicas = moves::without(&partition.replicas, &copying);
+/// Fills in the replicas that moves are adding, if a partition with a leader seems to be under-replicated. If the controller does
+/// not answer or the user may not ask, all replicas count.
+pub(super) async fn note_additions(client: &Client, metadata: &mut Metadata) {
+    /// Topics must remain quick to describe while the cluster has no controller.
+    const TIMEOUT: Duration = Duration::from_secs(1);
+    let short = metadata.partitions().filter(|it| it.is_under_replicated());
+    let leader = short
+        .filter_map(|it| it.leader)
+        .find_map(|id| metadata.brokers.get(&id));
+    let Some(leader) = leader else { return };
+    // The question gets its own connection, because later requests would wait behind it after a timeout.
+    let mut client = client.only(leader.address.clone());
+    let Ok(Ok(ongoing)) = tokio::time::timeout(TIMEOUT, moves::ongoing(&mut client)).await else {
+        return;
+    };
+    for ((topic, index), ongoing) in ongoing {
+        let topic = metadata.topics.get_mut(&topic);
+        // The move may have started or changed since the metadata was read.
+        if let Some(partition) = topic.and_then(|topic| topic.partitions.get_mut(&index))
+            && partition.replicas == ongoing.replicas
+        {
+            partition.adding = ongoing.adding;
         }
     }
-    Ok(settled)
 }
 
 pub(super) async fn run(command: Command) -> Result<()> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_metadata::image::is_under_replicated;
 use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::metadata::{
@@ -40,6 +41,8 @@ pub struct Partition {
     pub replicas: Vec<i32>,
     pub isr: Vec<i32>,
     pub offline: Vec<i32>,
+    /// The replicas that a move is adding. A metadata response does not name them, so this is empty until the caller fills it.
+    pub adding: Vec<i32>,
 }
 
 impl Metadata {
@@ -114,17 +117,19 @@ impl Partition {
             replicas: partition.replica_nodes.clone(),
             isr: partition.isr_nodes.clone(),
             offline: partition.offline_replicas.clone(),
+            adding: Vec::new(),
         }
     }
 
     pub fn is_under_replicated(&self) -> bool {
-        self.isr.len() < self.replicas.len()
+        is_under_replicated(self.isr.len(), self.replicas.len(), self.adding.len())
     }
 
     /// Whether writes with `acks=all` are rejected, as they are without a leader. A leader never requires more in-sync replicas
-    /// than the partition has replicas.
+    /// than the partition has replicas, not counting those that a move is adding.
     pub fn is_under_min_isr(&self, min_isr: Option<usize>) -> bool {
-        let required = min_isr.unwrap_or(0).min(self.replicas.len());
+        let settled = self.replicas.len().saturating_sub(self.adding.len());
+        let required = min_isr.unwrap_or(0).min(settled);
         self.leader.is_none() || self.isr.len() < required
     }
 }

@@ -40,7 +40,7 @@ pub use deletions::{Deletion, DeletionsImage};
 pub use directory_states::{DirectoryStates, Vacancy};
 pub use load::BrokerLoad;
 pub use mirrors::MirrorsImage;
-pub use partition::{PartitionImage, RecoveryState};
+pub use partition::{PartitionImage, RecoveryState, is_under_replicated};
 pub use quotas::QuotasImage;
 pub use recovery::{COUNTER_MARGIN, EPOCH_MARGIN, KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
 pub use remote::RemoteImage;

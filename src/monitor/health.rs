@@ -192,8 +192,7 @@ fn check(broker: &Broker) -> Result<(), String> {
 /// A replica that a reassignment adds is not relied on yet. One that it removes is, until the others make up the replication
 /// factor without it.
 fn is_behind(partition: &PartitionImage, me: BrokerId) -> bool {
-    let is_replaced = partition.removing_replicas.contains(&me)
-        && partition.isr.len() >= partition.settled_count();
+    let is_replaced = partition.removing_replicas.contains(&me) && !partition.is_under_replicated();
     partition.is_settled(me) && !partition.isr.contains(&me) && !is_replaced
 }
 

@@ -41,10 +41,6 @@ impl Partition<'_> {
     }
 }
 
-fn is_under_replicated(partition: &PartitionImage) -> bool {
-    partition.isr.len() < partition.settled_count()
-}
-
 fn partitions<'a>(
     broker: &'a Broker,
     image: &'a MetadataImage,
@@ -84,7 +80,7 @@ pub(super) fn of_node(page: &mut Page, broker: &Broker) {
     };
     count(Metric::Leaders, |_| true);
     count(Metric::UnderReplicated, |one| {
-        is_under_replicated(one.state)
+        one.state.is_under_replicated()
     });
     count(Metric::AtMinIsr, |one| one.against_minimum().is_eq());
     count(Metric::UnderMinIsr, |one| one.against_minimum().is_lt());
@@ -128,7 +124,7 @@ pub(super) fn of_partitions(page: &mut Page, broker: &Broker) {
         page.add(
             Metric::IsUnderReplicated,
             labels,
-            is_under_replicated(state),
+            state.is_under_replicated(),
         );
         page.add(
             Metric::IsAtMinIsr,

@@ -49,6 +49,9 @@ struct Counts {
     under_min_isr_partitions: usize,
     leaderless_partitions: usize,
     offline_replicas: usize,
+    /// The partitions to which a move is adding replicas.
+    #[serde(skip)]
+    growing_partitions: usize,
 }
 
 #[derive(Debug, Serialize)]
@@ -70,7 +73,7 @@ impl View {
 
     pub(super) async fn ask(client: &mut Client) -> Result<Self> {
         let mut cluster = client.cluster().await?;
-        let metadata = client.metadata(Topics::All).await?;
+        let mut metadata = client.metadata(Topics::All).await?;
         let mut lost_majority = None;
         let quorum = match quorum::ask(client).await {
             Ok(quorum) => Some(quorum),
@@ -88,15 +91,11 @@ impl View {
                 None
             }
         };
+        if quorum.is_some() {
+            reassign::note_additions(client, &mut metadata).await;
+        }
         let mut counts = Counts::of(&metadata);
         counts.under_min_isr_partitions = under_min_isr(client, &metadata).await?;
-        if counts.under_min_isr_partitions > 0
-            && quorum.is_some()
-            && let Ok(settled) = reassign::without_additions(client, &metadata).await
-        {
-            // The leader does not count the replicas that a move is adding.
-            counts.under_min_isr_partitions = under_min_isr(client, &settled).await?;
-        }
         let live: Vec<i32> = cluster
             .brokers
             .iter()
@@ -194,6 +193,7 @@ impl View {
         let Counts {
             leaderless_partitions: leaderless,
             under_replicated_partitions: under_replicated,
+            growing_partitions: growing,
             ..
         } = self.counts;
         if leaderless > 0 {
@@ -202,6 +202,9 @@ impl View {
         missing.extend(leaderless::advice(&self.leaderless));
         if under_replicated > 0 {
             missing.push(format!("under-replicated partitions: {under_replicated}"));
+        }
+        if growing > 0 {
+            missing.push(format!("partitions with an unfinished move: {growing}"));
         }
         missing.extend(self.bad_directories.iter().map(ToString::to_string));
         missing.extend(self.damage.missing());
@@ -217,6 +220,7 @@ impl View {
             under_min_isr_partitions,
             leaderless_partitions,
             offline_replicas,
+            ..
         } = self.counts;
         let or_none = |text: String| {
             if text.is_empty() {
@@ -263,6 +267,7 @@ impl Counts {
             under_min_isr_partitions: 0,
             leaderless_partitions: partitions().filter(|one| one.leader.is_none()).count(),
             offline_replicas: partitions().map(|one| one.offline.len()).sum(),
+            growing_partitions: partitions().filter(|one| !one.adding.is_empty()).count(),
         }
     }
 }

@@ -128,6 +128,7 @@ mod tests {
             replicas: replicas.to_vec(),
             isr: Vec::new(),
             offline: Vec::new(),
+            adding: Vec::new(),
         };
         let described = Topic {
             error: ErrorCode::None,

@@ -15,6 +15,7 @@ use super::settings::{Setting, is_tiered, min_insync_replicas, settings};
 use crate::Reporting;
 use crate::log_dirs::{self, Sizes};
 use crate::output::{Report, Table, joined, optional, print};
+use crate::reassign::note_additions;
 use crate::replica_logs::{self, Name, Tiers};
 use crate::value::cell_bytes;
 
@@ -95,6 +96,7 @@ struct PartitionDescription {
     leader_epoch: i32,
     replicas: Vec<i32>,
     isr: Vec<i32>,
+    under_replicated: bool,
     /// Replicas out of the ISR that hold everything committed; null where the broker can't say.
     elr: Option<Vec<i32>>,
     last_known_elr: Option<Vec<i32>>,
@@ -123,7 +125,8 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
             may_create: false,
         },
     };
-    let metadata = client.metadata(topics).await?;
+    let mut metadata = client.metadata(topics).await?;
+    note_additions(&client, &mut metadata).await;
     let names: Vec<String> = match options.topics.as_slice() {
         [] => internal.visible(&metadata).cloned().collect(),
         names => names.to_vec(),
@@ -260,6 +263,7 @@ impl Known {
             leader_epoch: one.leader_epoch,
             replicas: one.replicas.clone(),
             isr: one.isr.clone(),
+            under_replicated: one.is_under_replicated(),
             elr,
             last_known_elr,
             offline: one.offline.clone(),
@@ -461,6 +465,7 @@ mod tests {
             replicas: vec![1, 2, 3],
             isr: isr.to_vec(),
             offline: Vec::new(),
+            adding: Vec::new(),
         };
         let off = Filters {
             under_replicated: false,

@@ -11,6 +11,7 @@ use super::describe::{Ends, ends, topic_id};
 use super::selection::{Internal, compile};
 use super::settings::{Described, Setting, described};
 use crate::output::{OutputFormat, Report, Table, optional, print, printable};
+use crate::reassign::note_additions;
 use crate::{Reporting, say};
 
 const RETENTION_MS: &str = "retention.ms";
@@ -149,6 +150,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         metadata,
     };
     if options.reporting.format() == OutputFormat::Json {
+        note_additions(&client, &mut known.metadata).await;
         let keys = [RETENTION_MS, RETENTION_BYTES, CLEANUP_POLICY];
         known.settings = described(&mut client, &names, Some(&keys)).await?;
     }

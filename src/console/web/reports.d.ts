@@ -16,7 +16,7 @@ export interface Setting { key: string; value: string | null; source: string; re
 export interface About { documentation: string; used: boolean; is_integer: boolean; choices: string[]; default_for?: string }
 export interface Partition {
   partition: number; leader: number | null; replicas: number[]; isr: number[]; log_start_offset: number | null; high_watermark: number | null; bytes: number | null;
-  remote_bytes?: number | null; local_start_offset?: number | null; remote_end_offset?: number | null;
+  under_replicated?: boolean; remote_bytes?: number | null; local_start_offset?: number | null; remote_end_offset?: number | null;
 }
 export interface Description { name: string; configs: Setting[]; partitions: Partition[] }
 export interface Broker { id: number; rack: string | null; host: string; port: number; state: string; assignments: string; controller: boolean; leaders: number; replicas: number }

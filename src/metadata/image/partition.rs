@@ -9,6 +9,12 @@ use crate::image::digest::Digest;
 use crate::record::{PartitionChange, PartitionState};
 use crate::{BrokerId, PartitionEpoch, PartitionIndex, TopicId};
 
+/// Whether a partition has fewer in-sync replicas than its replication factor. As in Kafka, the replicas that a move is adding do
+/// not raise that factor.
+pub const fn is_under_replicated(in_sync: usize, replicas: usize, adding: usize) -> bool {
+    in_sync < replicas.saturating_sub(adding)
+}
+
 /// Whether a leader may lack records that were acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecoveryState {
@@ -75,6 +81,12 @@ impl PartitionImage {
         self.replicas
             .len()
             .saturating_sub(self.adding_replicas.len())
+    }
+
+    /// Applies [`is_under_replicated`] to this partition.
+    pub const fn is_under_replicated(&self) -> bool {
+        let adding = self.adding_replicas.len();
+        is_under_replicated(self.isr.len(), self.replicas.len(), adding)
     }
 
     /// Whether a broker has a replica that no reassignment under way has brought.

@@ -100,7 +100,16 @@ fn a_move_to_a_node_that_is_away_can_be_taken_back() {
     assert!(status.contains("replication factor 1 to 2"), "{status}");
     // It takes writes meanwhile: what is not there yet does not count.
     lab.run("produce t", "a\n");
-    assert_eq!(lab.json("cluster status")["under_min_isr_partitions"], 0);
+    let status = lab.json("cluster status");
+    assert_eq!(status["under_min_isr_partitions"], 0);
+    // The commands agree with the metrics that the partition has its replication factor.
+    assert_eq!(status["under_replicated_partitions"], 0);
+    let missing = status["missing"].to_string();
+    assert!(missing.contains("an unfinished move: 1"), "{missing}");
+    let listed = &lab.json("topic list")["topics"][0];
+    assert_eq!(listed["under_replicated_partitions"], 0);
+    let described = &lab.json("topic describe t")["topics"][0];
+    assert_eq!(described["partitions"][0]["under_replicated"], false);
     lab.run("reassign cancel --all", "");
     assert_eq!(lab.run("reassign status", ""), "nothing moves\n");
     assert_eq!(lab.whole("t").unwrap(), [[home]]);

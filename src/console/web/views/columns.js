@@ -45,10 +45,11 @@ export const BEHIND = [
 export const brokerLink = (id) => (id === null || id === undefined ? h("span", { class: "bad" }, "none") : link(id, "brokers", id));
 
 /** @param {Partition} partition */
-function inSync({ leader, isr, replicas }) {
+function inSync({ leader, isr, replicas, under_replicated: isUnderReplicated }) {
   if (leader === null) return badge("no leader", "bad");
   if (replicas.length === 0) return "\u2013";
-  return isr.length < replicas.length ? badge(`only ${isr.join(", ")}`, "warn") : "all";
+  if (isUnderReplicated) return badge(`only ${isr.join(", ")}`, "warn");
+  return replicas.every((id) => isr.includes(id)) ? "all" : isr.join(", ");
 }
 
 /** @type {Column<Partition>[]} */
