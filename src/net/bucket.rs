@@ -3,37 +3,32 @@
 
 use std::time::Duration;
 
+use ottla_storage::pace::TokenBucket;
+
 /// What is owed at most: one huge request against a tiny quota must not lock a client out for days.
 const DEBT_MAX: Duration = Duration::from_mins(5);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Bucket {
-    /// Negative while more was used than has come in.
-    seconds: f64,
-    capacity: f64,
-    updated: Duration,
+    seconds: TokenBucket,
 }
 
 impl Bucket {
     /// `now` is any steady clock's reading.
     pub fn new(now: Duration, first: Duration, capacity: Duration) -> Self {
         Self {
-            seconds: first.as_secs_f64(),
-            capacity: capacity.as_secs_f64(),
-            updated: now,
+            seconds: TokenBucket::new(now, first.as_secs_f64(), capacity, DEBT_MAX.as_secs_f64()),
         }
     }
 
     /// The seconds of quota that are saved up, or owed.
     pub fn balance(&self, now: Duration) -> f64 {
-        (self.seconds + now.saturating_sub(self.updated).as_secs_f64()).min(self.capacity)
+        self.seconds.balance(now, 1.0)
     }
 
     /// Uses so many seconds of the quota. Returns how long it takes until nothing is owed.
     pub fn take(&mut self, now: Duration, seconds: f64) -> Duration {
-        self.seconds = (self.balance(now) - seconds).max(-DEBT_MAX.as_secs_f64());
-        self.updated = self.updated.max(now);
-        Duration::try_from_secs_f64(-self.seconds).unwrap_or_default()
+        self.seconds.take(now, 1.0, seconds)
     }
 }
 

@@ -7,10 +7,11 @@
 //!   answers are.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId};
+use ottla_storage::pace::TokenBucket;
 use ottla_storage::time::MonoMillis;
 
 /// What may have been saved up while nothing was copied.
@@ -41,14 +42,7 @@ pub struct Throttle {
     /// Bytes a second; the largest number is no limit.
     rate: AtomicU64,
     covers_all_moves: AtomicBool,
-    balance: Mutex<Balance>,
-}
-
-#[derive(Debug, Default)]
-struct Balance {
-    at: MonoMillis,
-    /// Bytes that may pass, in thousandths. Below zero: they passed already.
-    left: i128,
+    bucket: Mutex<TokenBucket>,
 }
 
 impl Default for Throttle {
@@ -56,7 +50,12 @@ impl Default for Throttle {
         Self {
             rate: AtomicU64::new(u64::MAX),
             covers_all_moves: AtomicBool::new(false),
-            balance: Mutex::default(),
+            bucket: Mutex::new(TokenBucket::new(
+                Duration::ZERO,
+                0.0,
+                SAVED_MAX,
+                f64::INFINITY,
+            )),
         }
     }
 }
@@ -80,34 +79,23 @@ impl Throttle {
     /// How long nothing may pass from now on; `None`: something may.
     pub fn closed_for(&self, now: MonoMillis) -> Option<Duration> {
         let rate = self.rate()?;
-        let left = self.settle(now, rate, 0);
-        if left > 0 {
-            return None;
-        }
-        if rate == 0 {
-            // Somebody may raise it.
-            return Some(SAVED_MAX);
-        }
-        let millis = (1 - left) / i128::from(rate) + 1;
-        let wait = Duration::from_millis(u64::try_from(millis).unwrap_or(u64::MAX));
-        Some(wait.min(SAVED_MAX))
+        let mut bucket = self.bucket();
+        bucket.take_bytes(now, rate, 0);
+        // A copy of the bucket shows how long the next byte would wait.
+        let wait = bucket.clone().take_bytes(now, rate, 1);
+        // The caller asks again within a second, because an operator may raise the rate.
+        (!wait.is_zero()).then(|| wait.clamp(Duration::from_millis(1), SAVED_MAX))
     }
 
     /// So many bytes have passed.
     pub fn passed(&self, now: MonoMillis, bytes: u64) {
         if let Some(rate) = self.rate() {
-            self.settle(now, rate, bytes);
+            self.bucket().take_bytes(now, rate, bytes);
         }
     }
 
-    fn settle(&self, now: MonoMillis, rate: u64, bytes: u64) -> i128 {
-        let mut balance = self.balance.lock().unwrap_or_else(PoisonError::into_inner);
-        let millis = now.since(balance.at).min(SAVED_MAX * 3600).as_millis();
-        let earned = i128::from(rate) * i128::try_from(millis).unwrap_or(0);
-        let saved_max = i128::from(rate) * 1000;
-        balance.at = now.max(balance.at);
-        balance.left = (balance.left + earned).min(saved_max) - i128::from(bytes) * 1000;
-        balance.left
+    fn bucket(&self) -> MutexGuard<'_, TokenBucket> {
+        self.bucket.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Says whether the rate is also for replicas that are being added and that no topic names.

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use crate::time::MonoMillis;
+
 /// A pause that doubles with each failure in a row, up to a limit.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
@@ -45,11 +47,64 @@ impl Backoff {
     }
 }
 
+/// A token bucket that can go into debt: the caller does its work first, and then waits for what the work cost beyond the balance.
+///
+/// `now` is a reading of any steady clock. `rate` is the number of tokens that arrive each second, and may change between calls.
+#[derive(Clone, Copy, Debug)]
+pub struct TokenBucket {
+    tokens: f64,
+    updated: Duration,
+    saved_seconds: f64,
+    debt_max: f64,
+}
+
+impl TokenBucket {
+    /// Creates a bucket that holds `tokens`. It saves up the tokens of at most `saved_max`, and owes at most `debt_max` tokens.
+    pub const fn new(now: Duration, tokens: f64, saved_max: Duration, debt_max: f64) -> Self {
+        Self {
+            tokens,
+            updated: now,
+            saved_seconds: saved_max.as_secs_f64(),
+            debt_max,
+        }
+    }
+
+    /// Returns the tokens that are saved up, or a negative number for a debt.
+    pub fn balance(&self, now: Duration, rate: f64) -> f64 {
+        let earned = now.saturating_sub(self.updated).as_secs_f64() * rate;
+        (self.tokens + earned).min(self.saved_seconds * rate)
+    }
+
+    /// Takes tokens, and returns how long it takes to pay off the debt.
+    pub fn take(&mut self, now: Duration, rate: f64, tokens: f64) -> Duration {
+        self.tokens = (self.balance(now, rate) - tokens).max(-self.debt_max);
+        self.updated = self.updated.max(now);
+        if self.tokens >= 0.0 {
+            return Duration::ZERO;
+        }
+        Duration::try_from_secs_f64(-self.tokens / rate).unwrap_or(Duration::MAX)
+    }
+
+    /// The same as [`Self::take`], for tokens that are bytes.
+    #[expect(clippy::cast_precision_loss, reason = "it is exact up to 8 PiB")]
+    pub fn take_bytes(&mut self, now: MonoMillis, rate: u64, bytes: u64) -> Duration {
+        self.take(now.since(MonoMillis::ZERO), rate as f64, bytes as f64)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn a_debt_is_paid_off_at_the_current_rate() {
+        let mut bucket = TokenBucket::new(Duration::ZERO, 0.0, SECOND, f64::INFINITY);
+        assert_eq!(bucket.take(Duration::ZERO, 1.0, 100.0), 100 * SECOND);
+        assert_eq!(bucket.take(SECOND, 0.0, 0.0), Duration::MAX);
+        assert_eq!(bucket.take(SECOND, 50.0, 0.0), 2 * SECOND);
+    }
 
     #[test]
     fn the_pause_doubles_up_to_its_limit_until_it_is_reset() {
