@@ -29,6 +29,7 @@ use std::collections::BTreeMap;
 use crate::record::{FEATURE, Record, SECURITY_SINCE};
 use crate::{BrokerEpoch, BrokerId, ImageVersion, TopicId};
 
+pub use crate::epochs::ERA_LENGTH as EPOCH_MARGIN;
 pub use acls::AclsImage;
 pub use apply::{ApplyOutcome, RecordError, Rejection};
 pub use assignments::{ASSIGNMENTS, Assignments};
@@ -42,7 +43,7 @@ pub use load::BrokerLoad;
 pub use mirrors::MirrorsImage;
 pub use partition::{PartitionImage, RecoveryState, is_under_replicated};
 pub use quotas::QuotasImage;
-pub use recovery::{COUNTER_MARGIN, EPOCH_MARGIN, KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
+pub use recovery::{COUNTER_MARGIN, KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
 pub use remote::RemoteImage;
 pub use topics::{TopicImage, TopicsImage, squashed_name};
 pub use users::UsersImage;

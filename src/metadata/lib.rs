@@ -13,6 +13,7 @@
 pub mod acl;
 pub mod credential;
 pub mod delta;
+pub mod epochs;
 pub mod ids;
 pub mod image;
 pub mod mirror;

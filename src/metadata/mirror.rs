@@ -7,12 +7,12 @@ use std::fmt;
 use rkyv::{Archive, Deserialize, Serialize, rancor};
 
 use crate::acl::{Acl, PatternType, ResourceType};
+use crate::epochs::is_near_source;
 use crate::quota::{QuotaEntity, QuotaKey, QuotaValue};
 use crate::{Overrides, TopicImage};
 
-/// A mirrored partition leads this far above the source's leader epoch. A source that lives on after a promotion would need half as
-/// many elections to reach an epoch of this cluster.
-pub const EPOCH_MARGIN: i32 = 1 << 16;
+pub use crate::epochs::MIRROR_LEAD as EPOCH_MARGIN;
+
 /// A promotion moves the next producer id this far above every id that the mirror has seen.
 pub const PRODUCER_ID_MARGIN: i64 = 1 << 40;
 
@@ -266,10 +266,9 @@ pub struct SourceTopic {
 impl SourceTopic {
     /// Whether the source has used up half of the margin below the local topic's leader epochs.
     pub fn is_near_epochs_of(&self, local: &TopicImage) -> bool {
-        let least = self.leader_epoch.saturating_add(EPOCH_MARGIN / 2);
         local
             .partitions()
-            .any(|(_, it)| it.leader_epoch.get() < least)
+            .any(|(_, it)| is_near_source(it.leader_epoch.get(), self.leader_epoch))
     }
 
     /// The overrides of an existing topic, after those that follow the source have been replaced.

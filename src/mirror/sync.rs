@@ -25,9 +25,8 @@ use super::{aborts, listed};
 use crate::broker::apply::topic_config;
 use crate::clock;
 use crate::metadata::MetadataImage;
-use crate::metadata::mirror::{
-    EPOCH_MARGIN, Mirror, MirrorChange, MirrorState, Phase, SourceTopic, Stop,
-};
+use crate::metadata::epochs::MIRROR_LEAD;
+use crate::metadata::mirror::{Mirror, MirrorChange, MirrorState, Phase, SourceTopic, Stop};
 
 /// The first pause after a round with a problem, or with offsets beyond the first copy of the records. It doubles up to the sync interval.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -392,7 +391,7 @@ impl<'a> Syncer<'a> {
                     mirror.state == MirrorState::Promoted
                         && self.selection.has_topic(name)
                         && mirror.promoted.binary_search(name).is_err()
-                        && !is_reversed(topic, EPOCH_MARGIN)
+                        && !is_reversed(topic, MIRROR_LEAD)
                 }
             });
         let late: Vec<_> = late.map(|(name, _)| name.clone()).collect();

@@ -1,6 +1,7 @@
 //! The repository checks itself: what a reader may rely on and no compiler guards.
 //!
 //! - Pure files stay pure, and `storage/` and `raft/` stay apart.
+//! - Only one module computes leader epochs.
 //! - Every source file says what it is for, and the code map names every crate and every module of the top one.
 //! - Every invariant of ARCHITECTURE.md is cited by a test.
 //! - What the manual promises is shown by tests that exist.
@@ -22,6 +23,7 @@ const PURE: &[&str] = &[
     "src/balance",
     "src/config/pattern.rs",
     "src/wire/",
+    "src/metadata/epochs.rs",
     "src/metadata/ids.rs",
     "src/metadata/acl.rs",
     "src/metadata/credential.rs",
@@ -192,6 +194,65 @@ fn storage_and_raft_never_meet() {
         }
     }
     assert_none("storage/ and raft/ meet", &found);
+}
+
+/// The code of a file without its tests and comments, on one line, with chains of methods joined again.
+fn unwrapped(text: &str) -> String {
+    let text = production_part(text);
+    let lines: Vec<_> = code_lines(&text).map(|(_, line)| line.trim()).collect();
+    lines.join(" ").replace(" .", ".")
+}
+
+/// M2: a second place that computes epochs could erase or forge the states that they encode.
+#[test]
+fn only_one_module_computes_leader_epochs() {
+    const ARITHMETIC: &[&str] = &[
+        ".next()",
+        ".checked_",
+        ".saturating_",
+        ".wrapping_",
+        " +",
+        " - ",
+        " * ",
+        " / ",
+        " % ",
+    ];
+    const EXEMPT: &[&str] = &[
+        "src/metadata/epochs.rs",
+        "src/metadata/testing.rs",
+        // It replays Kafka's own elections from Kafka's metadata log.
+        "src/offline/import/records.rs",
+    ];
+    let mut found = Vec::new();
+    for (path, text) in sources(&["src"]) {
+        if is_test_file(&path) || EXEMPT.contains(&path.as_str()) {
+            continue;
+        }
+        let code = unwrapped(&text)
+            .replace(".get()", "")
+            .replace("pub use crate::epochs::ERA_LENGTH as EPOCH_MARGIN", "")
+            .replace("pub use crate::epochs::MIRROR_LEAD as EPOCH_MARGIN", "");
+        let mut banned = vec!["EPOCH_MARGIN".to_owned(), "ERA_LENGTH".to_owned()];
+        // Only these parts write metadata records.
+        if ["src/controller", "src/metadata", "src/offline"]
+            .iter()
+            .any(|dir| path.starts_with(dir))
+        {
+            banned.extend(ARITHMETIC.iter().map(|it| format!("leader_epoch{it}")));
+            banned.push("MIRROR_LEAD".to_owned());
+        }
+        if path.starts_with("src/controller/decide") {
+            banned.push(".leader_epoch = ".to_owned());
+            for literal in code.split("PartitionChange {").skip(1) {
+                if literal.split('}').next().unwrap().contains("leader_epoch") {
+                    found.push(format!("{path}: a PartitionChange with its own epoch"));
+                }
+            }
+        }
+        banned.retain(|words| code.contains(words));
+        found.extend(banned.iter().map(|words| format!("{path}: {words}")));
+    }
+    assert_none("use src/metadata/epochs.rs instead", &found);
 }
 
 #[test]

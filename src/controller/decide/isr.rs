@@ -82,7 +82,7 @@ impl Alteration<'_> {
             return Err(AlterPartitionError::NotAttempted);
         }
         if let Err(refusal) = self.check_eligible(partition, wanted) {
-            let next = next_epoch(id, index, partition);
+            let next = partition.change(id, index);
             self.records.extend(next.map(Record::PartitionChange));
             return Err(refusal);
         }
@@ -197,29 +197,6 @@ fn check_recovery_state(
         }
         _ => Err(AlterPartitionError::RecoveryState),
     }
-}
-
-/// A change that only raises the partition epoch. A partition that has used up its epochs accepts no change anyway.
-pub(super) fn next_epoch(
-    topic: TopicId,
-    index: PartitionIndex,
-    partition: &PartitionImage,
-) -> Option<PartitionChange> {
-    Some(PartitionChange {
-        topic: topic.to_bytes(),
-        partition: index.get(),
-        replicas: None,
-        directories: None,
-        isr: None,
-        elr: None,
-        last_known_elr: None,
-        adding: None,
-        removing: None,
-        leader: None,
-        leader_epoch: partition.leader_epoch.get(),
-        partition_epoch: partition.partition_epoch.next()?.get(),
-        recovering: None,
-    })
 }
 
 fn unchanged(partition: &PartitionImage) -> AlteredPartition {

@@ -234,18 +234,13 @@ fn without_leader(
     // A move cannot go on without one of its brokers.
     let is_shrunk = replicas.len() < old.replicas.len();
     Some(PartitionChange {
-        topic: deletion.id.to_bytes(),
-        partition: index.get(),
         replicas: is_shrunk.then_some(replicas),
-        directories: None,
         isr: Some(Vec::new()),
         elr: Some(elr),
         last_known_elr: Some(last_known_elr),
         adding: is_shrunk.then(Vec::new),
         removing: is_shrunk.then(Vec::new),
         leader: Some(BrokerId::to_wire(None)),
-        leader_epoch: old.leader_epoch.next()?.get(),
-        partition_epoch: old.partition_epoch.next()?.get(),
-        recovering: None,
+        ..old.change_in_next_epoch(deletion.id, index)?
     })
 }

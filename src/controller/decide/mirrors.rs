@@ -8,15 +8,14 @@ use std::fmt::Display;
 use std::mem::discriminant;
 
 use ottla_config::TopicConfig;
-use ottla_metadata::mirror::{EPOCH_MARGIN, Mirror, MirroredTopic, Phase, SourceTopic};
-use ottla_metadata::record::{MIRRORS_SINCE, PartitionChange, Record};
+use ottla_metadata::epochs::{self, RaiseError, beginning_in};
+use ottla_metadata::mirror::{Mirror, MirroredTopic, Phase, SourceTopic};
+use ottla_metadata::record::{MIRRORS_SINCE, Record};
 use ottla_metadata::{ConfigResource, MetadataImage, TopicId, TopicImage, is_internal};
 
 use crate::command::{MirrorError, MorePartitions, NewTopic, OperationTooLarge, UpdateMirror};
 use crate::decide::security::acl_record;
 use crate::decide::{Decision, Draw, Settings, configs, topics};
-
-const NO_EPOCH_LEFT: &str = "its leader epochs have no room above the source's";
 
 pub(super) fn update(
     settings: &Settings,
@@ -266,29 +265,9 @@ impl Plan<'_> {
 
     /// Begins one new leader epoch, of at least `least`, in all partitions of a topic.
     fn begin_epoch(&mut self, topic: &TopicImage, least: i32) -> Result<i32, MirrorError> {
-        if topic.partitions().any(|(_, it)| it.awaits_survivors()) {
-            // Another epoch would hide that no replica of the partition is known to be complete.
-            return Err(refused(
-                topic.name(),
-                "a partition has had no leader since the recovery of the quorum: see `ottla partition elect`",
-            ));
-        }
-        let exhausted = || refused(topic.name(), NO_EPOCH_LEFT);
-        let highest = topic
-            .partitions()
-            .map(|(_, it)| it.leader_epoch.get())
-            .max();
-        let leader_epoch = highest
-            .and_then(|it| it.checked_add(1))
-            .ok_or_else(exhausted)?
-            .max(least);
-        let changes = topic.partitions().map(|(index, partition)| {
-            Some(Record::PartitionChange(PartitionChange {
-                leader_epoch,
-                ..super::isr::next_epoch(topic.id(), index, partition)?
-            }))
-        });
-        self.add(changes.collect::<Option<_>>().ok_or_else(exhausted)?);
+        let raised = epochs::raise_topic(topic, least);
+        let (leader_epoch, changes) = raised.map_err(|error| refused(topic.name(), error))?;
+        self.add(changes);
         Ok(leader_epoch)
     }
 
@@ -324,19 +303,8 @@ fn epoch_above(source: &SourceTopic) -> Result<i32, MirrorError> {
             "only this cluster's coordinators write it",
         ));
     }
-    let has_room = source.leader_epoch < i32::MAX - 2 * EPOCH_MARGIN;
-    has_room
-        .then(|| source.leader_epoch.max(0) + EPOCH_MARGIN)
-        .ok_or_else(|| refused(&source.name, NO_EPOCH_LEFT))
-}
-
-fn beginning_in(leader_epoch: i32, mut records: Vec<Record>) -> Vec<Record> {
-    for record in &mut records {
-        if let Record::Partition { state, .. } = record {
-            state.leader_epoch = leader_epoch;
-        }
-    }
-    records
+    epochs::above_source(source.leader_epoch)
+        .ok_or_else(|| refused(&source.name, RaiseError::Exhausted))
 }
 
 fn refused(topic: &str, reason: impl Display) -> MirrorError {

@@ -284,15 +284,13 @@ impl<'a> PartitionUpdate<'a> {
         let lost_a_replica = old.replicas.iter().any(|id| !self.replicas.contains(id));
         let counts_now = |id: &BrokerId| self.replicas.contains(id) && !self.adding.contains(id);
         let has_grown = old.adding_replicas.iter().any(counts_now);
-        let bumped = if is_new_leader || lost_a_replica || has_grown {
+        let epochs = if is_new_leader || lost_a_replica || has_grown {
             // A partition that used up its epochs keeps its leader: it changes no more.
-            old.leader_epoch.next()?
+            old.change_in_next_epoch(topic, index)?
         } else {
-            old.leader_epoch
+            old.change(topic, index)?
         };
         let change = PartitionChange {
-            topic: topic.to_bytes(),
-            partition: index.get(),
             replicas: changed(&self.replicas, &old.replicas),
             directories: self.moved_directories(),
             isr: changed(&self.isr, &old.isr),
@@ -301,10 +299,9 @@ impl<'a> PartitionUpdate<'a> {
             adding: changed(&self.adding, &old.adding_replicas),
             removing: changed(&self.removing, &old.removing_replicas),
             leader: is_new_leader.then(|| BrokerId::to_wire(self.leader)),
-            leader_epoch: bumped.get(),
-            partition_epoch: old.partition_epoch.next()?.get(),
             recovering: (self.recovery_state != old.recovery_state)
                 .then_some(self.recovery_state == RecoveryState::Recovering),
+            ..epochs
         };
         let is_different = change.replicas.is_some()
             || change.directories.is_some()

@@ -205,7 +205,7 @@ pub(super) fn recover(
         if let Some(leader) = winner(image, partition, policy, &logs.reports, logs.waited) {
             let place = (&**topic, logs.partition, &**partition);
             let elected = appoint(settings, image, place, leader, policy.is_unclean_allowed);
-            records.extend(elected.into_iter().flatten());
+            records.extend(elected.into_iter().flat_map(|(records, _)| records));
         }
     }
     Decision::last(records, ())
@@ -246,23 +246,22 @@ fn choose(
     if !available(image, partition).any(|id| id == leader) {
         return Err(ElectReplicaError::NotAvailable(leader));
     }
-    let records = appoint(settings, image, (topic, index, partition), leader, true);
-    records
-        .zip(current.next())
+    appoint(settings, image, (topic, index, partition), leader, true)
         .ok_or(ElectReplicaError::NoEpochLeft)
 }
 
-/// The records of one election. `is_chosen` lets followers cut committed records that the new leader lacks.
+/// The records and the leader epoch of one election. `is_chosen` lets followers cut committed records that the new leader lacks.
 fn appoint(
     settings: &Settings,
     image: &MetadataImage,
     (topic, index, partition): (&TopicImage, PartitionIndex, &PartitionImage),
     leader: BrokerId,
     is_chosen: bool,
-) -> Option<Vec<Record>> {
+) -> Option<(Vec<Record>, LeaderEpoch)> {
     let mut update = PartitionUpdate::of(settings, image, topic, partition);
     update.appoint(leader);
     let change = update.build(topic.id(), index)?;
+    let epoch = LeaderEpoch::from_wire(change.leader_epoch)?;
     let election = Record::UncleanElection {
         topic: change.topic,
         partition: change.partition,
@@ -270,5 +269,5 @@ fn appoint(
     };
     let mut records = vec![Record::PartitionChange(change)];
     records.extend(is_chosen.then_some(election));
-    Some(records)
+    Some((records, epoch))
 }

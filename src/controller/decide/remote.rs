@@ -68,11 +68,7 @@ fn facts(image: &MetadataImage, change: &RemoteChange) -> Result<Vec<Record>, Re
                     .and_then(|it| it.partition(key.1));
                 records.push(Record::PartitionChange(
                     partition
-                        .and_then(|it| {
-                            let mut change = super::isr::next_epoch(key.0, key.1, it)?;
-                            change.leader_epoch = it.leader_epoch.next()?.get();
-                            Some(change)
-                        })
+                        .and_then(|it| it.change_in_next_epoch(key.0, key.1))
                         .ok_or(RemoteError::Invalid)?,
                 ));
             }

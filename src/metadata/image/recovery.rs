@@ -12,16 +12,12 @@ use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 use ottla_storage::time::WallMillis;
 
 use crate::ids::{DIRECTORY_DAMAGED, DIRECTORY_UNASSIGNED};
-use crate::image::{
-    ASSIGNMENTS, Assignments, MetadataImage, PartitionImage, RecoveryState, Rejection, TopicImage,
-};
+use crate::image::{ASSIGNMENTS, Assignments, MetadataImage, Rejection, TopicImage};
 use crate::node::Seat;
 use crate::record::{FEATURE, NODES_SINCE, PartitionState, Record, Resource};
 use crate::remote::GENERATION_MARGIN;
-use crate::{BrokerEpoch, BrokerId, PartitionIndex, TopicId, is_internal};
+use crate::{BrokerEpoch, BrokerId, PartitionIndex, TopicId, epochs, is_internal};
 
-/// Leader and partition epochs jump by more than this, to a multiple of it.
-pub const EPOCH_MARGIN: i32 = 1_000_000;
 /// Broker epochs and producer ids jump by this much.
 pub const COUNTER_MARGIN: i64 = 1_000_000_000;
 /// A kept topic stays at least this long, because the lost history may have restored it.
@@ -75,16 +71,6 @@ pub struct QuorumRecovery {
 
 /// The logs of one topic, by partition.
 type Logs<'a> = BTreeMap<i32, Vec<&'a SurvivingLog>>;
-
-impl PartitionImage {
-    /// Whether the partition has had no leader since the quorum was recovered. Its last known members are then merely the replicas
-    /// that survived, and none of them is known to have been in sync.
-    pub fn awaits_survivors(&self) -> bool {
-        self.leader.is_none()
-            && self.recovery_state == RecoveryState::Recovering
-            && self.leader_epoch.get() % EPOCH_MARGIN == 0
-    }
-}
 
 impl MetadataImage {
     /// The topic with this id, if it exists or is kept.
@@ -234,27 +220,21 @@ impl QuorumRecovery {
                     state.directories.push(bytes(log.directory));
                 }
             }
-            state.leader_epoch = state
-                .leader_epoch
-                .max(log.last_epoch.map_or(0, LeaderEpoch::get));
         }
+        let in_logs = logs
+            .iter()
+            .map(|log| log.last_epoch.map_or(0, LeaderEpoch::get));
+        let highest = in_logs.fold(state.leader_epoch, i32::max);
         let mut members = state.replicas.clone();
         if !members.iter().all(|id| self.is_lost(*id)) {
             members.retain(|id| !self.is_lost(*id));
         }
-        // The image rejects a negative epoch.
-        let jump = |epoch: i32| {
-            (epoch / EPOCH_MARGIN + 2)
-                .max(2 * i32::from(self.generation))
-                .checked_mul(EPOCH_MARGIN)
-                .unwrap_or(-1)
-        };
         state.last_known_elr = members;
         state.isr.clear();
         state.elr.clear();
         state.leader = BrokerId::to_wire(None);
-        state.leader_epoch = jump(state.leader_epoch);
-        state.partition_epoch = jump(state.partition_epoch);
+        state.leader_epoch = epochs::after_recovery(highest, self.generation);
+        state.partition_epoch = epochs::after_recovery(state.partition_epoch, self.generation);
         state.recovering = true;
     }
 

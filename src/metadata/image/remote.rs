@@ -7,6 +7,7 @@ use ottla_storage::Offset;
 use super::MetadataImage;
 use super::cow_map::CowMap;
 use super::digest::Digest;
+use crate::epochs::Era;
 use crate::record::Record;
 use crate::remote::{BackupRef, RemoteLog, RemoteStore, TIERING};
 use crate::{PartitionIndex, TopicId};
@@ -45,9 +46,7 @@ impl MetadataImage {
             .log(topic, index)
             .map_or(0, |it| it.leader_epoch);
         self.remote.store().is_some_and(|it| it.is_held)
-            && partition.is_some_and(|it| {
-                recorded / super::EPOCH_MARGIN < it.leader_epoch.get() / super::EPOCH_MARGIN
-            })
+            && partition.is_some_and(|it| Era::of(recorded) < Era::of(it.leader_epoch.get()))
     }
 }
 

@@ -14,8 +14,9 @@ use super::records::KafkaMetadata;
 use super::settings;
 use crate::config::NodeConfig;
 use crate::controller::decide::check_name;
+use crate::metadata::epochs;
 use crate::metadata::ids::{DIRECTORY_UNASSIGNED, is_reserved_directory};
-use crate::metadata::image::{COUNTER_MARGIN, EPOCH_MARGIN};
+use crate::metadata::image::COUNTER_MARGIN;
 use crate::metadata::quota::{QuotaKey, QuotaValue};
 use crate::metadata::record::{
     BrokerRegistration, Entry, FEATURE, FEATURE_MAX, FEATURE_MIN, PartitionState, Record,
@@ -55,7 +56,7 @@ pub(super) fn build(
             records.push(Record::Partition {
                 topic: id,
                 partition: *index,
-                state: leaderless(state.clone()),
+                state: leaderless(state.clone(), epochs::after_import),
             });
         }
         records.extend(settings::of_topic(kafka, (id, name), report));
@@ -146,7 +147,8 @@ fn brokers(kafka: &KafkaMetadata, report: &mut ImportReport) -> Vec<Record> {
     registrations.map(Record::BrokerRegistration).collect()
 }
 
-pub(crate) fn leaderless(mut state: PartitionState) -> PartitionState {
+/// Leaves the partition to an election by logs. `jump` is the function of [`epochs`] that chooses its first leader epoch.
+pub(crate) fn leaderless(mut state: PartitionState, jump: fn(i32) -> i32) -> PartitionState {
     let mut members = state.replicas.clone();
     members.retain(|id| state.isr.contains(id) || state.elr.contains(id));
     if members.is_empty() {
@@ -166,10 +168,7 @@ pub(crate) fn leaderless(mut state: PartitionState) -> PartitionState {
         elr: Vec::new(),
         last_known_elr: members,
         leader: BrokerId::to_wire(None),
-        // The image rejects a negative epoch.
-        leader_epoch: (state.leader_epoch / EPOCH_MARGIN + 1)
-            .checked_mul(EPOCH_MARGIN)
-            .unwrap_or(-1),
+        leader_epoch: jump(state.leader_epoch),
         recovering: true,
         ..state
     }

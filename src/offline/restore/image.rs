@@ -7,18 +7,13 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, Result};
 use ottla_remote::backup::Backup;
 
-use crate::metadata::image::{
-    COUNTER_MARGIN, EPOCH_MARGIN, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS,
-};
+use crate::metadata::image::{COUNTER_MARGIN, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS};
 use crate::metadata::mirror::PRODUCER_ID_MARGIN;
 use crate::metadata::record::{PartitionState, REMOTE_SINCE, Record, Resource};
-use crate::metadata::{MetadataImage, is_internal};
+use crate::metadata::{MetadataImage, epochs, is_internal};
 use crate::offline::import::image::{at_level, awaited_broker, leaderless};
 
 const CONTRADICTION: &str = "the backup contradicts itself";
-
-/// This leaves room for two recoveries of the old cluster's quorum.
-const EPOCH_JUMP: i32 = 4 * EPOCH_MARGIN;
 
 /// A recovery takes its producer ids from the clock, in microseconds. This is nearly nine years of them.
 const CLOCK_MARGIN: i64 = 1 << 48;
@@ -60,15 +55,13 @@ impl Plan<'_> {
                 let cut_epoch = cut_epochs
                     .get(&(*topic, *partition))
                     .context(CONTRADICTION)?;
-                *state = leaderless(PartitionState {
+                let placed = PartitionState {
                     replicas: placement.place(replication_factor(state)),
-                    leader_epoch: state
-                        .leader_epoch
-                        .max(*cut_epoch)
-                        .saturating_add(EPOCH_JUMP),
+                    leader_epoch: state.leader_epoch.max(*cut_epoch),
                     partition_epoch: state.partition_epoch,
                     ..PartitionState::default()
-                });
+                };
+                *state = leaderless(placed, epochs::after_restore);
             }
             records.push(record);
         }

@@ -1,0 +1,174 @@
+//! Every change of a partition's leader epoch (M2), and the states that an epoch encodes.
+//!
+//! An election raises the epoch by one. A cluster that continues another history jumps over every epoch that the other history may
+//! have used. A jump that has no room returns -1, which the image rejects.
+
+use crate::record::{PartitionChange, Record};
+use crate::{PartitionImage, PartitionIndex, RecoveryState, TopicId, TopicImage};
+
+/// The number of epochs in an [`Era`].
+pub const ERA_LENGTH: i32 = 1_000_000;
+/// A mirrored partition leads this far above the source's leader epoch. A source that lives on after a promotion would need half as
+/// many elections to reach an epoch of this cluster.
+pub const MIRROR_LEAD: i32 = 1 << 16;
+
+/// A range of epochs. An import, a restore and a recovery of the quorum move each partition to the first epoch of a later era.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Era(i32);
+
+impl Era {
+    pub(crate) const fn of(epoch: i32) -> Self {
+        Self(epoch / ERA_LENGTH)
+    }
+
+    /// Whether `epoch` is the first of its era, so that no election has taken place in the era.
+    pub fn begins_at(epoch: i32) -> bool {
+        Self::of(epoch).first_epoch() == epoch
+    }
+
+    const fn later(self, count: i32) -> Self {
+        Self(self.0 + count)
+    }
+
+    fn first_epoch(self) -> i32 {
+        self.0.checked_mul(ERA_LENGTH).unwrap_or(-1)
+    }
+}
+
+/// Returns the leader or partition epoch after a recovery of the quorum. It is above the epochs of every recovery with a lower
+/// `generation`, and skips one era, which the lost history may have reached.
+pub(crate) fn after_recovery(epoch: i32, generation: u16) -> i32 {
+    let least = Era(2 * i32::from(generation));
+    Era::of(epoch).later(2).max(least).first_epoch()
+}
+
+/// Returns the first leader epoch of a partition that is imported from Kafka.
+pub fn after_import(epoch: i32) -> i32 {
+    Era::of(epoch).later(1).first_epoch()
+}
+
+/// Returns the first leader epoch of a partition that is restored from a backup. It leaves room for two recoveries of the old
+/// cluster's quorum.
+pub fn after_restore(epoch: i32) -> i32 {
+    Era::of(epoch).later(5).first_epoch()
+}
+
+/// Returns the leader epoch in which the copy of a mirrored topic begins (X2), or `None` if the source's epoch leaves no room.
+pub fn above_source(source: i32) -> Option<i32> {
+    (source < i32::MAX - 2 * MIRROR_LEAD).then(|| source.max(0) + MIRROR_LEAD)
+}
+
+/// Whether a mirror's source has used up half of the lead that the `local` epoch had over it.
+pub(crate) const fn is_near_source(local: i32, source: i32) -> bool {
+    local < source.saturating_add(MIRROR_LEAD / 2)
+}
+
+/// Makes the new partitions among `records` begin in `leader_epoch`.
+pub fn beginning_in(leader_epoch: i32, mut records: Vec<Record>) -> Vec<Record> {
+    for record in &mut records {
+        if let Record::Partition { state, .. } = record {
+            state.leader_epoch = leader_epoch;
+        }
+    }
+    records
+}
+
+/// Why the leader epochs of a topic cannot be raised.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RaiseError {
+    /// Another epoch would hide that no replica of the partition is known to be complete.
+    #[error(
+        "a partition has had no leader since the recovery of the quorum: see `ottla partition elect`"
+    )]
+    AwaitsSurvivors,
+    #[error("its leader epochs have no room above the source's")]
+    Exhausted,
+}
+
+/// Begins one new leader epoch, of at least `least`, in all partitions of a mirrored topic. Returns that epoch and the changes.
+///
+/// # Errors
+/// [`RaiseError`].
+pub fn raise_topic(topic: &TopicImage, least: i32) -> Result<(i32, Vec<Record>), RaiseError> {
+    let (mut epoch, mut changes) = (least, Vec::new());
+    for (index, partition) in topic.partitions() {
+        if partition.awaits_survivors() {
+            return Err(RaiseError::AwaitsSurvivors);
+        }
+        let change = partition.change_in_next_epoch(topic.id(), index);
+        let change = change.ok_or(RaiseError::Exhausted)?;
+        epoch = epoch.max(change.leader_epoch);
+        changes.push(change);
+    }
+    let records = changes.into_iter().map(|mut change| {
+        change.leader_epoch = epoch;
+        Record::PartitionChange(change)
+    });
+    Ok((epoch, records.collect()))
+}
+
+impl PartitionImage {
+    /// Whether the partition has had no leader since an import, a restore or a recovery of the quorum. Its last known members are
+    /// then merely the replicas that survived, and none of them is known to have been in sync.
+    pub fn awaits_survivors(&self) -> bool {
+        self.leader.is_none()
+            && self.recovery_state == RecoveryState::Recovering
+            && Era::begins_at(self.leader_epoch.get())
+    }
+
+    /// Returns a change that only raises the partition epoch, or `None` if the partition has used up its epochs.
+    pub fn change(&self, topic: TopicId, index: PartitionIndex) -> Option<PartitionChange> {
+        Some(PartitionChange {
+            topic: topic.to_bytes(),
+            partition: index.get(),
+            replicas: None,
+            directories: None,
+            isr: None,
+            elr: None,
+            last_known_elr: None,
+            adding: None,
+            removing: None,
+            leader: None,
+            leader_epoch: self.leader_epoch.get(),
+            partition_epoch: self.partition_epoch.next()?.get(),
+            recovering: None,
+        })
+    }
+
+    /// The same as [`Self::change`], but it also raises the leader epoch by one.
+    pub fn change_in_next_epoch(
+        &self,
+        topic: TopicId,
+        index: PartitionIndex,
+    ) -> Option<PartitionChange> {
+        Some(PartitionChange {
+            leader_epoch: self.leader_epoch.next()?.get(),
+            ..self.change(topic, index)?
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// These numbers are stored, and other releases must read the same states from them.
+    #[test]
+    fn each_jump_keeps_its_stored_value() {
+        assert_eq!(after_import(7), 1_000_000);
+        assert_eq!(after_restore(1_000_007), 6_000_000);
+        assert_eq!(after_recovery(1_999_999, 1), 3_000_000);
+        assert_eq!(after_recovery(7, 3), 6_000_000);
+        assert_eq!(above_source(7), Some(65_543));
+        assert!(Era::begins_at(3_000_000) && !Era::begins_at(3_000_001));
+    }
+
+    #[test]
+    fn a_jump_without_room_yields_no_valid_epoch() {
+        assert_eq!(after_import(i32::MAX), -1);
+        assert_eq!(after_restore(2_143_000_000), -1);
+        assert_eq!(after_recovery(0, u16::MAX), -1);
+        assert_eq!(above_source(i32::MAX - MIRROR_LEAD), None);
+    }
+}
