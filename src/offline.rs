@@ -4,6 +4,7 @@
 //! are in [`ottla_client::offline`], which the command line shares.
 
 pub(crate) mod import;
+mod incarnation;
 pub(crate) mod recovery;
 pub(crate) mod restore;
 mod target;

@@ -165,6 +165,11 @@ impl FromStr for TopicId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub Uuid);
 
+impl Incarnation {
+    /// Marks the registration of a broker that a recovery of the quorum counted as lost.
+    pub(crate) const LOST: Self = Self(Uuid::nil());
+}
+
 /// The directory of a replica that no broker has placed yet.
 pub const DIRECTORY_UNASSIGNED: DirectoryId = DirectoryId::new(Uuid::from_u128(1));
 
@@ -174,6 +179,35 @@ pub const DIRECTORY_LOST: DirectoryId = DirectoryId::new(Uuid::from_u128(2));
 /// The directory of a replica whose log is damaged or conflicts with the leader's. It is never online, so the replica cannot join
 /// the ISR. Unlike a lost replica, it still serves its intact records if no other replica can lead.
 pub const DIRECTORY_DAMAGED: DirectoryId = DirectoryId::new(Uuid::from_u128(64));
+
+/// The meaning of the directory id that the metadata stores for a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Location {
+    /// The id names the data directory that holds the replica.
+    Directory,
+    /// See [`DIRECTORY_UNASSIGNED`].
+    Unassigned,
+    /// See [`DIRECTORY_LOST`].
+    Lost,
+    /// See [`DIRECTORY_DAMAGED`].
+    Damaged,
+    /// The id is reserved, and has no meaning in this release.
+    Reserved,
+}
+
+impl Location {
+    /// Decodes a stored id.
+    pub fn of(id: DirectoryId) -> Self {
+        match id {
+            DIRECTORY_UNASSIGNED => Self::Unassigned,
+            DIRECTORY_LOST => Self::Lost,
+            DIRECTORY_DAMAGED => Self::Damaged,
+            _ if is_reserved_directory(id) => Self::Reserved,
+            _ => Self::Directory,
+        }
+    }
+}
 
 /// Whether an id is in the low range that means things of its own and names no directory.
 pub fn is_reserved_directory(id: DirectoryId) -> bool {

@@ -94,7 +94,5 @@ fn incarnation(cluster: &str, log: &MetadataLog) -> Uuid {
     for id in log.metadata.topics.keys() {
         hasher.write(id.as_bytes());
     }
-    let mut bytes = hasher.finish128().as_bytes();
-    bytes[..2].fill(0);
-    Uuid::from_bytes(bytes)
+    super::incarnation::new(0, hasher.finish128().as_bytes())
 }

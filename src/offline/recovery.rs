@@ -4,7 +4,6 @@
 
 mod disks;
 mod error;
-mod incarnation;
 mod others;
 mod plan;
 
@@ -16,6 +15,7 @@ use ottla_client::offline::recovery::{
 use ottla_raft::{Raft, Remains};
 use ottla_storage::journal::LogKey;
 
+use super::incarnation;
 use crate::clock;
 use crate::controller::MetadataMachine;
 use crate::metadata::{MetadataImage, PartitionIndex, Publisher, TopicId, snapshot};
@@ -84,7 +84,8 @@ pub(crate) fn prepare(
     report
         .warnings
         .extend(plan::warnings(&request, &report.inventory, &old, &plan));
-    let incarnation = incarnation::new(plan::next_generation(&request, &report.inventory));
+    let generation = plan::next_generation(&request, &report.inventory);
+    let incarnation = incarnation::new(generation, uuid::Uuid::new_v4().into_bytes());
     report
         .warnings
         .extend(obstacles.iter().map(|obstacle| format!("{obstacle}.")));

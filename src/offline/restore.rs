@@ -197,9 +197,6 @@ fn incarnation(plan: &image::Plan<'_>, image: &MetadataImage, skipped: &[Finding
         plan.secrets.is_some(),
         plan.keeps_records
     ]);
-    let mut bytes = SipHasher13::new()
-        .hash(inputs.to_string().as_bytes())
-        .as_bytes();
-    bytes[..2].fill(0);
-    Uuid::from_bytes(bytes)
+    let hash = SipHasher13::new().hash(inputs.to_string().as_bytes());
+    super::incarnation::new(0, hash.as_bytes())
 }

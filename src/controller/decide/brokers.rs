@@ -10,9 +10,7 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-use ottla_metadata::ids::{
-    DIRECTORY_DAMAGED, DIRECTORY_LOST, DIRECTORY_UNASSIGNED, is_reserved_directory,
-};
+use ottla_metadata::ids::{DIRECTORY_LOST, Location, is_reserved_directory};
 use ottla_metadata::image::{Assignments, BrokerImage};
 use ottla_metadata::record::{BrokerChange, Record};
 use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionImage};
@@ -111,12 +109,13 @@ fn restart(
         return Departure::Unclean;
     };
     let has_all = old.directories.iter().all(is_there);
-    if directory == DIRECTORY_UNASSIGNED && !has_all {
+    let location = Location::of(directory);
+    if location == Location::Unassigned && !has_all {
         return Departure::Lost;
     }
     let is_proved = command.previous_epoch == Some(old.epoch);
     // The metadata do not say in which of the broker's directories such a replica lies.
-    let is_unplaced = directory == DIRECTORY_UNASSIGNED || directory == DIRECTORY_DAMAGED;
+    let is_unplaced = matches!(location, Location::Unassigned | Location::Damaged);
     if is_proved && ((is_unplaced && has_all) || is_there(&directory)) {
         Departure::Clean
     } else if command

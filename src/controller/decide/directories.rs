@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST, is_reserved_directory};
+use ottla_metadata::ids::Location;
 use ottla_metadata::image::BrokerImage;
 use ottla_metadata::record::Record;
 use ottla_metadata::{MetadataImage, PartitionImage, PartitionIndex, TopicId};
@@ -70,7 +70,7 @@ impl Assignment<'_> {
         if !self.seen.insert((id, partition)) {
             return Err(AssignReplicaError::Duplicate);
         }
-        if is_reserved_directory(directory) && !is_trouble(directory) {
+        if Location::of(directory) != Location::Directory && !is_trouble(directory) {
             return Err(AssignReplicaError::NotADirectory);
         }
         let topic = self.image.topics().by_id(id);
@@ -97,17 +97,18 @@ impl Assignment<'_> {
         (known, directory): (DirectoryId, DirectoryId),
     ) {
         let id = self.broker.id;
+        let (from, to) = (Location::of(known), Location::of(directory));
         let was_elsewhere =
-            !is_reserved_directory(known) && known != directory && !self.broker.is_online(known);
+            from == Location::Directory && known != directory && !self.broker.is_online(known);
         // A lost replica may be found again where it was.
-        if was_elsewhere && directory != DIRECTORY_LOST && !partition.isr.contains(&id) {
+        if was_elsewhere && to != Location::Lost && !partition.isr.contains(&id) {
             update.replace(id);
         }
         if is_trouble(known) && !is_trouble(directory) {
             update.restore(id);
         }
         update.set_directory(id, directory);
-        if !self.broker.is_online(directory) && directory != DIRECTORY_DAMAGED {
+        if !self.broker.is_online(directory) && to != Location::Damaged {
             update.leave_isr(id);
         }
     }
@@ -115,5 +116,5 @@ impl Assignment<'_> {
 
 /// Whether a broker names this id in place of a directory to report that something is wrong with a replica.
 fn is_trouble(directory: DirectoryId) -> bool {
-    directory == DIRECTORY_LOST || directory == DIRECTORY_DAMAGED
+    matches!(Location::of(directory), Location::Lost | Location::Damaged)
 }

@@ -5,7 +5,7 @@
 //!   an image without it.
 //! - A broker that stops leads nothing when it is told to go, and every active broker knows that.
 
-use ottla_metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
+use ottla_metadata::ids::{DIRECTORY_LOST, Location};
 use ottla_metadata::image::BrokerImage;
 use ottla_metadata::record::Record;
 use ottla_metadata::{ImageVersion, MetadataImage, PartitionImage};
@@ -115,8 +115,9 @@ fn take_offline(
     failed: &[DirectoryId],
 ) -> Vec<Record> {
     let id = broker.id;
-    let is_unplaced =
-        |partition: &PartitionImage| partition.directory_of(id) == Some(DIRECTORY_UNASSIGNED);
+    let is_unplaced = |partition: &PartitionImage| {
+        partition.directory_of(id).map(Location::of) == Some(Location::Unassigned)
+    };
     let is_concerned = |partition: &PartitionImage| {
         let directory = partition.directory_of(id);
         let is_failed = directory.is_some_and(|directory| failed.contains(&directory));

@@ -11,7 +11,7 @@
 //! - From feature level 7 on, `recovery` chooses the leader of a partition that has several replicas and no eligible one.
 
 use ottla_config::MinInsyncReplicas;
-use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_UNASSIGNED};
+use ottla_metadata::ids::{DIRECTORY_UNASSIGNED, Location};
 use ottla_metadata::image::{Assignments, RecoveryState};
 use ottla_metadata::record::{PartitionChange, REPAIR_SINCE};
 use ottla_metadata::{
@@ -68,7 +68,8 @@ impl<'a> Candidates<'a> {
     /// Whether a replica can lead if no better one can: its broker is active, and its log is online or only damaged.
     pub(super) fn is_available(self, broker: BrokerId, directory: Option<DirectoryId>) -> bool {
         self.is_acceptable(broker, directory)
-            || (directory == Some(DIRECTORY_DAMAGED) && self.active(broker).is_some())
+            || (directory.map(Location::of) == Some(Location::Damaged)
+                && self.active(broker).is_some())
     }
 
     fn active(self, broker: BrokerId) -> Option<&'a BrokerImage> {
@@ -342,7 +343,7 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     fn is_damaged(&self, broker: BrokerId) -> bool {
-        self.directory_of(broker) == Some(DIRECTORY_DAMAGED)
+        self.directory_of(broker).map(Location::of) == Some(Location::Damaged)
     }
 
     /// The members of the ISR, then those of the ELR.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_storage::ids::DirectoryId;
 use uuid::Uuid;
 
-use crate::ids::{DIRECTORY_UNASSIGNED, is_reserved_directory};
+use crate::ids::{Location, is_reserved_directory};
 use crate::image::RecordError;
 use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
@@ -55,8 +55,11 @@ impl BrokerImage {
     /// Whether a replica that lies there can be served. One that was not placed yet is: whenever a directory goes, those
     /// that may have been in it are marked as lost.
     pub fn is_online(&self, directory: DirectoryId) -> bool {
-        directory == DIRECTORY_UNASSIGNED
-            || (!is_reserved_directory(directory) && self.directories.contains(&directory))
+        match Location::of(directory) {
+            Location::Unassigned => true,
+            Location::Directory => self.directories.contains(&directory),
+            Location::Lost | Location::Damaged | Location::Reserved => false,
+        }
     }
 
     /// Its address on a listener.

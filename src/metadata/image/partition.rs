@@ -3,7 +3,7 @@
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 use uuid::Uuid;
 
-use crate::ids::{DIRECTORY_DAMAGED, DIRECTORY_UNASSIGNED};
+use crate::ids::{DIRECTORY_UNASSIGNED, Location};
 use crate::image::RecordError;
 use crate::image::digest::Digest;
 use crate::record::{PartitionChange, PartitionState};
@@ -67,7 +67,7 @@ impl PartitionImage {
 
     /// Whether a broker has reported its replica as damaged.
     pub fn is_damaged(&self, broker: BrokerId) -> bool {
-        self.directory_of(broker) == Some(DIRECTORY_DAMAGED)
+        self.directory_of(broker).map(Location::of) == Some(Location::Damaged)
     }
 
     /// Whether a reassignment is going on.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 use ottla_storage::time::WallMillis;
 
-use crate::ids::{DIRECTORY_DAMAGED, DIRECTORY_UNASSIGNED};
+use crate::ids::{DIRECTORY_UNASSIGNED, Incarnation, Location};
 use crate::image::{ASSIGNMENTS, Assignments, MetadataImage, Rejection, TopicImage};
 use crate::node::Seat;
 use crate::record::{FEATURE, NODES_SINCE, PartitionState, Record, Resource};
@@ -81,7 +81,10 @@ impl MetadataImage {
 
     /// The brokers that an earlier recovery gave up, and that have not registered since.
     pub fn lost_brokers(&self) -> impl Iterator<Item = BrokerId> {
-        let lost = self.brokers.iter().filter(|it| it.incarnation.0.is_nil());
+        let lost = self
+            .brokers
+            .iter()
+            .filter(|it| it.incarnation == Incarnation::LOST);
         lost.map(|broker| broker.id)
     }
 
@@ -177,7 +180,7 @@ impl QuorumRecovery {
                 registration.fenced = true;
                 registration.in_controlled_shutdown = false;
                 if self.is_lost(registration.broker) {
-                    registration.incarnation = [0; 16];
+                    registration.incarnation = Incarnation::LOST.0.into_bytes();
                 }
             }
             Record::TopicDeletion { kept_until, .. } => {
@@ -206,6 +209,7 @@ impl QuorumRecovery {
     /// Makes replicas of the partition's `logs`, and leaves it to an election by logs.
     fn reset(&self, state: &mut PartitionState, logs: &[&SurvivingLog]) {
         let bytes = |directory: DirectoryId| directory.uuid().into_bytes();
+        let location = |id| Location::of(DirectoryId::new(uuid::Uuid::from_bytes(id)));
         state
             .directories
             .resize(state.replicas.len(), bytes(DIRECTORY_UNASSIGNED));
@@ -213,7 +217,7 @@ impl QuorumRecovery {
             let holds_it = |named| logs.iter().any(|it| bytes(it.directory) == named);
             let mut replicas = state.replicas.iter().zip(&mut state.directories);
             match replicas.find(|(id, _)| **id == log.node.get()) {
-                Some((_, named)) if holds_it(*named) || *named == bytes(DIRECTORY_DAMAGED) => {}
+                Some((_, named)) if holds_it(*named) || location(*named) == Location::Damaged => {}
                 Some((_, named)) => *named = bytes(log.directory),
                 None => {
                     state.replicas.push(log.node.get());

@@ -8,10 +8,10 @@ use uuid::Uuid;
 
 use super::disks::StoppedNode;
 use super::error::RecoveryError;
-use super::incarnation::generation;
 use crate::config::NodeConfig;
 use crate::metadata::{BrokerId, Publisher};
 use crate::node::StartError;
+use crate::offline::incarnation::generation;
 use crate::quorum::{Presence, broker_id, census, node_id};
 use crate::security::Security;
 

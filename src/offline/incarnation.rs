@@ -1,11 +1,11 @@
-//! The id of an incarnation is random, except that its first two bytes hold its *generation*: the number of the recovery that began it.
+//! The id of an incarnation is random or a hash, except that its first two bytes hold its *generation*:
+//! the number of the recovery that began it.
 //!
 //! Two incarnations of one generation use the same leader epochs for different records, so a node may only move to a higher one.
 
 use uuid::Uuid;
 
-pub(super) fn new(generation: u16) -> Uuid {
-    let mut bytes = Uuid::new_v4().into_bytes();
+pub(super) fn new(generation: u16, mut bytes: [u8; 16]) -> Uuid {
     bytes[..2].copy_from_slice(&generation.to_be_bytes());
     Uuid::from_bytes(bytes)
 }
