@@ -18,6 +18,8 @@ pub(crate) struct Leaderless {
     pub(crate) topic: String,
     pub(crate) partition: i32,
     pub(crate) wait: Wait,
+    /// The replicas that were last known to hold all acknowledged records.
+    pub(crate) members: Vec<i32>,
 }
 
 /// The replicas that an election waits for.
@@ -47,9 +49,11 @@ pub(crate) async fn ask(
         let partitions = topic.partitions.iter();
         for (index, partition) in partitions.filter(|(_, one)| one.leader.is_none()) {
             let eligible = eligible.remove(&(name.clone(), *index)).unwrap_or_default();
+            let members = eligible.elr.iter().chain(&eligible.last_known_elr);
             found.push(Leaderless {
                 topic: name.clone(),
                 partition: *index,
+                members: members.flatten().copied().collect(),
                 wait: Wait::of(partition, eligible, |id| metadata.brokers.contains_key(&id)),
             });
         }
@@ -167,6 +171,7 @@ mod tests {
                 topic: "t".to_owned(),
                 partition,
                 wait: wait(&[], &[3], &[3], &[1, 2, 3]),
+                members: vec![3],
             })
             .collect();
         let [line] = &advice(&partitions)[..] else {

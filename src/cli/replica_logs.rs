@@ -6,6 +6,8 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use ottla_client::{Client, ClientError, Link, Metadata, RETRY_BACKOFF, Topic, Topics};
+use ottla_storage::epoch_cache::EpochEntry;
+use ottla_storage::{LeaderEpoch, Offset};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_logs::{
     DescribeLogsRequest, DescribeLogsRequestTopic, DescribedLog, ScrubPass,
@@ -75,6 +77,9 @@ pub(crate) struct ReplicaLog {
     pub(crate) unlisted_holes: usize,
     #[serde(skip)]
     pub(crate) tiers: Tiers,
+    /// Where the latest leader epochs in the log begin.
+    #[serde(skip)]
+    pub(crate) epochs: Vec<EpochEntry>,
 }
 
 /// How a tiered partition is divided between the object store and a replica's disk.
@@ -385,6 +390,12 @@ impl ReplicaLog {
             _ => State::Unknown,
         };
         let known = |offset: i64| Some(offset).filter(|offset| *offset >= 0);
+        let epochs = log.epochs.iter().map(|entry| {
+            Some(EpochEntry {
+                epoch: LeaderEpoch::from_wire(entry.epoch)?,
+                start: Offset::from_wire(entry.start_offset)?,
+            })
+        });
         let hole_count = usize::try_from(log.hole_count).unwrap_or(0);
         Self {
             topic: topic.to_owned(),
@@ -400,6 +411,7 @@ impl ReplicaLog {
             missing,
             lost,
             unlisted_holes: hole_count.saturating_sub(log.holes.len()),
+            epochs: epochs.collect::<Option<_>>().unwrap_or_default(),
             tiers: Tiers {
                 remote_bytes: Some(log.remote_bytes.try_into().unwrap_or(0)),
                 local_start_offset: known(log.log_start_offset),

@@ -20,6 +20,7 @@ pub mod mirror;
 pub mod node;
 pub mod publisher;
 pub mod quota;
+pub mod ranking;
 pub mod record;
 pub mod remote;
 pub mod snapshot;

@@ -28,6 +28,7 @@ const PURE: &[&str] = &[
     "src/metadata/acl.rs",
     "src/metadata/credential.rs",
     "src/metadata/quota.rs",
+    "src/metadata/ranking.rs",
     "src/metadata/record.rs",
     "src/metadata/image",
     "src/metadata/delta.rs",

@@ -168,7 +168,7 @@ impl Elections {
         let warnings = replica_logs::gaps(&answers)?;
         let waits = leaderless
             .iter()
-            .map(|one| ((one.topic.clone(), one.partition), &one.wait));
+            .map(|one| ((one.topic.clone(), one.partition), one));
         let waits: BTreeMap<_, _> = waits.collect();
         let mut names: BTreeSet<_> = waits.keys().cloned().collect();
         let damaged = replica_logs::damaged(answers).into_iter();
@@ -178,14 +178,13 @@ impl Elections {
         let described = replica_logs::of_partitions(client, metadata, names).await;
         let partitions = described.into_iter().filter_map(|(name, replicas)| {
             let known = metadata.topics.get(&name.0)?.partitions.get(&name.1)?;
+            let waiting = waits.get(&name);
+            let members = waiting.map_or(&known.isr, |it| &it.members);
             Some(Election {
                 leader: known.leader,
                 leader_epoch: known.leader_epoch,
-                waits_for: waits
-                    .get(&name)
-                    .map(|wait| wait.brokers())
-                    .unwrap_or_default(),
-                most_complete: losses::most_complete(&replicas, known.leader_epoch),
+                waits_for: waiting.map(|it| it.wait.brokers()).unwrap_or_default(),
+                most_complete: losses::most_complete(&replicas, members, known.leader_epoch),
                 elected: None,
                 losses: Vec::new(),
                 error: None,

@@ -1,26 +1,47 @@
 //! Compares the replicas of a partition: which one is the most complete, and what the election of one would lose.
 
+use ottla_metadata::epochs::Era;
+use ottla_metadata::ranking::{self, Candidate};
+use ottla_storage::{LeaderEpoch, Offset};
+
 use crate::output::joined;
 use crate::replica_logs::{Offsets, ReplicaLog, State};
 
-/// Ranks the replicas that have answered as the controller does: by last epoch, then by log end, then intact before damaged.
-/// An epoch that the partition has not reached comes from damaged bytes, and ranks last.
-pub(super) fn most_complete(replicas: &[ReplicaLog], leader_epoch: i32) -> Option<i32> {
-    // Of several equal replicas `max_by_key` returns the last, and the first one is the preferred leader.
-    let answered = replicas
-        .iter()
-        .rev()
-        .filter(|one| one.log_end_offset.is_some());
-    let best = answered.max_by_key(|one| {
-        let is_plausible = one.last_epoch <= Some(leader_epoch);
-        (
-            is_plausible,
-            one.last_epoch,
-            one.log_end_offset,
-            one.state == State::Intact,
-        )
+/// Applies the controller's ranking to the replicas that have answered.
+pub(super) fn most_complete(replicas: &[ReplicaLog], members: &[i32], epoch: i32) -> Option<i32> {
+    let logs = replicas.iter().filter_map(|one| {
+        let mut log = candidate(one)?;
+        log.is_intact = one.state == State::Intact;
+        log.is_member = members.contains(&one.broker);
+        Some((one.broker, log))
     });
-    best.map(|one| one.broker)
+    let logs: Vec<_> = logs.collect();
+    // Clients cannot see the recovery state. But only a new partition has a leader in the first epoch of an era.
+    let awaits_survivors = epoch > 0 && Era::begins_at(epoch);
+    ranking::most_complete(&logs, LeaderEpoch::from_wire(epoch)?, awaits_survivors)
+}
+
+fn candidate(log: &ReplicaLog) -> Option<Candidate<'_>> {
+    let committed = log.high_watermark.and_then(Offset::from_wire);
+    Some(Candidate::new(
+        log.last_epoch.and_then(LeaderEpoch::from_wire),
+        &log.epochs,
+        committed.unwrap_or_default(),
+        Offset::from_wire(log.log_end_offset?)?,
+    ))
+}
+
+/// Returns the offset up to which two logs are equal, if the epochs that their brokers have listed show it.
+fn common_end(one: &ReplicaLog, other: &ReplicaLog) -> Option<i64> {
+    let shorter = Offset::from_wire(one.log_end_offset.min(other.log_end_offset)?)?;
+    let starts = one.epochs.iter().chain(&other.epochs).map(|it| it.start);
+    let ends = starts.filter(|start| *start < shorter).chain([shorter]);
+    let (one, other) = (candidate(one)?, candidate(other)?);
+    if one.agrees_below(&other, Offset::ZERO.next()) == Some(false) {
+        return Some(0);
+    }
+    let equal = ends.filter(|end| one.agrees_below(&other, *end) == Some(true));
+    equal.max().map(Offset::get)
 }
 
 /// One sentence for each thing that is lost, or may be lost, if `chosen` becomes the leader.
@@ -69,12 +90,19 @@ fn discarded(chosen: &ReplicaLog, other: &ReplicaLog, leader: Option<i32>) -> Op
     let fork = match (chosen.conflict_offset, other.conflict_offset) {
         (Some(fork), None) => Some(fork),
         (None, Some(fork)) if leader.is_some() => Some(fork.min(chosen_end)),
-        _ => (chosen.last_epoch == other.last_epoch || chosen.last_epoch.is_none())
-            .then_some(chosen_end),
+        _ if chosen.last_epoch == other.last_epoch || chosen.last_epoch.is_none() => {
+            Some(chosen_end)
+        }
+        _ => common_end(chosen, other),
     };
     if let Some(fork) = fork {
-        return (fork < end)
-            .then(|| format!("broker {id} discards offsets {}", Offsets::from(fork..end)));
+        let note = if other.high_watermark > Some(fork) {
+            ", which include committed records"
+        } else {
+            ""
+        };
+        let offsets = Offsets::from(fork..end);
+        return (fork < end).then(|| format!("broker {id} discards offsets {offsets}{note}"));
     }
     // The logs end in different epochs, and the answers do not say where they begin to differ.
     if chosen_end < end {
@@ -96,6 +124,8 @@ fn discarded(chosen: &ReplicaLog, other: &ReplicaLog, leader: Option<i32>) -> Op
 
 #[cfg(test)]
 mod tests {
+    use ottla_storage::epoch_cache::EpochEntry;
+
     use super::*;
 
     fn log(broker: i32, last_epoch: i32, end: i64) -> ReplicaLog {
@@ -108,22 +138,73 @@ mod tests {
         }
     }
 
+    fn with_epochs(broker: i32, epochs: &[(u16, u32)], end: i64) -> ReplicaLog {
+        let entries = epochs.iter().map(|&(epoch, start)| EpochEntry {
+            epoch: epoch.into(),
+            start: start.into(),
+        });
+        ReplicaLog {
+            epochs: entries.collect(),
+            ..log(broker, epochs.last().unwrap().0.into(), end)
+        }
+    }
+
+    /// Broker 2 led for one record that was never committed. A later leader committed broker 1's records without appending any.
+    #[test]
+    fn an_abandoned_epoch_ranks_last_and_the_losses_begin_at_the_fork() {
+        let member = ReplicaLog {
+            high_watermark: Some(31),
+            ..with_epochs(1, &[(0, 0)], 31)
+        };
+        let replicas = [member, with_epochs(2, &[(0, 0), (1, 10)], 11)];
+        assert_eq!(most_complete(&replicas, &[1, 3], 4), Some(1));
+        let electing = |at: usize| of_electing(&replicas[at], &replicas, None);
+        assert_eq!(electing(0), ["broker 2 discards offsets 10"]);
+        assert_eq!(
+            electing(1),
+            ["broker 1 discards offsets 10-30, which include committed records"]
+        );
+    }
+
+    #[test]
+    fn a_fork_is_named_only_if_the_listed_epochs_reach_it() {
+        let old = with_epochs(1, &[(0, 0)], 30);
+        let fork = |epochs| common_end(&old, &with_epochs(2, epochs, 50));
+        assert_eq!(fork(&[(0, 0), (1, 40)]), Some(30));
+        assert_eq!(fork(&[(1, 0)]), Some(0));
+        assert_eq!(fork(&[(17, 20)]), None);
+    }
+
+    #[test]
+    fn after_an_import_an_emptied_member_beats_an_outdated_log() {
+        let emptied = ReplicaLog {
+            last_epoch: None,
+            high_watermark: Some(90),
+            ..log(2, 0, 90)
+        };
+        let replicas = [log(1, 3, 40), emptied];
+        assert_eq!(most_complete(&replicas, &[2], 1_000_000), Some(2));
+    }
+
     #[test]
     fn a_later_epoch_beats_a_longer_log_and_damage_breaks_a_tie() {
         assert_eq!(
-            most_complete(&[log(1, 3, 100), log(2, 4, 50), log(3, 4, 40)], 5),
+            most_complete(&[log(1, 3, 100), log(2, 4, 50), log(3, 4, 40)], &[], 5),
             Some(2)
         );
-        assert_eq!(most_complete(&[log(1, 64, 100), log(2, 4, 50)], 5), Some(2));
+        assert_eq!(
+            most_complete(&[log(1, 64, 100), log(2, 4, 50)], &[], 5),
+            Some(2)
+        );
         let damaged = ReplicaLog {
             state: State::Repairing,
             ..log(1, 4, 50)
         };
         assert_eq!(
-            most_complete(&[damaged, log(2, 4, 50), log(3, 4, 50)], 5),
+            most_complete(&[damaged, log(2, 4, 50), log(3, 4, 50)], &[], 5),
             Some(2)
         );
-        assert_eq!(most_complete(&[ReplicaLog::default()], 5), None);
+        assert_eq!(most_complete(&[ReplicaLog::default()], &[], 5), None);
     }
 
     #[test]

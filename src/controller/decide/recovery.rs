@@ -1,9 +1,6 @@
 //! Unclean recovery (KIP-966): the controller elects the replica with the most complete log when no eligible replica can lead.
 //!
-//! - Logs are ranked by their last leader epoch, then by their end, and then intact ones come before damaged ones.
-//! - A replica outside the last members comes last if its log diverges from the best of theirs. Its later epoch was then never
-//!   committed, and a leader after it may have committed other records at those offsets without appending any of its own.
-//! - A member, which a snapshot may have restored, comes last if its log diverges below another member's high watermark.
+//! - [`ranking`] compares the logs.
 //! - A report counts only while its broker's registration and the partition's leader epoch are those in which it was given.
 //! - The controller waits for every replica that was last known to hold all acknowledged records. It stops waiting if one of them
 //!   is intact and synced what it acknowledged, if the topic allows unclean elections, or if an operator asks.
@@ -13,9 +10,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ottla_metadata::ranking::{self, Candidate};
 use ottla_metadata::record::{REPAIR_SINCE, Record};
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage};
-use ottla_storage::ids::{LeaderEpoch, Offset};
+use ottla_storage::ids::LeaderEpoch;
 
 use crate::command::{ElectReplica, ElectReplicaError, LogReport, RecoverPartitions};
 use crate::decide::partitions::{Candidates, PartitionUpdate};
@@ -101,28 +99,30 @@ pub(crate) fn winner(
     }
     let reports =
         available(image, partition).filter_map(|id| current(image, partition, reports, id));
-    let reports: Vec<&LogReport> = reports.collect();
-    let has_answered = |id: BrokerId| reports.iter().any(|report| report.broker == id);
-    // No log can hold an epoch that the partition has not reached, so such a report comes from damaged bytes.
-    let is_plausible = |report: &LogReport| report.last_epoch <= Some(partition.leader_epoch);
-    let is_intact = |report: &LogReport| {
-        report.is_intact && is_plausible(report) && !partition.is_damaged(report.broker)
-    };
+    let members = partition.last_known_elr.iter().chain(&partition.elr);
+    let logs = reports.map(|it| {
+        let mut log = Candidate::new(it.last_epoch, &it.epochs, it.high_watermark, it.log_end);
+        log.is_intact = it.is_intact && !partition.is_damaged(it.broker);
+        log.is_member = members.clone().any(|id| *id == it.broker);
+        log.is_wanted = Candidates::new(image).is_wanted(it.broker);
+        (it.broker, log)
+    });
+    let logs: Vec<_> = logs.collect();
+    let has_answered = |id: BrokerId| logs.iter().any(|(broker, _)| *broker == id);
 
     let all_active_answered = available(image, partition).all(has_answered);
     let is_patience_over = all_active_answered || waited >= PATIENCE;
     let is_grace_over = waited >= GRACE;
-    let members = partition.last_known_elr.iter().chain(&partition.elr);
     let has_members = members.clone().next().is_some();
-    let is_complete = reports.len() == partition.replicas.len()
+    let is_complete = logs.len() == partition.replicas.len()
         || (has_members
             && members.clone().all(|id| has_answered(*id))
             && all_active_answered
             && is_grace_over);
     let has_synced_member = policy.is_flushed
-        && reports
-            .iter()
-            .any(|report| is_intact(report) && restarted(partition).any(|id| id == report.broker));
+        && logs.iter().any(|(broker, log)| {
+            log.is_sound(partition.leader_epoch) && restarted(partition).any(|id| id == *broker)
+        });
     let may_be_unclean =
         policy.is_unclean_allowed && (is_grace_over || restarted(partition).all(has_answered));
     let can_do_without = may_be_unclean || (has_synced_member && is_grace_over);
@@ -130,59 +130,7 @@ pub(crate) fn winner(
         return None;
     }
 
-    let extent = |report: &LogReport| (report.last_epoch, report.log_end);
-    let is_member = |report: &LogReport| members.clone().any(|id| *id == report.broker);
-    // A damaged or empty log may have forgotten its epochs, so it contradicts nothing.
-    let of_members = reports
-        .iter()
-        .filter(|it| is_member(it) && is_intact(it) && it.last_epoch.is_some());
-    let best_member = of_members.clone().max_by_key(|report| extent(report));
-    let has_abandoned_epoch = |report: &LogReport| {
-        of_members
-            .clone()
-            .any(|it| diverges(report, it, it.high_watermark))
-            || (!is_member(report)
-                && best_member.is_some_and(|it| diverges(report, it, it.log_end)))
-    };
-    // An imported log that retention had emptied has no epoch to rank it by, but its high watermark says how far the partition had come.
-    let emptied = reports.iter().filter(|it| {
-        partition.awaits_survivors() && is_member(it) && is_intact(it) && it.last_epoch.is_none()
-    });
-    let reached = emptied
-        .map(|it| it.high_watermark)
-        .max()
-        .unwrap_or_default();
-    let is_outdated = |report: &LogReport| {
-        report.log_end < reached || (reached > Offset::ZERO && !is_member(report))
-    };
-    // `max_by_key` returns the last of equal logs, which after `rev` is the first in the order of preference.
-    let best = reports.iter().rev().max_by_key(|report| {
-        let is_wanted = Candidates::new(image).is_wanted(report.broker);
-        let is_credible = (
-            is_plausible(report),
-            !has_abandoned_epoch(report),
-            !is_outdated(report),
-        );
-        (is_credible, extent(report), is_intact(report), is_wanted)
-    });
-    best.map(|report| report.broker)
-}
-
-/// Whether `log` has other epochs than `member` has below the offset `end`.
-fn diverges(log: &LogReport, member: &LogReport, end: Offset) -> bool {
-    let shared_end = end.min(log.log_end);
-    let last_shared = |report: &LogReport| {
-        let entry = report.epochs.iter().rfind(|it| it.start < shared_end);
-        entry.map(|it| it.epoch)
-    };
-    let mut later = log
-        .epochs
-        .iter()
-        .filter(|it| Some(it.epoch) > member.last_epoch);
-    later.any(|it| it.start < end)
-        || last_shared(log)
-            .zip(last_shared(member))
-            .is_some_and(|(one, other)| one != other)
+    ranking::most_complete(&logs, partition.leader_epoch, partition.awaits_survivors())
 }
 
 /// Elects a leader for each partition of the command that no longer has to wait.

@@ -1,0 +1,100 @@
+//! Ranks the replicas of a partition by their logs, for the controller's unclean recovery and for `ottla partition elect`.
+//!
+//! - Logs are ranked by their last leader epoch, then by their end, and then intact ones come before damaged ones.
+//! - A replica outside the last members comes last if its log diverges from the best of theirs. Its later epoch was then never
+//!   committed, and a leader after it may have committed other records at those offsets without appending any of its own.
+//! - A member, which a snapshot may have restored, comes last if its log diverges below another member's high watermark.
+
+use ottla_storage::epoch_cache::EpochEntry;
+use ottla_storage::{LeaderEpoch, Offset};
+
+/// One replica's log, and the replica's standing in its partition.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Candidate<'a> {
+    last_epoch: Option<LeaderEpoch>,
+    epochs: &'a [EpochEntry],
+    high_watermark: Offset,
+    log_end: Offset,
+    /// Whether the log has no known or suspected damage.
+    pub is_intact: bool,
+    /// Whether the replica was last known to hold all acknowledged records.
+    pub is_member: bool,
+    /// Whether its broker accepts new leaderships. This only decides between equal logs.
+    pub is_wanted: bool,
+}
+
+impl<'a> Candidate<'a> {
+    /// Describes a log whose latest leader epochs begin at `epochs`. All flags are false.
+    pub const fn new(
+        last_epoch: Option<LeaderEpoch>,
+        epochs: &'a [EpochEntry],
+        high_watermark: Offset,
+        log_end: Offset,
+    ) -> Self {
+        Self {
+            last_epoch,
+            epochs,
+            high_watermark,
+            log_end,
+            is_intact: false,
+            is_member: false,
+            is_wanted: false,
+        }
+    }
+
+    /// Whether the log is intact, and its epochs do not contradict that.
+    pub fn is_sound(&self, leader_epoch: LeaderEpoch) -> bool {
+        self.is_intact && self.is_plausible(leader_epoch)
+    }
+
+    /// No log can hold an epoch that the partition has not reached, so such an epoch comes from damaged bytes.
+    fn is_plausible(&self, leader_epoch: LeaderEpoch) -> bool {
+        self.last_epoch <= Some(leader_epoch)
+    }
+
+    /// Whether both logs have the same epoch just below the offset `end`, and hence the same records up to there. Returns `None` if
+    /// their lists of epochs do not reach back so far.
+    pub fn agrees_below(&self, other: &Self, end: Offset) -> Option<bool> {
+        let epoch = |log: &Self| Some(log.epochs.iter().rfind(|it| it.start < end)?.epoch);
+        Some(epoch(self)? == epoch(other)?)
+    }
+
+    /// Whether this log has other epochs than `member` has below the offset `end`.
+    fn diverges(&self, member: &Self, end: Offset) -> bool {
+        let is_later = |it: &EpochEntry| Some(it.epoch) > member.last_epoch && it.start < end;
+        self.epochs.iter().any(is_later)
+            || self.agrees_below(member, end.min(self.log_end)) == Some(false)
+    }
+}
+
+/// Returns the key of the most complete log, and of equal logs the first. The other arguments describe the partition: see
+/// [`crate::PartitionImage::awaits_survivors`].
+pub fn most_complete<K: Copy>(
+    candidates: &[(K, Candidate<'_>)],
+    leader_epoch: LeaderEpoch,
+    awaits_survivors: bool,
+) -> Option<K> {
+    let extent = |log: &Candidate<'_>| (log.last_epoch, log.log_end);
+    let logs = candidates.iter().map(|(_, log)| log);
+    // A damaged or empty log may have forgotten its epochs, so it contradicts nothing.
+    let members = logs.filter(|it| it.is_member && it.is_sound(leader_epoch));
+    let (witnesses, emptied): (Vec<_>, Vec<_>) = members.partition(|it| it.last_epoch.is_some());
+    let best_member = witnesses.iter().max_by_key(|log| extent(log));
+    // An imported log that retention had emptied has no epoch to rank it by, but its high watermark says how far the partition had come.
+    let reached = emptied.iter().map(|it| it.high_watermark).max();
+    let reached = reached.filter(|_| awaits_survivors).unwrap_or_default();
+    // `max_by_key` returns the last of equal logs, which after `rev` is the first.
+    let best = candidates.iter().rev().max_by_key(|(_, log)| {
+        let has_abandoned_epoch = witnesses
+            .iter()
+            .any(|it| log.diverges(it, it.high_watermark))
+            || (!log.is_member && best_member.is_some_and(|it| log.diverges(it, it.log_end)));
+        let is_outdated = log.log_end < reached || (reached > Offset::ZERO && !log.is_member);
+        let is_plausible = log.is_plausible(leader_epoch);
+        let is_credible = (is_plausible, !has_abandoned_epoch, !is_outdated);
+        let is_sound = log.is_sound(leader_epoch);
+        (is_credible, extent(log), is_sound, log.is_wanted)
+    });
+    best.map(|(key, _)| *key)
+}
