@@ -40,8 +40,7 @@ use crate::broker::mirrors::{Asked, Call};
 use crate::duty::broker_in_charge;
 use crate::metadata::ImageVersion;
 use crate::metadata::mirror::{Mirror, MirrorState};
-use crate::monitor::Monitor;
-use crate::quorum::Carriers;
+use crate::quorum::{Carriers, Roster};
 use copier::Copier;
 use local::Local;
 use status::Scope;
@@ -69,14 +68,14 @@ pub(crate) struct Mirrors {
 }
 
 impl Mirrors {
-    pub(crate) fn new(broker: &Arc<Broker>, monitor: &Monitor) -> Self {
+    pub(crate) fn new(broker: &Arc<Broker>, roster: &Roster, reports: Arc<Reports>) -> Self {
         let (sender, calls) = mpsc::channel(CALLS_MAX);
         broker.mirrors.get_or_init(|| sender);
-        let carriers = || Carriers::of_node(monitor.roster(), &broker.security.to_quorum);
+        let carriers = || Carriers::of_node(roster.clone(), &broker.security.to_quorum);
         let local = Local::new(broker.clone(), carriers);
         Self {
             local,
-            reports: monitor.mirror_reports(),
+            reports,
             calls,
             first_call: None,
         }

@@ -398,7 +398,7 @@ impl Node {
             .map_err(StartError::Thread)?
         };
         let services = (
-            crate::mirror::Mirrors::new(&broker, &monitor),
+            crate::mirror::Mirrors::new(&broker, &monitor.roster(), monitor.mirror_reports()),
             crate::tiering::Service::new(&broker, &monitor),
         );
         let data_plane = DataPlane::start(&broker, &counters.cleaner, &disks.storage, services)?;

@@ -1,7 +1,7 @@
 //! The repository checks itself: what a reader may rely on and no compiler guards.
 //!
 //! - Pure files stay pure, and `storage/` and `raft/` stay apart.
-//! - Only one module computes leader epochs.
+//! - The modules of the top crate import each other in one direction, and only one module computes leader epochs.
 //! - Every source file says what it is for, and the code map names every crate and every module of the top one.
 //! - Every invariant of ARCHITECTURE.md is cited by a test.
 //! - What the manual promises is shown by tests that exist.
@@ -202,6 +202,87 @@ fn unwrapped(text: &str) -> String {
     let text = production_part(text);
     let lines: Vec<_> = code_lines(&text).map(|(_, line)| line.trim()).collect();
     lines.join(" ").replace(" .", ".")
+}
+
+/// The modules of the top crate from the bottom up, each with the modules that it may import. `ottla_cli` is the command line's crate.
+const IMPORTS: &[(&str, &str)] = &[
+    ("ottla_cli", ""),
+    ("duty", ""),
+    ("fetcher", ""),
+    ("quorum", ""),
+    ("relay", "quorum"),
+    ("mirror", "duty fetcher quorum relay"),
+    ("monitor", "duty quorum mirror"),
+    ("tiering", "duty quorum relay monitor"),
+    ("console", "ottla_cli quorum relay monitor"),
+    ("http", "monitor console"),
+    ("node", "fetcher quorum monitor mirror tiering console http"),
+    ("offline", "quorum node"),
+    ("testing", "node"),
+    ("cli", "ottla_cli monitor node offline"),
+];
+
+/// The first segments of the paths in `code` that begin with `prefix`, including each member of a group in braces.
+fn names_after<'a>(prefix: &str, code: &'a str) -> Vec<&'a str> {
+    let name = |text: &'a str| {
+        let mut words = text
+            .trim_start()
+            .split(|it: char| !it.is_alphanumeric() && it != '_');
+        words.next().unwrap()
+    };
+    let mut names = Vec::new();
+    for rest in code.split(prefix).skip(1) {
+        names.push(name(rest));
+        let mut depth = 0;
+        for (at, letter) in rest.char_indices() {
+            depth += i32::from(letter == '{') - i32::from(letter == '}');
+            match (depth, letter) {
+                (..=0, _) => break,
+                (1, '{' | ',') => names.push(name(&rest[at + 1..])),
+                _ => {}
+            }
+        }
+    }
+    names
+}
+
+#[test]
+fn the_modules_of_the_top_crate_import_only_downwards() {
+    let level = |name: &str| IMPORTS.iter().position(|(module, _)| *module == name);
+    let mut found = Vec::new();
+    for (module, allowed) in IMPORTS {
+        for other in allowed.split_whitespace() {
+            assert!(
+                level(other).is_some() && level(other) < level(module),
+                "{other} must come before {module} in IMPORTS"
+            );
+        }
+    }
+    for (path, text) in sources(&["src"]) {
+        let parts: Vec<_> = path.split('/').skip(1).collect();
+        let is_crate = root()
+            .join("src")
+            .join(parts[0])
+            .join("Cargo.toml")
+            .exists();
+        let module = parts[0].trim_end_matches(".rs");
+        if is_crate || is_test_file(&path) || ["lib", "main"].contains(&module) {
+            continue;
+        }
+        let Some((_, allowed)) = IMPORTS.iter().find(|(name, _)| *name == module) else {
+            found.push(format!("{path}: IMPORTS does not list {module}"));
+            continue;
+        };
+        let code = unwrapped(&text)
+            .replace(&"super::".repeat(parts.len()), "crate::")
+            .replace("ottla_cli", "crate::ottla_cli");
+        for name in names_after("crate::", &code) {
+            if name != module && level(name).is_some() && !allowed.split(' ').any(|it| it == name) {
+                found.push(format!("{path} imports {name}"));
+            }
+        }
+    }
+    assert_none("move what these modules share below both of them", &found);
 }
 
 /// M2: a second place that computes epochs could erase or forge the states that they encode.
