@@ -2,13 +2,16 @@
 
 use std::process::Command;
 
+use ottla::wire::error_code::ErrorCode;
+use ottla_jepsen::launch::NodeCommand;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::numbers;
 use crate::lab::http::{http_address, shows};
+use crate::lab::records::{batch, produce};
 use crate::lab::run::signal;
-use crate::lab::{IDS, Lab, until_answer};
+use crate::lab::{IDS, Lab, OTTLA, at, free_address, until, until_answer};
 use crate::repair::{create, until_in_sync};
 
 /// The first partition that the command lists, once it is as expected.
@@ -134,4 +137,75 @@ fn a_conflict_lasts_until_an_operator_chooses_a_log() {
         lab.run("consume t --from-beginning --exit", ""),
         numbers(0..100)
     );
+}
+
+/// The command recommended the replica with the latest epoch, although that epoch's only record was never committed.
+#[test]
+fn a_replica_with_an_abandoned_epoch_is_not_recommended() {
+    // The controller is a fourth node, so that any brokers may fail. It does not fence those that the test suspends.
+    let (mut lab, peers) = (Lab::three(), format!("9@{}", free_address()));
+    let patient = ["--config", "broker.session.timeout.ms=120000"];
+    let _controller = NodeCommand::new(OTTLA)
+        .arguments(["node", "start", "--http", "127.0.0.1:0", "--data"])
+        .arguments([lab.path("controller")])
+        .arguments(["--id", "9", "--peers", &peers, "--roles", "controller"])
+        .arguments(patient)
+        .start()
+        .unwrap();
+    for id in IDS {
+        let command = lab.command(id, &peers).arguments(patient);
+        lab.commands[at(id)] = command.arguments(["--roles", "broker"]);
+    }
+    lab.start_all();
+    create(&lab, &[1, 2, 3], &[("min.insync.replicas", "2")]);
+    lab.run("produce t", &numbers(0..10));
+    let write =
+        |lab: &Lab, id, value: &str| produce(&mut lab.connect(id), "t", 1, &batch(&[value]));
+    let size = |lab: &Lab, id| {
+        let segment = lab.data(id).join("t-0/00000000000000000000.log");
+        segment.metadata().unwrap().len()
+    };
+
+    // Broker 2 misses records, leads for one record of its own, and fails.
+    signal(lab.node(2).id(), Signal::STOP);
+    for offset in 10..31 {
+        assert_eq!(write(&lab, 1, &offset.to_string()).1, offset);
+        until("broker 3 has the record", || size(&lab, 3) == size(&lab, 1));
+    }
+    signal(lab.node(3).id(), Signal::STOP);
+    lab.kill(1);
+    signal(lab.node(2).id(), Signal::CONT);
+    let (_, fork) = until_answer(|| write(&lab, 2, "alone"), |it| it.0 == ErrorCode::None);
+    lab.kill(2);
+
+    // Broker 3 commits the records that broker 2 has missed, and is then lost.
+    signal(lab.node(3).id(), Signal::CONT);
+    lab.spawn(1);
+    lab.until_ready();
+    until_in_sync(&lab, &[1, 3]);
+    let until_complete = |lab: &Lab| {
+        let read = || lab.run("consume t --from-beginning --exit", "");
+        until_answer(read, |text| *text == numbers(0..31));
+    };
+    until_complete(&lab);
+    lab.kill(1);
+    lab.kill(3);
+    lab.spawn(1);
+    lab.spawn(2);
+    lab.until_ready();
+
+    let listed = until_listed(&lab, |it| {
+        (0..2).all(|at| it["replicas"][at]["log_end_offset"].is_number())
+    });
+    assert_eq!(listed["most_complete"], 1, "{listed}");
+    for (replica, loss) in [
+        (1, format!("broker 2 discards offsets {fork};")),
+        (2, format!("broker 1 discards offsets {fork}-30")),
+    ] {
+        let asked = lab.try_run(&format!("partition elect t --replica {replica}"), "");
+        assert!(asked.stderr().contains(&loss), "{}", asked.stderr());
+    }
+    lab.run("partition elect t --replica 1 --yes", "");
+    until_in_sync(&lab, &[1, 2]);
+    until_complete(&lab);
 }
