@@ -121,7 +121,7 @@ impl Page {
 
     fn line(&mut self, metric: Metric, suffix: &str, labels: Labels<'_>, value: &dyn Display) {
         for family in &mut self.families[metric as usize] {
-            // Writing to a string can't fail.
+            // Writing to a string cannot fail, and an omitted sample is already logged.
             let _ = family.line(suffix, labels, value);
         }
     }
@@ -142,11 +142,12 @@ impl Family {
         let Description {
             kind, labels, help, ..
         } = self.description;
-        debug_assert_eq!(
-            values.len(),
-            labels.len() + usize::from(suffix == "_bucket"),
-            "{name}"
-        );
+        if values.len() != labels.len() + usize::from(suffix == "_bucket") {
+            // This mistake fails the tests. In production, a scrape must not end the node.
+            debug_assert!(false, "{name} has the wrong number of labels");
+            tracing::error!(name, "omitted a sample with the wrong number of labels");
+            return Err(fmt::Error);
+        }
         if text.is_empty() {
             writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}")?;
         }
