@@ -38,8 +38,11 @@ fn encode(
     epoch: Option<LeaderEpoch>,
     stored: fn(u32) -> u32,
 ) -> [u8; HEADER_SIZE] {
-    let count = offsets.end.since(offsets.start).unwrap_or(1);
-    debug_assert!((1..=SPAN_MAX).contains(&count), "{offsets:?}");
+    let count = offsets.end.since(offsets.start).unwrap_or(0);
+    if !(1..=SPAN_MAX).contains(&count) {
+        // S2: a batch must not claim other offsets than it stands for. Appends reject these bytes, and reads report them as damage.
+        return [0; HEADER_SIZE];
+    }
     let mut header = BatchHeader {
         base_offset: offsets.start,
         size: HEADER_SIZE,
@@ -67,4 +70,22 @@ pub(crate) fn is_filler(header: &BatchHeader) -> bool {
 
 pub(crate) fn is_placeholder(batch: &BatchView<'_>) -> bool {
     is_filler(batch.header()) && batch.header().crc == !batch.computed_crc()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn s2_a_range_that_no_batch_can_cover_gives_no_valid_filler() {
+        for (count, is_valid) in [
+            (0, false),
+            (1, true),
+            (SPAN_MAX, true),
+            (SPAN_MAX + 1, false),
+        ] {
+            let bytes = filler(&(Offset::ZERO..Offset::ZERO.saturating_add(count)), None);
+            assert_eq!(BatchView::parse(&bytes).is_ok(), is_valid, "{count}");
+        }
+    }
 }
