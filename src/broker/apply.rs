@@ -8,7 +8,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
 
 use ottla_config::{Layers, LiveConfig, StaticConfig, TopicConfig, TopicOrigin};
 use ottla_metadata::mirror::Phase;
@@ -19,8 +18,6 @@ use ottla_metadata::{
 };
 use ottla_replica::request::Refusal;
 use ottla_replica::{PartitionChange, ReplicaKey, Replicas};
-use ottla_storage::DirectoryId;
-use ottla_storage::journal::{LogKey, LogState};
 
 use super::{Broker, cordon, housekeeping};
 
@@ -350,52 +347,5 @@ fn configure(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
 /// They are renamed, not removed: the metadata may be the part that is wrong. Only the logs of purged topics go, and a twin,
 /// which a crash during a move between directories leaves.
 pub fn set_strays_aside(here: Here<'_>, image: &MetadataImage) {
-    for dir in here.replicas.directories() {
-        for (key, state) in dir.logs() {
-            let topic = TopicId::new(key.log.uuid());
-            if image.is_purged(topic) {
-                dir.purge(key);
-                continue;
-            }
-            let partition = i32::try_from(key.partition).ok();
-            let partition = partition.and_then(PartitionIndex::from_wire);
-            let known = partition
-                .and_then(|partition| existing_or_kept(image, ReplicaKey { topic, partition }));
-            let named = known.and_then(|partition| partition.directory_of(here.id));
-            let elsewhere = named.and_then(|named| goes_on_elsewhere(here, key, dir.id(), named));
-            if named.is_some() && elsewhere.is_none() {
-                continue;
-            }
-            if !state.is_dirty && elsewhere.as_ref() == Some(&state) {
-                tracing::info!(log = %key, dir = %dir.path().display(), "removing the twin that a move has left");
-                // If this fails, the directory is offline and says so.
-                dir.delete(key, None, Duration::ZERO, Box::new(drop));
-                continue;
-            }
-            tracing::warn!(
-                topic = %state.topic,
-                partition = key.partition,
-                dir = %dir.path().display(),
-                "setting a stray log aside"
-            );
-            let report = move |result: Result<(), ottla_storage::log_dir::RemoveError>| {
-                if let Err(error) = result {
-                    tracing::warn!(log = %key, %error, "could not set a stray log aside");
-                }
-            };
-            dir.set_aside(key, None, Box::new(report));
-        }
-    }
-}
-
-/// The log of the same replica in the directory that the metadata names, if that is another one and has it.
-fn goes_on_elsewhere(
-    here: Here<'_>,
-    key: LogKey,
-    found: DirectoryId,
-    named: DirectoryId,
-) -> Option<LogState> {
-    let mut dirs = here.replicas.directories().iter();
-    dirs.find(|dir| dir.id() == named && named != found)?
-        .log(key)
+    here.replicas.evict_strays(image);
 }

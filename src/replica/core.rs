@@ -4,6 +4,8 @@ pub(crate) mod effect;
 pub(crate) mod follower;
 pub(crate) mod high_watermark;
 pub(crate) mod isr;
+pub(crate) mod judge;
 pub(crate) mod leader;
 pub(crate) mod partition;
+pub(crate) mod policy;
 pub(crate) mod progress;

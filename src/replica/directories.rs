@@ -19,10 +19,11 @@ use ottla_metadata::record::REPAIR_SINCE;
 use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_storage::journal::{LogKey, LogState};
 use ottla_storage::log::{LogConfig, PartitionLog};
-use ottla_storage::log_dir::{Done, LogDir, LogStatus, RemoveError, Repair, Repaired};
-use ottla_storage::time::WallMillis;
+use ottla_storage::log_dir::{Done, LogDir, LogStatus, Repair, Repaired};
 use ottla_storage::{DirectoryId, LeaderEpoch, LogView, OpenError};
 
+use super::core::judge::{Breach, Eviction};
+use super::driver::evict;
 use super::placement::InDoubt;
 use super::repair::Damaged;
 use super::{OpenFailure, OpenedLog, Replica, ReplicaKey};
@@ -40,6 +41,7 @@ pub(crate) struct Directories {
     /// What readers see of logs that were never written: many partitions share one.
     unwritten: Mutex<BTreeMap<Option<LeaderEpoch>, Weak<LogView>>>,
     pub(crate) damaged: Damaged,
+    breaches: Mutex<BTreeMap<ReplicaKey, Breach>>,
     feature_level: AtomicU16,
 }
 
@@ -120,6 +122,7 @@ impl Directories {
             cordoned: Mutex::default(),
             unwritten: Mutex::default(),
             damaged: Damaged::default(),
+            breaches: Mutex::default(),
             feature_level: AtomicU16::new(0),
         })
     }
@@ -135,6 +138,11 @@ impl Directories {
     /// Whether the metadata record the unclean elections that were chosen.
     pub(crate) fn knows_unclean_elections(&self) -> bool {
         self.feature_level.load(Ordering::Relaxed) >= REPAIR_SINCE
+    }
+
+    /// The replicas that have stopped because their logs break an invariant.
+    pub(crate) fn breaches(&self) -> MutexGuard<'_, BTreeMap<ReplicaKey, Breach>> {
+        lock(&self.breaches)
     }
 
     pub(crate) fn in_doubt(&self) -> &InDoubt {
@@ -431,22 +439,6 @@ impl Directories {
         }
     }
 
-    /// Takes from a closed log what its settings no longer keep; it is opened only if its leader has to say how much of
-    /// that is committed. Returns when more will be due, if an earlier call has found that out.
-    pub(crate) fn retain(
-        &self,
-        replica: Arc<Replica>,
-        config: &Arc<LogConfig>,
-    ) -> Option<WallMillis> {
-        let key = log_key(replica.key());
-        let dir = self.find(replica.directory()?)?;
-        let due = dir.retention_due(key, config);
-        if due.is_none() {
-            dir.retain(key, config.clone(), Box::new(move || replica.ask_open()));
-        }
-        due
-    }
-
     /// Closes a log in order.
     pub(crate) fn close(
         &self,
@@ -471,19 +463,20 @@ impl Directories {
     }
 
     /// Removes the log, which is handed over if it is open. Its files go after `delay`.
-    pub(crate) fn delete(&self, replica: &Replica, log: Option<PartitionLog>, delay: Duration) {
+    pub(crate) fn evict(
+        &self,
+        replica: &Replica,
+        log: Option<PartitionLog>,
+        eviction: Eviction,
+        delay: Duration,
+    ) {
         let key = replica.key();
         lock(&self.planned).remove(key);
         let home = replica.directory().and_then(|id| self.find(id));
         let Some(dir) = home.filter(|dir| log.is_some() || dir.log(log_key(key)).is_some()) else {
             return;
         };
-        let done = move |result: Result<(), RemoveError>| {
-            if let Err(error) = result {
-                tracing::warn!(?key, %error, "could not remove a log");
-            }
-        };
-        dir.delete(log_key(key), log, delay, Box::new(done));
+        evict((dir, log_key(key)), log, eviction, delay, ());
     }
 }
 

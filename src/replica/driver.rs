@@ -9,8 +9,9 @@ use std::sync::{Arc, Weak};
 
 use ottla_metadata::{BrokerId, ImageVersion, PartitionEpoch};
 use ottla_storage::log::PartitionLog;
+use ottla_storage::producer_state::ProducerStates;
 use ottla_storage::time::MonoMillis;
-use ottla_storage::{Clock, LogEvent, Offset};
+use ottla_storage::{Clock, LeaderEpoch, LogEvent, Offset};
 use ottla_telemetry::counters::Counters;
 use ottla_telemetry::traffic::ReplicaTraffic;
 use tokio::sync::oneshot;
@@ -18,10 +19,11 @@ use tokio::sync::oneshot;
 use super::agenda::{Chore, Entries};
 use super::combining;
 use super::core::effect::{
-    self, Effect, Effects, FollowerFetch, Following, Leadership, LogBounds, Outcome, Refusal,
-    Ticket,
+    self, Effect, Effects, FollowerFetch, Following, Leadership, Outcome, Refusal, Ticket,
 };
+use super::core::judge::Eviction;
 use super::core::partition::{Partition, Standing};
+use super::core::policy::Author;
 use super::directories::Directories;
 use super::following::FromLeader;
 use super::isr_change::{IsrAnswer, IsrProposal, IsrProposals};
@@ -38,6 +40,7 @@ mod follow;
 mod log;
 mod mirror;
 mod publish;
+mod remove;
 mod repair;
 mod tiered;
 mod waiting;
@@ -47,6 +50,7 @@ use log::{Disposal, Log, bounds};
 use waiting::Waiting;
 
 pub(crate) use log::{Closing, Departure};
+pub(crate) use remove::evict;
 pub(crate) use repair::Order;
 
 /// Everything that can happen to a partition, in the order of its queue.
@@ -94,10 +98,8 @@ pub(crate) enum Event {
     Producers(oneshot::Sender<Producers>),
     /// The directory is lost.
     Offline,
-    /// The partition is not this broker's any more: its log goes.
-    Delete(Refusal),
-    /// The topic is deleted and kept: its log stays.
-    Keep,
+    /// The partition is not this broker's any more. Requests get the refusal, and the judge decides whether the log stays.
+    Evict(Eviction, Refusal),
     /// The node stops: the log is closed in order, then the sender is dropped.
     Close(Closing),
 }
@@ -118,6 +120,15 @@ impl Event {
 pub(crate) enum Part {
     Lead(Leadership),
     Follow(Following),
+}
+
+impl Part {
+    fn leader_epoch(&self) -> LeaderEpoch {
+        match self {
+            Self::Lead(leadership) => leadership.leader_epoch,
+            Self::Follow(following) => following.leader_epoch,
+        }
+    }
 }
 
 /// A request that is not decided.
@@ -161,7 +172,8 @@ pub(crate) struct Driver {
     damage: repair::Damage,
     /// Whether the state of the producers may have entries from a mirror's source.
     may_have_foreign_producers: bool,
-    tiered: Option<Box<tiered::Tiered>>,
+    /// The producers of uploaded records, which wait until this follower's log starts after them.
+    earlier_producers: Option<Box<ProducerStates>>,
     entries: Entries,
     last_fetches: Arc<LastFetches>,
 }
@@ -235,7 +247,7 @@ impl Driver {
             shown_stable: Offset::ZERO,
             damage: repair::Damage::default(),
             may_have_foreign_producers: true,
-            tiered: None,
+            earlier_producers: None,
             entries,
             last_fetches,
         }
@@ -264,11 +276,10 @@ impl Driver {
                 self.repaired(now, is_done);
             }
             Event::Play(part) => match &self.log {
-                Log::Open(log) => {
-                    let bounds = bounds(log);
-                    self.play(now, part, bounds);
+                Log::Open(_) | Log::Unwritten(_) | Log::Making => {
+                    self.part = Some(part);
+                    self.play_waiting(now);
                 }
-                Log::Unwritten(_) | Log::Making => self.play(now, part, LogBounds::default()),
                 Log::Closed
                 | Log::Opening { .. }
                 | Log::Recovering
@@ -320,10 +331,15 @@ impl Driver {
                 }
             }
             Event::Offline => self.end(now, effect::Event::Offline, Disposal::Keep),
-            Event::Delete(refusal) => {
-                self.end(now, effect::Event::Stop(refusal), Disposal::Delete);
+            Event::Evict(eviction, refusal) => {
+                let disposal = eviction
+                    .judge()
+                    .map_or(Disposal::Keep, |_| Disposal::Evict(eviction));
+                self.end(now, effect::Event::Stop(refusal), disposal);
+                if let Some(replica) = self.replica.upgrade() {
+                    self.directories.breaches().remove(&replica.key());
+                }
             }
-            Event::Keep => self.end(now, effect::Event::Stop(Refusal::Gone), Disposal::Keep),
             Event::Close(closing) => {
                 self.end(now, effect::Event::Resign, Disposal::Close(closing));
             }
@@ -331,7 +347,8 @@ impl Driver {
     }
 
     fn ask(&mut self, now: MonoMillis, request: Request) {
-        // This broker leads all the same: a client that was told otherwise would look for a leader and find it here.
+        // A log that cannot be opened or created fails the request like a failed write. A client that was told "not the leader"
+        // would look for the leader and find it here.
         let is_unavailable = match &self.log {
             Log::Unavailable => matches!(self.part, Some(Part::Lead(_))),
             Log::Unwritten(_) => request.is_write() && self.leads(),
@@ -341,9 +358,6 @@ impl Driver {
             let offline = Refusal::Offline;
             return request.into_asker().tell(Err(offline.into()));
         }
-        if self.is_read_only_for(&request) && self.leads() {
-            return request.into_asker().tell(Err(Refusal::Mirrored.into()));
-        }
         match request {
             Request::Produce(Produce {
                 batch,
@@ -351,14 +365,19 @@ impl Driver {
                 deadline,
                 by,
             }) => {
-                if !self.may_write(batch.writer) || self.awaits_adoption() {
-                    return by.tell(Err(Refusal::NotLeader.into()));
-                }
+                let author = match batch.writer {
+                    Writer::Client => Author::Client,
+                    Writer::Marker(_) => Author::Marker,
+                    Writer::Coordinator(epoch, _) | Writer::Verified(epoch, _) => {
+                        Author::InEpoch(epoch)
+                    }
+                };
                 let ticket = self.ticket(by, Some(batch));
                 self.decide(
                     now,
                     effect::Event::Produce {
                         ticket,
+                        author,
                         acks,
                         deadline,
                     },
@@ -390,18 +409,6 @@ impl Driver {
     fn make_if_led(&mut self, now: MonoMillis) {
         if self.leads() {
             self.make(now);
-        }
-    }
-
-    /// What was decided or verified in one leader epoch is not written in another.
-    fn may_write(&self, writer: Writer) -> bool {
-        match (writer, self.core.standing()) {
-            (
-                Writer::Coordinator(epoch, _) | Writer::Verified(epoch, _),
-                Standing::Leads(state),
-            ) => state.leader_epoch == epoch,
-            // A broker that does not lead refuses every write later, with the reason.
-            _ => true,
         }
     }
 
@@ -453,50 +460,16 @@ impl Driver {
             Effect::Answer { ticket, outcome } => {
                 self.turn.answers.push((ticket, Ok(outcome)));
             }
-            Effect::StartEpoch {
-                leader_epoch,
-                start,
-            } => {
+            Effect::StartEpoch(leader_epoch) => {
                 self.turn.is_changed = true;
                 self.may_have_foreign_producers = true;
-                let Some(leader_epoch) = self.epoch_in_log(leader_epoch) else {
-                    return;
-                };
-                self.with_log(|log| {
-                    let is_new = log.assign_epoch(leader_epoch);
-                    debug_assert!(
-                        is_new && start == log.log_end(),
-                        "R5: {leader_epoch} is over"
-                    );
-                });
-            }
-            Effect::AdvanceLogStart { to } => {
-                let wall = self.clock.wall();
-                // Consumers below `to` are cut off now; the files go as soon as they may.
-                let high_watermark = self.core.high_watermark().unwrap_or(to);
-                let is_tiered = self.config.is_tiered;
-                self.with_log(|log| {
-                    log.advance_log_start(to);
-                    if is_tiered {
-                        log.roll_if_passed(wall);
-                    }
-                    log.apply_retention(wall, high_watermark);
-                });
-                self.moved(now);
-            }
-            Effect::Retain { high_watermark } => {
-                let Log::Open(log) = &mut self.log else {
-                    return;
-                };
-                let before = log.view();
-                log.apply_retention(self.clock.wall(), high_watermark);
-                // A new view would be news for every fetch session that has the partition.
-                if !Arc::ptr_eq(&before, &log.view()) {
-                    self.moved(now);
+                if let Some(epoch) = self.core.policy().epoch_in_log(leader_epoch) {
+                    // A log that has a later epoch rejects this one, and then fails the check of R5.
+                    self.with_log(|log| _ = log.assign_epoch(epoch));
                 }
             }
-            Effect::Truncate { to, why } => self.truncate(now, to, why),
-            Effect::Restart { at } => self.restart(now, at),
+            // The next fetch or the next round of retention asks again.
+            Effect::Remove(removal) => drop(self.remove(now, &removal)),
             Effect::ProposeIsr {
                 leader_epoch,
                 partition_epoch,
@@ -534,18 +507,18 @@ impl Driver {
         }
     }
 
-    fn play(&mut self, now: MonoMillis, part: Part, bounds: LogBounds) {
+    /// Plays the part that waits for the log, if there is one.
+    fn play_waiting(&mut self, now: MonoMillis) {
         self.turn.is_changed = true;
         self.damage.is_stale = true;
-        let Some(bounds) = self.reach_floor(now, &part, bounds) else {
-            self.part = Some(part);
+        let is_ready = self.reach_floor(now);
+        let Some(part) = self.part.take_if(|_| is_ready) else {
             return;
         };
-        self.part = None;
         if let Part::Follow(following) = &part {
             self.carry_alignment(following);
         }
-        let high_watermark = self.opened_high_watermark;
+        let (bounds, high_watermark) = (self.bounds(), self.opened_high_watermark);
         let event = match part {
             Part::Lead(leadership) => effect::Event::Lead {
                 leadership,
@@ -559,13 +532,14 @@ impl Driver {
             },
         };
         self.decide(now, event);
+        self.check_invariants(now);
     }
 
     fn configure(&mut self, now: MonoMillis, config: Arc<PartitionConfig>) {
         let settings = config.settings;
         self.with_log(|log| log.set_config(config.log.clone()));
-        if !config.is_tiered {
-            self.tiered = None;
+        if !settings.policy.is_tiered {
+            self.earlier_producers = None;
         }
         self.config = config;
         self.decide(now, effect::Event::Configure(settings));

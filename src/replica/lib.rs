@@ -46,6 +46,7 @@ use ottla_telemetry::traffic::ReplicaTraffic;
 use agenda::{Agenda, Entries};
 use combining::{Combining, Limits};
 use core::effect::FollowerFetch;
+use core::judge::Eviction;
 use core::partition::Partition;
 use directories::Directories;
 use driver::{Closing, Driver, Event, Part};
@@ -389,14 +390,9 @@ impl Replica {
         self.post(Event::Offline);
     }
 
-    /// The partition is not this broker's any more: its log is removed.
-    pub(crate) fn delete(&self, refusal: Refusal) {
-        self.post(Event::Delete(refusal));
-    }
-
-    /// The topic is deleted and kept: the log is closed in order, and stays.
-    pub(crate) fn keep(&self) {
-        self.post(Event::Keep);
+    /// The partition is not this broker's any more, and further requests get `refusal`.
+    pub(crate) fn evict(&self, eviction: Eviction, refusal: Refusal) {
+        self.post(Event::Evict(eviction, refusal));
     }
 
     /// The node stops: the log is closed in order, and then `closing` is dropped.

@@ -14,7 +14,7 @@ use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST, DIRECTORY_UNASSIGNE
 use ottla_metadata::{
     BrokerId, CowMap, ImageVersion, PartitionImage, PartitionIndex, RecoveryState, TopicId,
 };
-use ottla_storage::journal::LogKey;
+use ottla_storage::journal::{LogKey, LogState};
 use ottla_storage::log::LogConfig;
 use ottla_storage::log_dir::{LogDir, LogStatus};
 use ottla_storage::{Clock, DirectoryEvent, DirectoryId, LogEvent, LogEvents};
@@ -23,9 +23,10 @@ use tokio::sync::Notify;
 
 use super::agenda::{Agenda, Chore};
 use super::core::effect::{Following, Leadership};
+use super::core::judge::Eviction;
 use super::directories::{Directories, log_key, replica_key};
 use super::directory_moves::DirectoryMoves;
-use super::driver::Part;
+use super::driver::{Part, evict};
 use super::following::{FetchOrder, FetchOrders};
 use super::isr_change::{IsrAnswer, IsrProposal, IsrProposals};
 use super::last_fetches::LastFetches;
@@ -404,11 +405,15 @@ impl Replicas {
 
     /// Removes replicas and their logs. Whoever still asks them is told so: the topic is gone, or others have the partition.
     pub fn delete(&self, keys: &[ReplicaKey], refusal: Refusal) {
+        let eviction = match refusal {
+            Refusal::Gone => Eviction::TopicDeleted { is_kept: false },
+            _ => Eviction::Reassigned,
+        };
         let mut gone = Vec::new();
         self.change(|map| gone.extend(keys.iter().filter_map(|key| map.remove(key))));
         for replica in &gone {
             self.order(FetchOrder::Stop(replica.key()));
-            replica.delete(refusal);
+            replica.evict(eviction, refusal);
         }
     }
 
@@ -425,7 +430,7 @@ impl Replicas {
         });
         for replica in &kept {
             self.order(FetchOrder::Stop(replica.key()));
-            replica.keep();
+            replica.evict(Eviction::TopicDeleted { is_kept: true }, Refusal::Gone);
             self.directories.unplan(replica.key());
         }
     }
@@ -433,8 +438,54 @@ impl Replicas {
     /// Removes the log of a kept topic from every directory.
     pub fn purge(&self, key: ReplicaKey) {
         for dir in self.directories.all() {
-            dir.purge(log_key(key));
+            evict(
+                (dir, log_key(key)),
+                None,
+                Eviction::Purged,
+                Duration::ZERO,
+                (),
+            );
         }
+    }
+
+    /// Has the judge decide about each log on the disks that `image` does not place there. No log may be open yet.
+    pub fn evict_strays(&self, image: &MetadataImage) {
+        for dir in self.directories.all() {
+            for (key, state) in dir.logs() {
+                if let Some(eviction) = self.eviction_of(image, dir, key, &state) {
+                    evict((dir, key), None, eviction, Duration::ZERO, ());
+                }
+            }
+        }
+    }
+
+    /// The reason why a log does not belong in `dir`, if there is one.
+    fn eviction_of(
+        &self,
+        image: &MetadataImage,
+        dir: &LogDir,
+        key: LogKey,
+        state: &LogState,
+    ) -> Option<Eviction> {
+        if image.is_purged(TopicId::new(key.log.uuid())) {
+            return Some(Eviction::Purged);
+        }
+        let known = replica_key(key)
+            .and_then(|it| image.existing_or_kept(it.topic)?.partition(it.partition));
+        let Some(named) = known.and_then(|it| it.directory_of(self.me)) else {
+            return Some(Eviction::Stray);
+        };
+        let other = self.directories.find(named).filter(|_| named != dir.id())?;
+        let is_twin = other.log(key)? == *state && !state.is_dirty;
+        Some(Eviction::Superseded { is_twin })
+    }
+
+    /// The replicas that have stopped because their logs break an invariant, each with a sentence that describes the breach.
+    pub fn broken_invariants(&self) -> Vec<(Arc<Replica>, String)> {
+        let breaches = self.directories.breaches();
+        let all = breaches.iter();
+        all.filter_map(|(key, breach)| Some((self.map.find(*key)?, breach.to_string())))
+            .collect()
     }
 
     /// Gives a replica other settings.

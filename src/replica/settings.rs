@@ -11,6 +11,7 @@ use ottla_storage::log::{
 use ottla_storage::validate::{Policy, RecordChecks, TimestampPolicy};
 
 use super::core::effect::Settings;
+use super::core::policy::{LogPolicy, Writers};
 
 /// A batch that decompresses to more than this is not cleaned: the cleaner holds it in memory. So no compacted topic takes
 /// one.
@@ -28,10 +29,8 @@ pub(crate) struct PartitionConfig {
     pub(crate) log: Arc<LogConfig>,
     /// For the checks of clients' batches.
     pub(crate) policy: Policy,
-    /// Who may write.
+    /// Where the records come from, which tells a mirror's producers from this cluster's.
     pub(crate) origin: TopicOrigin,
-    /// Whether the leader moves the local start after its uploads, in place of retention.
-    pub(crate) is_tiered: bool,
 }
 
 impl PartitionConfig {
@@ -47,7 +46,6 @@ impl PartitionConfig {
             log: Arc::new(log_config(topic, storage, jitter)),
             policy: policy(topic),
             origin: topic.origin,
-            is_tiered: topic.tiering.is_some(),
         }
     }
 }
@@ -57,6 +55,18 @@ fn settings(topic: &TopicConfig, lag_max: Duration) -> Settings {
         min_insync_replicas: topic.min_insync_replicas,
         flush_on_ack: topic.flush_on_ack,
         lag_max,
+        policy: log_policy(topic),
+    }
+}
+
+fn log_policy(topic: &TopicConfig) -> LogPolicy {
+    LogPolicy {
+        writers: match topic.origin {
+            TopicOrigin::Clients | TopicOrigin::Promoted { .. } => Writers::Clients,
+            TopicOrigin::Mirror => Writers::Mirror,
+            TopicOrigin::Aborts => Writers::Markers,
+        },
+        is_tiered: topic.tiering.is_some(),
     }
 }
 
@@ -127,10 +137,7 @@ fn log_config(topic: &TopicConfig, storage: &StorageConfig, jitter: u64) -> LogC
             index_interval_bytes: topic.index_interval,
         },
         retention: RetentionConfig {
-            // A mirrored log follows the start of the source's log instead, and a tiered one waits for its uploads.
-            is_enabled: topic.cleanup.delete
-                && topic.origin != TopicOrigin::Mirror
-                && topic.tiering.is_none(),
+            is_enabled: topic.cleanup.delete && log_policy(topic).has_retention(),
             bytes: topic.retention_size,
             age: topic.retention,
             file_delete_delay: topic.file_delete_delay,

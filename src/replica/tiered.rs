@@ -5,61 +5,42 @@ use ottla_metadata::remote::RemoteLog;
 use ottla_storage::producer_state::ProducerStates;
 use ottla_storage::{LeaderEpoch, Offset};
 
+use crate::core::judge::Removal;
+pub use crate::core::policy::Floor;
+use crate::core::policy::Tier;
 use crate::driver::Event;
 use crate::{Replica, ReplicaKey};
-
-/// The end of a partition's remote log. T4: a leader's log must continue from there.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Floor {
-    pub end: Offset,
-    last_epoch: Option<LeaderEpoch>,
-    uploader_epoch: Option<LeaderEpoch>,
-}
-
-impl Floor {
-    pub fn of(log: &RemoteLog) -> Self {
-        Self {
-            end: Offset::from_wire(log.end).unwrap_or_default(),
-            last_epoch: LeaderEpoch::from_wire(log.last_epoch),
-            uploader_epoch: LeaderEpoch::from_wire(log.leader_epoch),
-        }
-    }
-
-    /// Whether a local log lacks uploaded records or has others in their place, which takes an unclean election or a loss of
-    /// data. `epoch_at` gives the leader epoch of a local record.
-    pub fn is_missed_by(
-        &self,
-        log_end: Offset,
-        epoch_at: impl Fn(Offset) -> Option<LeaderEpoch>,
-    ) -> bool {
-        let differs = epoch_at(self.end.saturating_sub(1))
-            .zip(self.last_epoch)
-            .is_some_and(|(local, remote)| local != remote);
-        // A log with records of the uploader, or of a later leader, has already been found to agree.
-        log_end < self.end || (differs && epoch_at(log_end.saturating_sub(1)) < self.uploader_epoch)
-    }
-}
 
 /// What the partition's writer is told.
 #[derive(Debug)]
 pub(crate) enum Told {
-    /// It comes before the order to lead.
-    Floor(Floor),
-    /// The store may already have other records at the next offsets, so the leader of this epoch must not write.
-    NoWrites(LeaderEpoch),
-    StartAt(LeaderEpoch, Offset),
+    Policy(Tier),
+    Remove(Removal),
     Producers(ProducerStates),
 }
 
 impl Replica {
     /// Whether the replica has left its retention to tiered storage.
     pub fn is_tiered(&self) -> bool {
-        self.config.load().is_tiered
+        self.config.load().settings.policy.is_tiered
     }
 
-    /// Drops the local records below `offset`, if this broker still leads in `leader_epoch`.
+    /// Like [`Self::drop_uploaded`], with the remote log that [`Self::learn_of_tier`] last passed on.
     pub fn start_locally_at(&self, leader_epoch: LeaderEpoch, offset: Offset) {
-        self.tell(Told::StartAt(leader_epoch, offset));
+        self.tell(Told::Remove(Removal::Uploaded {
+            leader_epoch,
+            below: offset,
+            recorded: None,
+        }));
+    }
+
+    /// Drops the local records below an offset, if the `recorded` remote log reaches it and this broker still leads in `leader_epoch`.
+    pub fn drop_uploaded(&self, leader_epoch: LeaderEpoch, below: Offset, recorded: &RemoteLog) {
+        self.tell(Told::Remove(Removal::Uploaded {
+            leader_epoch,
+            below,
+            recorded: Some(Floor::of(recorded).end),
+        }));
     }
 
     /// Gives a follower the producers that it cannot learn from its log, once that log begins at the end of `earlier`.
@@ -70,17 +51,15 @@ impl Replica {
     /// Passes on what the metadata say about the partition's remote log.
     pub fn learn_of_tier(&self, image: &MetadataImage) {
         let ReplicaKey { topic, partition } = self.key();
-        if let Some(log) = image.remote().log(topic, partition) {
-            self.tell(Told::Floor(Floor::of(log)));
-        }
-        if image.may_have_forgotten_uploads(topic, partition)
-            && let Some(state) = image
-                .topics()
-                .by_id(topic)
-                .and_then(|it| it.partition(partition))
-        {
-            self.tell(Told::NoWrites(state.leader_epoch));
-        }
+        let state = image
+            .topics()
+            .by_id(topic)
+            .and_then(|it| it.partition(partition));
+        let held = state.filter(|_| image.may_have_forgotten_uploads(topic, partition));
+        self.tell(Told::Policy(Tier {
+            floor: image.remote().log(topic, partition).map(Floor::of),
+            no_writes_until: held.map(|it| it.leader_epoch),
+        }));
     }
 
     fn tell(&self, told: Told) {

@@ -205,14 +205,9 @@ impl Leader for Partition {
 
     fn start_locally_at(&self, start: i64) {
         // Tiering may have been switched off and on again since the survey.
-        if self
-            .agent
-            .broker
-            .remote
-            .log(self.key())
-            .is_some_and(|it| start <= it.end)
-        {
-            self.replica.start_locally_at(self.epoch, offset(start));
+        if let Some(recorded) = self.agent.broker.remote.log(self.key()) {
+            self.replica
+                .drop_uploaded(self.epoch, offset(start), &recorded);
         }
     }
 }

@@ -4,6 +4,7 @@
 
 mod compaction;
 mod holes;
+pub(crate) mod invariants;
 mod requests;
 mod scrub;
 

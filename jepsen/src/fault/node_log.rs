@@ -24,8 +24,9 @@ const EVENTS: [(&str, &str); 10] = [
     (lossy::NO_SPACE, met::NO_SPACE),
 ];
 /// What no line of a healthy node holds.
-const BUGS: [&str; 6] = [
+const BUGS: [&str; 7] = [
     "panicked at",
+    "a log breaks an invariant",
     "the log is offline",
     "UNKNOWN_SERVER_ERROR",
     "metadata differ from the controller's",

@@ -8,6 +8,8 @@ use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, PartitionEpoch};
 use ottla_storage::ids::{LeaderEpoch, Offset};
 use ottla_storage::time::MonoMillis;
 
+use super::judge::Removal;
+use super::policy::{Author, LogPolicy, Tier};
 use crate::isr_change::IsrAnswer;
 
 /// Names one request that waits for this partition; never used twice.
@@ -91,6 +93,7 @@ pub(crate) struct Settings {
     pub(crate) flush_on_ack: bool,
     /// `replica.lag.time.max.ms`: a follower that has not caught up for this long is out of sync.
     pub(crate) lag_max: Duration,
+    pub(crate) policy: LogPolicy,
 }
 
 /// Where the log of the partition lies: what the driver reads off it after every change.
@@ -153,9 +156,12 @@ pub(crate) enum Event {
     Restarted(LogBounds),
     /// The topic's or the broker's settings changed.
     Configure(Settings),
+    /// The metadata describe the remote log. This comes before the order to lead.
+    Tier(Tier),
     /// A client's batches wait to be appended.
     Produce {
         ticket: Ticket,
+        author: Author,
         acks: Acks,
         deadline: MonoMillis,
     },
@@ -230,18 +236,9 @@ pub(crate) enum Effect {
         leader_epoch: LeaderEpoch,
     },
     /// Note in the log where the epoch starts, even if nothing is ever appended in it.
-    StartEpoch {
-        leader_epoch: LeaderEpoch,
-        start: Offset,
-    },
-    /// Move the log's start up to this offset.
-    AdvanceLogStart { to: Offset },
-    /// Drop what the settings no longer keep, all of it below this offset.
-    Retain { high_watermark: Offset },
-    /// Remove what is at or above this offset, and the leader epochs that begin there.
-    Truncate { to: Offset, why: Cut },
-    /// Throw the whole log away, and go on at this offset.
-    Restart { at: Offset },
+    StartEpoch(LeaderEpoch),
+    /// Put this request to the judge, and carry out the verdict.
+    Remove(Removal),
     /// Ask the controller for another in-sync set.
     ProposeIsr {
         leader_epoch: LeaderEpoch,
@@ -252,17 +249,6 @@ pub(crate) enum Effect {
     Flush,
     /// The request is decided.
     Answer { ticket: Ticket, outcome: Outcome },
-}
-
-/// Why a follower's log is cut.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cut {
-    /// The leader's epochs end elsewhere.
-    Diverged,
-    /// It goes on where the leader's log ends.
-    OutOfRange,
-    /// Its own records are lost from there on.
-    Lost,
 }
 
 /// The effects of a turn, in order.

@@ -7,17 +7,9 @@
 
 use ottla_storage::ids::{LeaderEpoch, Offset};
 
-use super::effect::{Cut, Effect, Effects, Following, LeaderState, LogBounds, Settings};
+use super::effect::{Effect, Effects, Following, LeaderState, LogBounds, Settings};
 use super::high_watermark::HighWatermark;
-
-/// What a follower does with records that it is told to cut off.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    Cut,
-    /// They may have been committed, so they are kept in a file for a day.
-    SetAside,
-    Refuse,
-}
+use super::judge::Removal;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Follower {
@@ -89,11 +81,8 @@ impl Follower {
             return;
         }
         self.clamp(state.high_watermark);
-        if state.log_start > bounds.start {
-            let to = state.log_start.min(self.high_watermark);
-            if to > bounds.start {
-                effects.push(Effect::AdvanceLogStart { to });
-            }
+        if state.log_start.min(self.high_watermark) > bounds.start {
+            effects.push(Effect::Remove(Removal::LeaderDeleted(state.log_start)));
         }
     }
 
@@ -129,8 +118,7 @@ impl Follower {
             None => end,
         };
         let to = to.min(self.bounds.end);
-        let why = Cut::Diverged;
-        effects.push(Effect::Truncate { to, why });
+        effects.push(Effect::Remove(Removal::Diverged(to)));
     }
 
     /// The end of this log is not in the leader's.
@@ -144,31 +132,9 @@ impl Follower {
             return;
         }
         if end < self.bounds.end {
-            let (to, why) = (end, Cut::OutOfRange);
-            effects.push(Effect::Truncate { to, why });
+            effects.push(Effect::Remove(Removal::LeaderEnds(end)));
         } else if start > self.bounds.end {
-            effects.push(Effect::Restart { at: start });
-        }
-    }
-
-    /// R9: committed records are cut off only after an unclean election that somebody chose. Without `is_guarded` the metadata do not
-    /// record such elections, and the leader has to be believed.
-    pub(crate) fn judge_cut(
-        &self,
-        (to, why): (Offset, Cut),
-        last_epoch: Option<LeaderEpoch>,
-        is_guarded: bool,
-    ) -> Verdict {
-        let is_overruled = last_epoch < self.following.unclean_epoch;
-        let is_committed = to.max(self.bounds.start) < self.high_watermark;
-        if why == Cut::Lost {
-            Verdict::Cut
-        } else if is_committed && is_guarded && !is_overruled {
-            Verdict::Refuse
-        } else if is_committed || is_overruled || self.following.is_recovering {
-            Verdict::SetAside
-        } else {
-            Verdict::Cut
+            effects.push(Effect::Remove(Removal::BehindLeader(start)));
         }
     }
 

@@ -20,6 +20,7 @@ use super::effect::{
 };
 use super::high_watermark::HighWatermark;
 use super::isr::Isr;
+use super::judge::Removal;
 use super::progress::Progress;
 use crate::isr_change::IsrAnswer;
 
@@ -392,7 +393,7 @@ impl Leader {
             return;
         }
         if to > self.bounds.start {
-            effects.push(Effect::AdvanceLogStart { to });
+            effects.push(Effect::Remove(Removal::DeleteRecords(to)));
         }
         self.for_log_start.add(to, ticket, deadline);
         self.settle(effects);

@@ -16,7 +16,9 @@ use super::effect::{
     Settings, Ticket,
 };
 use super::follower::Follower;
+use super::judge::Removal;
 use super::leader::Leader;
+use super::policy::{Author, Floor, LogPolicy, Tier, Writers};
 
 /// What readers see of the epoch in which this broker leads, besides the log itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +42,20 @@ pub(crate) enum Standing {
     Refuses(Refusal),
 }
 
+impl Standing {
+    /// The leader epoch and the high watermark of a replica that leads or follows.
+    pub(crate) fn position(self) -> Option<(LeaderEpoch, Offset)> {
+        match self {
+            Self::Leads(state) => Some((state.leader_epoch, state.high_watermark)),
+            Self::Follows {
+                following,
+                high_watermark,
+            } => Some((following.leader_epoch, high_watermark)),
+            Self::Refuses(_) => None,
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 enum Role {
     /// Nothing was said yet about who leads.
@@ -55,6 +71,8 @@ enum Role {
 pub(crate) struct Partition {
     me: BrokerId,
     settings: Settings,
+    /// It is boxed because few partitions have one.
+    tier: Option<Box<Tier>>,
     role: Role,
 }
 
@@ -63,6 +81,7 @@ impl Partition {
         Self {
             me,
             settings,
+            tier: None,
             role: Role::Unassigned,
         }
     }
@@ -85,6 +104,21 @@ impl Partition {
         }
     }
 
+    pub(crate) fn policy(&self) -> LogPolicy {
+        self.settings.policy
+    }
+
+    /// Whether the mirror that serves `leader_epoch` may write.
+    pub(crate) fn is_mirrored_in(&self, leader_epoch: LeaderEpoch) -> bool {
+        self.policy().writers == Writers::Mirror
+            && matches!(&self.role, Role::Leader(leader) if leader.epoch() == leader_epoch)
+    }
+
+    /// The end of the remote log, unless that log has never had a record.
+    pub(crate) fn floor(&self) -> Option<Floor> {
+        self.tier.as_ref()?.floor.filter(|it| it.end > Offset::ZERO)
+    }
+
     pub(crate) fn follower(&self) -> Option<&Follower> {
         match &self.role {
             Role::Follower(follower) => Some(follower),
@@ -94,11 +128,7 @@ impl Partition {
 
     /// How far it knows the partition to be committed, if it plays a part in it.
     pub(crate) fn high_watermark(&self) -> Option<Offset> {
-        match &self.role {
-            Role::Leader(leader) => Some(leader.high_watermark()),
-            Role::Follower(follower) => Some(follower.high_watermark()),
-            Role::Unassigned | Role::Ended(_) => None,
-        }
+        Some(self.standing().position()?.1)
     }
 
     /// Whether [`Event::CheckIsr`] could change anything, now or later, if no other event came before it.
@@ -187,15 +217,23 @@ impl Partition {
             }
             Event::Configure(settings) => {
                 self.settings = settings;
+                self.tier.take_if(|_| !settings.policy.is_tiered);
                 self.with_leader(|leader| leader.advance(now, settings, effects));
                 self.with_follower(|follower| follower.flush(settings, effects));
             }
+            Event::Tier(told) => {
+                let tier = self.tier.get_or_insert_default();
+                tier.floor = told.floor.or(tier.floor);
+                tier.no_writes_until = told.no_writes_until.max(tier.no_writes_until);
+            }
             Event::Produce {
                 ticket,
+                author,
                 acks,
                 deadline,
             } => {
-                if let Some(leader) = self.leader(ticket, effects) {
+                let held = self.tier.as_ref().and_then(|it| it.no_writes_until);
+                if let Some(leader) = self.leader_for((ticket, author), held, effects) {
                     leader.produce((ticket, acks, deadline), settings, effects);
                 }
             }
@@ -214,13 +252,13 @@ impl Partition {
                 before,
                 deadline,
             } => {
-                if let Some(leader) = self.leader(ticket, effects) {
+                if let Some(leader) = self.leader_for((ticket, Author::Client), None, effects) {
                     leader.delete_records((ticket, before, deadline), effects);
                 }
             }
             Event::Retain => {
-                if let Some(high_watermark) = self.high_watermark() {
-                    effects.push(Effect::Retain { high_watermark });
+                if self.high_watermark().is_some() {
+                    effects.push(Effect::Remove(Removal::Retention));
                 }
             }
             Event::Moved(bounds) => match &mut self.role {
@@ -270,11 +308,7 @@ impl Partition {
                 }
             },
         };
-        let (leader_epoch, start) = (leader.epoch(), leader.epoch_start());
-        effects.push(Effect::StartEpoch {
-            leader_epoch,
-            start,
-        });
+        effects.push(Effect::StartEpoch(leader.epoch()));
         leader.advance(now, self.settings, effects);
         self.role = Role::Leader(leader);
     }
@@ -333,6 +367,27 @@ impl Partition {
         if let Role::Leader(leader) = &mut self.role {
             then(leader);
         }
+    }
+
+    /// Like [`Self::leader`], for a request that the policy must admit. Leaders up to the epoch `held` refuse it.
+    fn leader_for(
+        &mut self,
+        (ticket, author): (Ticket, Author),
+        held: Option<LeaderEpoch>,
+        effects: &mut Effects,
+    ) -> Option<&mut Leader> {
+        let is_admitted = self.settings.policy.admits(author);
+        let leader = self.leader(ticket, effects)?;
+        let is_outdated = matches!(author, Author::InEpoch(epoch) if epoch != leader.epoch());
+        let outcome = if !is_admitted {
+            Outcome::Refused(Refusal::Mirrored)
+        } else if is_outdated || Some(leader.epoch()) <= held {
+            Outcome::Refused(Refusal::NotLeader)
+        } else {
+            return Some(leader);
+        };
+        effects.push(Effect::Answer { ticket, outcome });
+        None
     }
 
     /// The leader, or the refusal of `ticket`.

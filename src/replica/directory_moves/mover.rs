@@ -14,7 +14,9 @@ use ottla_storage::log_dir::{FutureLog, LogDir, MoveError};
 use ottla_storage::{DirectoryId, LogView, Offset};
 
 use super::{DirectoryMoves, Move};
+use crate::core::judge::Eviction;
 use crate::directories::{log_key, wait_for};
+use crate::driver::evict;
 use crate::replicas::Replicas;
 use crate::view::View;
 use crate::{OpenFailure, OpenedLog, Replica, ReplicaKey};
@@ -140,7 +142,14 @@ impl<C: Fn() -> bool> Mover<C> {
         if to.log(log_key(wanted.key)).is_some() {
             // An earlier move was cut short and left it there.
             if replica.assigned_directory() == from.id() {
-                to.set_aside(log_key(wanted.key), None, Box::new(drop));
+                let eviction = Eviction::Superseded { is_twin: false };
+                evict(
+                    (to, log_key(wanted.key)),
+                    None,
+                    eviction,
+                    Duration::ZERO,
+                    (),
+                );
             }
             return Ok(Course::Waits);
         }
@@ -260,21 +269,19 @@ impl<C: Fn() -> bool> Mover<C> {
             self.moves().wait(LOOK_EVERY);
         }
         let log = log_key(key);
-        self.remove_old(from, key);
+        self.remove_old(from, to, key);
         tracing::info!(%log, from = %from.path().display(), to = %to.path().display(), "a replica has moved to another directory");
         replica.opened(self.reopen(replica, to));
         Ok(())
     }
 
     /// Removes the log that has moved. A disk that is not well keeps no writes waiting: what stays there, the next start finds.
-    fn remove_old(&self, from: &LogDir, key: ReplicaKey) {
+    fn remove_old(&self, from: &LogDir, to: &LogDir, key: ReplicaKey) {
         let (alive, ended) = mpsc::sync_channel::<()>(0);
-        from.delete(
-            log_key(key),
-            None,
-            Duration::ZERO,
-            Box::new(move |_| drop(alive)),
-        );
+        let eviction = Eviction::Moved {
+            has_copy: to.log(log_key(key)).is_some(),
+        };
+        evict((from, log_key(key)), None, eviction, Duration::ZERO, alive);
         while ended.recv_timeout(WAIT_MAX) == Err(RecvTimeoutError::Timeout)
             && self.works(from)
             && !from.is_disk_full()

@@ -11,7 +11,7 @@ use ottla_storage::validate::{Arrival, Policy};
 use ottla_storage::{LeaderEpoch, Offset};
 use ottla_telemetry::traffic::ReplicaTraffic;
 
-use super::super::core::effect::{self, Acks, Ticket};
+use super::super::core::effect::{self, Acks, Refusal, Ticket};
 use super::super::request::{Batch, Done, RequestError, Writer};
 use super::{Driver, Log, Turn};
 
@@ -49,7 +49,12 @@ impl Driver {
             }
             start += count;
         }
-        debug_assert_eq!(start, appends.len(), "the core appends only to an open log");
+        // The replica may have stopped since the core admitted these batches.
+        for append in appends.iter().skip(start) {
+            self.turn
+                .answers
+                .push((append.ticket, Err(Refusal::Offline.into())));
+        }
         appends.clear();
         self.turn.appends = appends;
     }

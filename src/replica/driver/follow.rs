@@ -4,19 +4,17 @@
 //!   Anything else is an answer to an older question.
 //! - What can't be appended stays away from the log; whoever fetches sees that nothing moved, and pauses.
 
-use std::ops::Range;
-
 use ottla_storage::Offset;
 use ottla_storage::log::{FollowerAppendError, PrepareError, TruncateError, WriteError};
 use ottla_storage::time::MonoMillis;
-use ottla_telemetry::counters::Counter;
 
-use super::super::core::effect::{self, Cut, Following};
-use super::super::core::follower::{Follower, Verdict};
+use super::super::core::effect::{self, Following, LogBounds};
+use super::super::core::follower::Follower;
+use super::super::core::judge::Removal;
 use super::super::following::{Answer, FromLeader};
 use super::super::repair::Refetch;
-use super::log::{Disposal, Log, bounds};
-use super::{Driver, LogBounds};
+use super::Driver;
+use super::log::{Log, bounds};
 
 impl Driver {
     pub(super) fn hear_leader(&mut self, now: MonoMillis, from: FromLeader) {
@@ -38,7 +36,7 @@ impl Driver {
         let event = match from.answer {
             Answer::Records { records, state } => {
                 if follower.must_restart(state.log_start, log.view().last_epoch()) {
-                    return self.restart(now, state.log_start);
+                    return drop(self.remove(now, &Removal::BehindLeader(state.log_start)));
                 }
                 let trouble = &mut self.damage.trouble;
                 if trouble.aligned != Some(leader_epoch) || trouble.conflict.is_some() {
@@ -125,101 +123,6 @@ impl Driver {
         if goes_on {
             self.damage.trouble.aligned = Some(next.leader_epoch);
         }
-    }
-
-    pub(super) fn truncate(&mut self, now: MonoMillis, to: Offset, why: Cut) {
-        let (Log::Open(log), Some(follower)) = (&mut self.log, self.core.follower()) else {
-            return;
-        };
-        let (from, wall) = (log.log_end(), self.clock.wall());
-        let is_guarded = self.directories.knows_unclean_elections();
-        let truncated = match follower.judge_cut((to, why), log.view().last_epoch(), is_guarded) {
-            Verdict::Cut => log.truncate_to(to, wall),
-            Verdict::SetAside => log.truncate_and_set_aside(to, wall),
-            Verdict::Refuse => return self.refuse_cut(to),
-        };
-        match truncated {
-            Ok(to) => {
-                let counters = &self.counters.truncations;
-                let (counter, why) = match why {
-                    Cut::Diverged => (&counters.diverged, "the leader's epochs end elsewhere"),
-                    Cut::OutOfRange => (&counters.out_of_range, "the leader's log ends there"),
-                    Cut::Lost => (
-                        &counters.out_of_range,
-                        "the records from there on are damaged, and are fetched again",
-                    ),
-                };
-                self.truncated((from, to), to..from, counter, why);
-                self.moved(now);
-            }
-            Err(error) => self.not_truncated(now, &error),
-        }
-    }
-
-    fn refuse_cut(&mut self, to: Offset) {
-        self.damage.is_stale = true;
-        if self.damage.trouble.conflict.replace(to).is_none()
-            && let Some(replica) = self.replica.upgrade()
-        {
-            let (topic, partition) = (replica.topic(), replica.key().partition.get());
-            tracing::error!(%topic, partition, from = %to, "the leader lacks records that this replica knows to be committed, so this replica keeps them and stops following; choose a history with `ottla partition elect`");
-        }
-    }
-
-    pub(super) fn restart(&mut self, now: MonoMillis, at: Offset) {
-        let Log::Open(log) = &mut self.log else {
-            return;
-        };
-        let gone = log.log_start()..log.log_end();
-        match log.restart_at(at, self.clock.wall()) {
-            Ok(()) => {
-                let bounds: LogBounds = bounds(log);
-                let counter = &self.counters.truncations.restarted;
-                let why = "the leader's log begins there";
-                self.truncated((gone.end, at), gone, counter, why);
-                self.turn.is_changed = true;
-                self.decide(now, effect::Event::Restarted(bounds));
-            }
-            Err(error) => self.not_truncated(now, &error),
-        }
-    }
-
-    /// Counts and says that the log ended at `from` and goes on at `to`, without what is `gone`.
-    fn truncated(
-        &self,
-        (from, to): (Offset, Offset),
-        gone: Range<Offset>,
-        counter: &Counter,
-        why: &str,
-    ) {
-        let Some(replica) = self
-            .replica
-            .upgrade()
-            .filter(|_| from != to || !gone.is_empty())
-        else {
-            return;
-        };
-        counter.add(1);
-        let count = gone.end.get().saturating_sub(gone.start.get());
-        let count = u64::try_from(count).unwrap_or_default();
-        self.counters.truncations.offsets.add(count);
-        let partition = replica.key().partition.get();
-        tracing::info!(topic = %replica.topic(), partition, %from, %to, why, "truncated the log");
-    }
-
-    /// What passes left the log as it was: the next fetch brings the same answer.
-    pub(super) fn not_truncated(&mut self, now: MonoMillis, error: &TruncateError) {
-        let is_salvaged_first = matches!(&self.log, Log::Open(log) if log.view().is_suspect());
-        if is_salvaged_first || matches!(error, TruncateError::Truncating | TruncateError::Shortage)
-        {
-            return;
-        }
-        let error = error as &dyn std::error::Error;
-        tracing::error!(
-            error,
-            "could not truncate a log: the partition goes offline"
-        );
-        self.end(now, effect::Event::Offline, Disposal::Keep);
     }
 
     fn say(&self, error: &FollowerAppendError) {

@@ -13,6 +13,7 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::{LogEvent, LogView};
 
 use super::super::core::effect::{self, LogBounds};
+use super::super::core::judge::Eviction;
 use super::super::core::partition::Standing;
 use super::super::directories::Opening;
 use super::super::{OPEN_PAUSE, OpenFailure, OpenedLog};
@@ -59,7 +60,7 @@ impl Log {
 pub(super) enum Disposal {
     /// It is offline, or its topic is kept: its files stay.
     Keep,
-    Delete,
+    Evict(Eviction),
     Close(Closing),
 }
 
@@ -91,7 +92,7 @@ impl Driver {
             self.open(now);
             None
         } else {
-            self.directories.retain(replica, &self.config.log)
+            self.expire_closed(now, replica)
         }
     }
 
@@ -106,7 +107,7 @@ impl Driver {
             Opening::Unwritten => {
                 self.turn.is_changed = true;
                 self.log = Log::Unwritten(now);
-                self.play_waiting(now, LogBounds::default());
+                self.play_waiting(now);
             }
         }
     }
@@ -146,7 +147,7 @@ impl Driver {
         log.hold_deletes();
         // A log that was made or scanned just now does not know an epoch in which nothing was written.
         if let Standing::Leads(state) = self.core.standing()
-            && let Some(epoch) = self.epoch_in_log(state.leader_epoch)
+            && let Some(epoch) = self.core.policy().epoch_in_log(state.leader_epoch)
         {
             log.assign_epoch(epoch);
         }
@@ -169,9 +170,9 @@ impl Driver {
                 self.take_log(log);
                 // A hole may have been filled, so the fetches that wait at it have to look again.
                 self.shown = None;
-                let bounds = self.bounds();
+                self.check_invariants(now);
                 self.moved(now);
-                self.play_waiting(now, bounds);
+                self.play_waiting(now);
             }
             Err(OpenFailure::Offline) => self.end(now, effect::Event::Offline, Disposal::Keep),
             // The node stops.
@@ -198,13 +199,6 @@ impl Driver {
         }
     }
 
-    /// Plays the part that waited for the log.
-    pub(super) fn play_waiting(&mut self, now: MonoMillis, bounds: LogBounds) {
-        if let Some(part) = self.part.take() {
-            self.play(now, part, bounds);
-        }
-    }
-
     pub(super) fn opened(&mut self, now: MonoMillis, result: Result<OpenedLog, OpenFailure>) {
         let is_scanned = match std::mem::replace(&mut self.log, Log::Gone) {
             Log::Opening { is_scanned } => is_scanned,
@@ -223,9 +217,8 @@ impl Driver {
             }) => {
                 self.turn.is_changed = true;
                 self.take_log(log);
-                let bounds = self.bounds();
                 self.opened_high_watermark = high_watermark;
-                self.play_waiting(now, bounds);
+                self.play_waiting(now);
             }
             // The end of the scan came first, and is not announced again.
             Err(OpenFailure::Unrecovered) if is_scanned => self.start_opening(now),
@@ -296,7 +289,7 @@ impl Driver {
             }
             Log::Doomed(earlier) => self.log = Log::Doomed(later_of(earlier, disposal)),
             // An offline log still goes with its topic.
-            Log::Gone if matches!(disposal, Disposal::Delete) => self.dispose(None, disposal),
+            Log::Gone if matches!(disposal, Disposal::Evict(_)) => self.dispose(None, disposal),
             Log::Gone => {}
         }
     }
@@ -311,9 +304,9 @@ impl Driver {
             (Some(log), Disposal::Close(closing)) => {
                 self.directories.close(&replica, log, move || drop(closing));
             }
-            (log, Disposal::Delete) => {
+            (log, Disposal::Evict(eviction)) => {
                 let delay = self.config.log.retention.file_delete_delay;
-                self.directories.delete(&replica, log, delay);
+                self.directories.evict(&replica, log, eviction, delay);
             }
         }
     }
@@ -322,7 +315,7 @@ impl Driver {
 /// A log that waits for its opening to be deleted is deleted, whatever else happens.
 fn later_of(earlier: Disposal, later: Disposal) -> Disposal {
     match (earlier, later) {
-        (Disposal::Delete, _) => Disposal::Delete,
+        (earlier @ Disposal::Evict(_), _) => earlier,
         (_, later) => later,
     }
 }

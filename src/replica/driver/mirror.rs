@@ -1,36 +1,18 @@
 //! The leader's side of a mirrored log.
 //!
-//! - X1: only the mirror changes the log, and the log has only the source's leader epochs.
-//! - X3: after a promotion, no producer is checked against what a producer of the source wrote.
+//! X3: after a promotion, no producer is checked against what a producer of the source wrote.
 
 use ottla_config::TopicOrigin;
-use ottla_storage::LeaderEpoch;
 use ottla_storage::log::{FollowerAppendError, PrepareError, TruncateError};
 use ottla_storage::time::MonoMillis;
 
-use super::super::core::effect::{self, Effect};
-use super::super::core::partition::Standing;
+use super::super::core::judge::Removal;
 use super::super::mirrored::{Asked, NotTaken, Step};
-use super::super::request::{Request, Writer};
 use super::Driver;
-use super::log::{Log, bounds};
+use super::log::Log;
+use super::remove::NotRemoved;
 
 impl Driver {
-    /// The epoch that a leader notes in its log, unless the log is mirrored.
-    pub(super) fn epoch_in_log(&self, leader_epoch: LeaderEpoch) -> Option<LeaderEpoch> {
-        (self.config.origin != TopicOrigin::Mirror).then_some(leader_epoch)
-    }
-
-    pub(super) fn is_read_only_for(&self, request: &Request) -> bool {
-        match (self.config.origin, request) {
-            (TopicOrigin::Clients | TopicOrigin::Promoted { .. }, _) => false,
-            (TopicOrigin::Aborts, Request::Produce(produce)) => {
-                !matches!(produce.batch.writer, Writer::Marker(_))
-            }
-            (TopicOrigin::Mirror | TopicOrigin::Aborts, _) => true,
-        }
-    }
-
     /// Runs before a leader appends. Replaying or following the log brings the source's producers back, so this is repeated after that.
     pub(super) fn forget_foreign_producers(&mut self) {
         if let TopicOrigin::Promoted {
@@ -54,10 +36,7 @@ impl Driver {
     }
 
     fn take_step(&mut self, now: MonoMillis, asked: &Asked) -> Result<(), NotTaken> {
-        let Standing::Leads(state) = self.core.standing() else {
-            return Err(NotTaken::Outdated);
-        };
-        if state.leader_epoch != asked.leader_epoch || self.config.origin != TopicOrigin::Mirror {
+        if !self.core.is_mirrored_in(asked.leader_epoch) {
             return Err(NotTaken::Outdated);
         }
         self.make(now);
@@ -70,10 +49,9 @@ impl Driver {
             }
             _ => return Err(NotTaken::Outdated),
         };
-        let wall = self.clock.wall();
-        let cut = match &asked.step {
+        let removal = match &asked.step {
             Step::Append(records) => {
-                let appended = log.append_as_follower(records, wall);
+                let appended = log.append_as_follower(records, self.clock.wall());
                 let count = log.log_end().since(asked.log_end).unwrap_or(0);
                 // The batches before a fault are in the log too, and readers must wake up for them.
                 let bytes = appended
@@ -90,20 +68,13 @@ impl Driver {
                     Err(error) => Err(not_appended(&error)),
                 };
             }
-            Step::StartAt(start) if *start <= asked.log_end => {
-                let to = state.high_watermark.min(*start);
-                self.execute(now, Effect::AdvanceLogStart { to });
-                return Ok(());
-            }
-            Step::StartAt(start) => log.restart_at(*start, wall),
-            Step::SetAside(from) => log.truncate_and_set_aside(*from, wall).map(drop),
+            Step::StartAt(start) => Removal::SourceDeleted(asked.leader_epoch, *start),
+            Step::SetAside(from) => Removal::Reversal(asked.leader_epoch, *from),
         };
-        cut.map_err(|error| not_cut(&error))?;
-        let bounds = bounds(log);
-        // Every waiting fetch has to look at the log again.
-        self.shown = None;
-        self.decide(now, effect::Event::Restarted(bounds));
-        Ok(())
+        self.try_remove(now, &removal).map_err(|error| match error {
+            NotRemoved::Declined => NotTaken::Outdated,
+            NotRemoved::Failed(error) => not_cut(&error),
+        })
     }
 }
 

@@ -19,7 +19,7 @@ impl Driver {
                 state,
                 log: self
                     .directories
-                    .unwritten(self.epoch_in_log(state.leader_epoch)),
+                    .unwritten(self.core.policy().epoch_in_log(state.leader_epoch)),
             }),
             (
                 Standing::Follows {

@@ -11,9 +11,10 @@ use ottla_storage::log_dir::Repair;
 use ottla_storage::time::MonoMillis;
 use tokio::sync::oneshot;
 
-use super::super::core::effect::{Cut, Effect};
+use super::super::core::judge::Removal;
 use super::super::core::partition::Standing;
 use super::super::repair::{Lent, Need, Refetch, Trouble, merged};
+use super::remove::NotRemoved;
 use super::{Driver, Log};
 
 /// How long a leader waits for the controller to replace it before it closes its log for a salvage.
@@ -55,19 +56,22 @@ impl Driver {
         self.look_at_log();
         if self.damage.trouble.is_suspect {
             self.salvage_if_due(now);
-        } else if let Some(start) = self.hole_at_end()
+        } else if let Some(hole) = self.hole_at_end()
             && let Some(follower) = self.core.follower()
-            && follower.following().is_replaced
         {
             // Replication brings these records back, with its throttles and without rewriting any file.
-            let (trouble, leader_epoch) =
-                (&mut self.damage.trouble, follower.following().leader_epoch);
-            trouble.former_end = trouble.holes.last().map_or(start, |hole| hole.end);
-            trouble.refetch = Some(Refetch {
-                leader_epoch,
-                was_aligned: trouble.aligned == Some(leader_epoch),
-            });
-            self.truncate(now, start, Cut::Lost);
+            let (leader_epoch, former_end) = (follower.following().leader_epoch, hole.end);
+            if !matches!(
+                self.remove(now, &Removal::DamagedEnd(hole)),
+                Err(NotRemoved::Declined)
+            ) {
+                let trouble = &mut self.damage.trouble;
+                trouble.former_end = former_end;
+                trouble.refetch = Some(Refetch {
+                    leader_epoch,
+                    was_aligned: trouble.aligned == Some(leader_epoch),
+                });
+            }
             self.look_at_log();
         }
         self.publish_trouble();
@@ -131,14 +135,14 @@ impl Driver {
         }
     }
 
-    /// Where the holes begin that reach the log's end.
-    pub(super) fn hole_at_end(&self) -> Option<Offset> {
+    /// The offsets of the holes that reach the log's end.
+    pub(super) fn hole_at_end(&self) -> Option<Range<Offset>> {
         let Log::Open(log) = &self.log else {
             return None;
         };
         let holes = &self.damage.trouble.holes;
         holes.last().filter(|hole| hole.end == log.log_end())?;
-        merged(holes.clone()).pop().map(|hole| hole.start)
+        merged(holes.clone()).pop()
     }
 
     fn salvage_if_due(&mut self, now: MonoMillis) {
@@ -165,41 +169,40 @@ impl Driver {
                 .filter(|epoch| *epoch == following.leader_epoch),
             Standing::Refuses(_) => None,
         };
-        let repair = match &order {
-            Order::Patch { need, .. } if Some(need.leader_epoch) != aligned => None,
+        let has_begun = match &order {
+            Order::Patch { need, .. } if Some(need.leader_epoch) != aligned => false,
             Order::Patch {
                 need,
                 lent: Lent::Records { records, end },
                 ..
-            } => (*end <= need.offsets.end).then(|| Repair::Patch {
-                offsets: need.offsets.start..*end,
-                records: records.clone(),
-            }),
+            } => {
+                *end <= need.offsets.end
+                    && self.begin_repair(Repair::Patch {
+                        offsets: need.offsets.start..*end,
+                        records: records.clone(),
+                    })
+            }
             Order::Patch {
                 need,
                 lent: Lent::Deleted { log_start },
                 ..
             } => {
-                let to = need
-                    .offsets
-                    .end
-                    .min(*log_start)
-                    .min(self.core.high_watermark().unwrap_or_default());
-                let is_done = to > need.offsets.start && matches!(self.log, Log::Open(_));
-                if is_done {
-                    self.execute(now, Effect::AdvanceLogStart { to });
-                }
+                let (hole, start) = (need.offsets.clone(), *log_start);
+                let is_done = self
+                    .remove(now, &Removal::LenderDeleted { hole, start })
+                    .is_ok();
                 return self.finish(order, is_done);
             }
-            Order::Patch { .. } => None,
+            Order::Patch { .. } => false,
             Order::Skip { holes, .. } => {
-                let is_as_shown = !holes.is_empty()
-                    && !trouble.is_suspect
-                    && merged(trouble.holes.clone()) == *holes;
-                (self.leads() && is_as_shown).then_some(Repair::Skip)
+                let removal = Removal::GivenUp {
+                    confirmed: holes.as_slice().into(),
+                    holes: (!trouble.is_suspect).then(|| merged(trouble.holes.clone()).into()),
+                };
+                self.remove(now, &removal).is_ok()
             }
         };
-        if repair.is_some_and(|repair| self.begin_repair(repair)) {
+        if has_begun {
             self.damage.running = Some(order);
         } else {
             self.finish(order, false);
@@ -207,7 +210,7 @@ impl Driver {
     }
 
     /// Hands the log to its directory. Returns false if it is not open.
-    fn begin_repair(&mut self, repair: Repair) -> bool {
+    pub(super) fn begin_repair(&mut self, repair: Repair) -> bool {
         let (Log::Open(log), Some(replica)) = (&self.log, self.replica.upgrade()) else {
             return false;
         };

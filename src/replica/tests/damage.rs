@@ -1,6 +1,6 @@
 //! What a replica does about its own damage, and about a leader that lacks committed records.
 
-use ottla_metadata::ids::DIRECTORY_DAMAGED;
+use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST};
 use ottla_metadata::record::REPAIR_SINCE;
 use ottla_storage::fs::Fs;
 
@@ -208,4 +208,105 @@ fn an_offline_log_goes_with_its_topic() {
     world.replicas.delete(&[key()], Refusal::Gone);
     world.run_io();
     assert!(world.files().is_empty() && world.dir.log_count() == 0);
+}
+
+/// The breaches that the node lists.
+fn breaches(world: &World) -> Vec<String> {
+    let broken = world.replicas.broken_invariants();
+    broken.into_iter().map(|(_, text)| text).collect()
+}
+
+/// A node restarts with metadata in leader epoch 0, although its log has a record of epoch 7.
+fn with_log_ahead_of_metadata() -> World {
+    let mut world = World::opened(&[]);
+    world.leader_epoch = 7;
+    world.lead();
+    world.produce(Acks::All, LONG);
+    let _closed = world.replicas.begin_to_close();
+    world.run_io();
+    world.replicas.forget();
+    world.leader_epoch = 0;
+    world.lead();
+    world
+}
+
+#[test]
+fn r5_a_log_that_is_ahead_of_the_metadata_stops_its_replica_until_it_is_moved_away() {
+    let world = with_log_ahead_of_metadata();
+    let part = world.produce(Acks::All, LONG);
+    world.run_io();
+    assert_eq!(world.heard(part), Some(Refusal::Offline.to_string()));
+    assert_eq!(
+        breaches(&world),
+        ["R5: the log contains leader epoch 7, but the metadata have only reached epoch 0"]
+    );
+    assert!(world.replicas.in_doubt().take().contains(&key()));
+    assert_eq!(world.replicas.lies_in(key()), Some(DIRECTORY_LOST));
+    assert_eq!(
+        world.dir.log(Replicas::log_key(key())).unwrap().log_end,
+        1.into()
+    );
+    world.replicas.delete(&[key()], Refusal::NotLeader);
+    world.run_io();
+    world.follow_other(1, |_| {});
+    assert!(breaches(&world).is_empty());
+}
+
+#[test]
+fn retention_spares_a_closed_log_that_breaks_an_invariant() {
+    let world = with_log_ahead_of_metadata();
+    world.clock.wall.store(365 * 86_400_000, Ordering::Relaxed);
+    world.replica().retain();
+    world.run_io();
+    assert_eq!(breaches(&world).len(), 1);
+    assert_eq!(
+        world.dir.log(Replicas::log_key(key())).unwrap().log_start,
+        Offset::ZERO
+    );
+}
+
+#[test]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the test shortens the log behind the judge's back"
+)]
+fn r1_a_log_that_returns_without_committed_records_stops_its_replica() {
+    let world = World::with_three_records();
+    let mut log = world.replica().depart().unwrap();
+    log.truncate_to(1.into(), clock::wall()).unwrap();
+    world.run_io();
+    let high_watermark = Offset::ZERO;
+    world.replica().opened(Ok(OpenedLog {
+        log,
+        high_watermark,
+    }));
+    assert_eq!(
+        breaches(&world),
+        ["R1: the high watermark 3 is outside the log, which reaches from offset 0 to 1"]
+    );
+    assert_eq!(world.replicas.lies_in(key()), Some(DIRECTORY_LOST));
+}
+
+#[test]
+fn w1_extreme_offsets_from_a_client_or_a_leader_stop_no_replica() {
+    let offsets = [Offset::ZERO, 2.into(), 4.into(), Offset::MAX];
+    for (start, end) in offsets.into_iter().flat_map(|a| offsets.map(|b| (a, b))) {
+        let world = World::with_three_records();
+        world.delete_before(Some(end));
+        world.follow_other(1, |_| {});
+        world.hear(Answer::OutOfRange { start, end });
+        let state = LeaderState {
+            high_watermark: end,
+            log_start: start,
+        };
+        world.hear(Answer::Records {
+            records: batch(2, 1).into(),
+            state,
+        });
+        world.hear(Answer::Diverged {
+            epoch: u16::MAX.into(),
+            end,
+        });
+        assert!(world.replica().condition().is_some(), "{start} {end}");
+    }
 }

@@ -98,6 +98,10 @@ impl PartitionLog {
         // Not earlier: until the segments go, a crash may bring an earlier log start back.
         self.transactions
             .forget_aborted(Offset::ZERO, start.unwrap_or_default());
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the caller has asked the judge about this retention"
+        )]
         if !start.is_some_and(|start| self.advance_log_start(start)) {
             self.publish();
         }
@@ -183,10 +187,12 @@ pub(crate) fn tell(home: &Home, view: &LogView, due: &[Reason]) {
             continue;
         };
         let next = view.segments.get(last + 1).map(|next| next.base());
+        let first = of_it().next().and_then(|at| view.segments.get(at));
         tracing::info!(
             log = %home.dir.display(),
             segments = of_it().count(),
             bytes = of_it().map(|at| view.size_of(at)).sum::<u64>(),
+            from = %first.map_or(view.log_start, |first| first.base()),
             before = %next.unwrap_or(view.log_end),
             reason = why,
             "deleted records"

@@ -13,7 +13,7 @@ use std::time::Duration;
 use super::{Catalog, Done, LogDir, LogStatus, names};
 use crate::directory::queue::QueueFull;
 use crate::directory::{Directory, DirectoryFailure, Fault, RETRY_AFTER};
-use crate::journal::LogKey;
+use crate::journal::{LogKey, LogState};
 use crate::log::{PartitionLog, files::ignore_missing};
 use crate::recovery::{self, OpenError};
 use crate::segment::FileKind;
@@ -33,6 +33,20 @@ pub enum RemoveError {
 }
 
 impl LogDir {
+    /// Has the I/O thread call `found` with the journal's record of a log, unless the log is absent, offline or already being removed.
+    pub fn look_up(&self, key: LogKey, found: Done<LogState>) {
+        let catalog = Arc::clone(&self.catalog);
+        self.directory.queue.post(Box::new(move |directory| {
+            if let Some(state) = directory
+                .journal
+                .state(key)
+                .filter(|_| !catalog.is_leaving(key) && !directory.is_offline())
+            {
+                found(state);
+            }
+        }));
+    }
+
     /// Removes a log, which is handed over if it is open. Its files go after `delay`. A log that is not there is
     /// removed already.
     pub fn delete(

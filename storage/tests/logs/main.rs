@@ -1,6 +1,10 @@
 //! Promises of the log and its directory, over disks that forget and fail.
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
+#![allow(
+    clippy::disallowed_methods,
+    reason = "these tests remove records without a replica and its judge"
+)]
 #![allow(clippy::cast_possible_wrap, reason = "counts of a test are small")]
 #![allow(
     clippy::case_sensitive_file_extension_comparisons,

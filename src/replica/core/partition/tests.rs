@@ -8,6 +8,7 @@ use ottla_metadata::{ImageVersion, PartitionEpoch};
 use proptest::prelude::*;
 
 use super::super::effect::{Acks, FollowerFetch, LeaderState};
+use super::super::judge::{self, Facts};
 use super::*;
 use crate::isr_change::IsrAnswer;
 
@@ -41,6 +42,7 @@ fn settings(min_insync_replicas: u32, flush_on_ack: bool) -> Settings {
         min_insync_replicas: MinInsyncReplicas::Given(min_insync_replicas),
         flush_on_ack,
         lag_max: LAG_MAX,
+        policy: LogPolicy::default(),
     }
 }
 
@@ -101,6 +103,7 @@ impl World {
         let deadline = MonoMillis::from_millis(self.now + wait);
         self.handle(Event::Produce {
             ticket,
+            author: Author::Client,
             acks,
             deadline,
         });
@@ -156,28 +159,17 @@ impl World {
                     end,
                 });
             }
-            Effect::StartEpoch {
-                leader_epoch,
-                start,
-            } => {
+            Effect::StartEpoch(leader_epoch) => {
                 assert!(
                     self.started_epochs
                         .last()
                         .is_none_or(|last| *last < leader_epoch),
                     "R5"
                 );
-                assert_eq!(start, self.bounds.end);
+                assert_eq!(self.led().unwrap().epoch_start, self.bounds.end);
                 self.started_epochs.push(leader_epoch);
             }
-            Effect::AdvanceLogStart { to } => {
-                self.bounds.start = self.bounds.start.max(to);
-                self.handle(Event::Moved(self.bounds));
-            }
-            Effect::Retain { high_watermark } => {
-                let to = self.retention.min(high_watermark);
-                self.bounds.start = self.bounds.start.max(to);
-                self.handle(Event::Moved(self.bounds));
-            }
+            Effect::Remove(removal) => self.remove(&removal),
             Effect::Flush => {
                 self.flushing_to = Some(self.bounds.end);
             }
@@ -189,22 +181,43 @@ impl World {
                 let members = isr.into_iter().map(|(id, _)| id).collect();
                 self.proposals.push((partition_epoch, members));
             }
-            Effect::Truncate { to, .. } => {
+            Effect::Answer { ticket, outcome } => self.answer(ticket, outcome),
+        }
+    }
+
+    /// The judge must allow every removal that the core itself asks for.
+    fn remove(&mut self, removal: &Removal) {
+        let facts = Facts {
+            standing: self.partition.standing(),
+            next_epoch: None,
+            policy: self.partition.policy(),
+            floor: None,
+            bounds: self.bounds,
+            last_epoch: None,
+            knows_unclean_elections: false,
+        };
+        match facts.judge(removal).unwrap() {
+            judge::Step::AdvanceStart(to) => self.bounds.start = self.bounds.start.max(to),
+            judge::Step::Expire => {
+                let to = self.retention.min(self.partition.high_watermark().unwrap());
+                self.bounds.start = self.bounds.start.max(to);
+            }
+            judge::Step::Truncate(to, _) => {
                 self.bounds.end = to;
                 self.bounds.flushed_end = self.bounds.flushed_end.min(to);
                 self.truncations.push(to);
-                self.handle(Event::Moved(self.bounds));
             }
-            Effect::Restart { at } => {
+            judge::Step::Restart(at, _) => {
                 self.bounds = LogBounds {
                     start: at,
                     end: at,
                     flushed_end: at,
                 };
-                self.handle(Event::Restarted(self.bounds));
+                return self.handle(Event::Restarted(self.bounds));
             }
-            Effect::Answer { ticket, outcome } => self.answer(ticket, outcome),
+            judge::Step::SkipHoles => panic!("only an operator skips holes"),
         }
+        self.handle(Event::Moved(self.bounds));
     }
 
     fn answer(&mut self, ticket: Ticket, outcome: Outcome) {
@@ -1044,4 +1057,58 @@ fn what_is_appended_is_never_called_unwritten() {
     world.handle(Event::Tick);
     let undecided = Outcome::Refused(Refusal::TimedOut);
     assert_eq!(world.answers[&ticket], Some(undecided));
+}
+
+#[test]
+fn x1_t4_the_policy_decides_who_writes() {
+    let (mirrored, not_leader) = (
+        Outcome::Refused(Refusal::Mirrored),
+        Outcome::Refused(Refusal::NotLeader),
+    );
+    for (writers, held, author, expected) in [
+        (Writers::Mirror, None, Author::Client, mirrored),
+        (Writers::Mirror, None, Author::Marker, mirrored),
+        (Writers::Markers, None, Author::Client, mirrored),
+        (Writers::Markers, None, Author::Marker, Outcome::Done),
+        (
+            Writers::Clients,
+            None,
+            Author::InEpoch(epoch(4)),
+            not_leader,
+        ),
+        (
+            Writers::Clients,
+            None,
+            Author::InEpoch(epoch(5)),
+            Outcome::Done,
+        ),
+        (Writers::Clients, Some(5), Author::Client, not_leader),
+        (Writers::Clients, Some(4), Author::Client, Outcome::Done),
+    ] {
+        let policy = LogPolicy {
+            writers,
+            is_tiered: held.is_some(),
+        };
+        let mut world = World::new(Settings {
+            policy,
+            ..settings(1, false)
+        });
+        world.handle(Event::Tier(Tier {
+            floor: None,
+            no_writes_until: held.map(epoch),
+        }));
+        world.lead(leadership(5, 0, &[]));
+        let ticket = world.ticket();
+        world.handle(Event::Produce {
+            ticket,
+            author,
+            acks: Acks::Leader,
+            deadline: MonoMillis::MAX,
+        });
+        assert_eq!(
+            world.answers[&ticket],
+            Some(expected),
+            "{writers:?} {author:?}"
+        );
+    }
 }

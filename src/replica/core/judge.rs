@@ -1,0 +1,288 @@
+//! Decides every step that removes or hides records of a partition's log (decision 0042).
+//!
+//! - A request names its reason and carries its evidence. Only `driver::remove` carries out the verdict.
+//! - A request that the evidence, the role or the policy does not support is declined. It may be late, or come from a faulty peer.
+//! - A log that breaks an invariant loses no records, whatever the request. Its replica stops instead.
+
+use std::ops::Range;
+
+use ottla_storage::ids::{LeaderEpoch, Offset};
+
+use super::effect::{Following, LogBounds};
+use super::partition::Standing;
+use super::policy::{Floor, LogPolicy, Writers};
+
+/// A request to remove some of a log's records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Removal {
+    /// R6: the leader's epochs agree with this log's only below the offset.
+    Diverged(Offset),
+    /// The leader's log ends at the offset.
+    LeaderEnds(Offset),
+    /// The leader's log starts at the offset, and this log cannot be continued or compared with it.
+    BehindLeader(Offset),
+    /// The leader has deleted the records below the offset.
+    LeaderDeleted(Offset),
+    /// The periodic check of the topic's limits for age and size.
+    Retention,
+    /// A client asks to delete the records below the offset.
+    DeleteRecords(Offset),
+    /// The mirror that serves this leader epoch has seen its source's log start at the offset.
+    SourceDeleted(LeaderEpoch, Offset),
+    /// The mirror that serves this leader epoch was reversed, and its source lacks the records from the offset on.
+    Reversal(LeaderEpoch, Offset),
+    /// Local retention has expired the records below an offset. Without `recorded`, the floor that the core knows is the evidence.
+    Uploaded {
+        leader_epoch: LeaderEpoch,
+        below: Offset,
+        recorded: Option<Offset>,
+    },
+    /// The replica is about to lead. The epochs are those of its record before the floor and of its last record.
+    MissesRemoteLog {
+        at_floor: Option<LeaderEpoch>,
+        at_end: Option<LeaderEpoch>,
+    },
+    /// The log ends with this hole, which replication can fill.
+    DamagedEnd(Range<Offset>),
+    /// An aligned replica cannot fill the hole, because its own log starts at `start`.
+    LenderDeleted { hole: Range<Offset>, start: Offset },
+    /// An operator gives up the ranges `confirmed`. The log's `holes` are unknown while a segment awaits its salvage.
+    GivenUp {
+        confirmed: Box<[Range<Offset>]>,
+        holes: Option<Box<[Range<Offset>]>>,
+    },
+}
+
+impl Removal {
+    /// The reason, as the node's log states it.
+    pub(crate) fn reason(&self) -> &'static str {
+        match self {
+            Self::Diverged(_) => "the leader's epochs end elsewhere",
+            Self::LeaderEnds(_) => "the leader's log ends there",
+            Self::BehindLeader(_) | Self::LeaderDeleted(_) => "the leader's log begins there",
+            Self::Retention => "retention has expired the records",
+            Self::DeleteRecords(_) => "a client has deleted the records",
+            Self::SourceDeleted(..) => "the mirror's source has deleted the records",
+            Self::Reversal(..) => "the source of the reversed mirror does not have the records",
+            Self::Uploaded { .. } => "the records were uploaded or have expired in both tiers",
+            Self::MissesRemoteLog { .. } => {
+                "the new leader's log does not have all uploaded records"
+            }
+            Self::DamagedEnd(_) => "the records from there on are damaged, and are fetched again",
+            Self::LenderDeleted { .. } => "another replica has deleted the records of a hole",
+            Self::GivenUp { .. } => "an operator has given up the lost records",
+        }
+    }
+}
+
+/// What happens to the bytes of removed records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Deleted,
+    /// They may be the only copy of committed records, so their files are renamed.
+    SetAside,
+}
+
+/// A change of the log that the judge allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// Removes the records from the offset on, and the leader epochs that begin there.
+    Truncate(Offset, Fate),
+    /// Removes all records. The log continues at the offset.
+    Restart(Offset, Fate),
+    /// Moves the log's start up to the offset.
+    AdvanceStart(Offset),
+    /// Removes the committed segments that the settings no longer keep.
+    Expire,
+    /// Lets readers pass the log's holes.
+    SkipHoles,
+}
+
+/// Why the log stays as it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Objection {
+    Unfounded,
+    /// R9: the leader lacks committed records from the offset on, and nobody has chosen to lose them.
+    Conflict(Offset),
+    Broken(Breach),
+}
+
+/// An invariant that does not hold.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Breach {
+    #[error("S1: the log ends at offset {}, but it starts at {} and is flushed up to {}", .0.end, .0.start, .0.flushed_end)]
+    Bounds(LogBounds),
+    #[error("R1: the high watermark {} is outside the log, which reaches from offset {} to {}", .0, .1.start, .1.end)]
+    HighWatermark(Offset, LogBounds),
+    #[error(
+        "R5: the log contains leader epoch {in_log}, but the metadata have only reached epoch {known}"
+    )]
+    Epoch {
+        in_log: LeaderEpoch,
+        known: LeaderEpoch,
+    },
+}
+
+/// Everything that a verdict depends on, apart from the request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Facts {
+    pub(crate) standing: Standing,
+    /// The leader epoch of the role that the replica takes as soon as its log is ready.
+    pub(crate) next_epoch: Option<LeaderEpoch>,
+    pub(crate) policy: LogPolicy,
+    pub(crate) floor: Option<Floor>,
+    pub(crate) bounds: LogBounds,
+    pub(crate) last_epoch: Option<LeaderEpoch>,
+    /// Whether the metadata record unclean elections. At older feature levels a follower has to believe its leader.
+    pub(crate) knows_unclean_elections: bool,
+}
+
+impl Facts {
+    /// Checks S1, R1 and R5.
+    pub(crate) fn check(&self) -> Result<(), Breach> {
+        let (bounds, (epoch, high_watermark)) = (self.bounds, self.standing.position().unzip());
+        if bounds.start.max(bounds.flushed_end) > bounds.end {
+            return Err(Breach::Bounds(bounds));
+        }
+        if let Some(outside) = high_watermark.filter(|it| !(bounds.start..=bounds.end).contains(it))
+        {
+            return Err(Breach::HighWatermark(outside, bounds));
+        }
+        match self.last_epoch.zip(epoch.max(self.next_epoch)) {
+            Some((in_log, known)) if in_log > known => Err(Breach::Epoch { in_log, known }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Decides a request about some of the log's records.
+    pub(crate) fn judge(&self, removal: &Removal) -> Result<Step, Objection> {
+        use Standing::{Follows, Leads};
+        self.check().map_err(Objection::Broken)?;
+        let (epoch, committed) = self.standing.position().unzip();
+        let (committed, end) = (committed.unwrap_or_default(), self.bounds.end);
+        // R1: the start never passes the high watermark.
+        let advance = |to: Offset| Step::AdvanceStart(to.min(committed));
+        let is_mirrored_in = |asked| self.policy.writers == Writers::Mirror && epoch == Some(asked);
+        let step = match (removal, self.standing) {
+            (&(Removal::Diverged(to) | Removal::LeaderEnds(to)), Follows { following, .. }) => {
+                Some(Step::Truncate(
+                    to,
+                    self.fate_of_end(to, following, committed)?,
+                ))
+            }
+            (&Removal::BehindLeader(start), Follows { .. }) => {
+                (start >= end).then_some(Step::Restart(start, Fate::Deleted))
+            }
+            (&Removal::LeaderDeleted(start), Follows { .. }) => Some(advance(start)),
+            (Removal::Retention, _) => Some(Step::Expire),
+            (&Removal::DeleteRecords(before), Leads(_)) => {
+                (self.policy.writers == Writers::Clients).then_some(advance(before))
+            }
+            (&Removal::SourceDeleted(asked, start), Leads(_)) if is_mirrored_in(asked) => {
+                Some(if start > end {
+                    Step::Restart(start, Fate::Deleted)
+                } else {
+                    advance(start)
+                })
+            }
+            (&Removal::Reversal(asked, from), Leads(_)) if is_mirrored_in(asked) => {
+                Some(Step::Truncate(from, Fate::SetAside))
+            }
+            (
+                &Removal::Uploaded {
+                    leader_epoch,
+                    below,
+                    recorded,
+                },
+                Leads(_),
+            ) => {
+                // T1: the local start never passes the end of the recorded remote log.
+                let is_uploaded = Some(below) <= recorded.or_else(|| Some(self.floor?.end));
+                (self.policy.is_tiered && epoch == Some(leader_epoch) && is_uploaded)
+                    .then_some(advance(below))
+            }
+            (&Removal::MissesRemoteLog { at_floor, at_end }, _) if self.next_epoch >= epoch => {
+                let missed = self
+                    .floor
+                    .filter(|floor| floor.is_missed(end, at_floor, at_end));
+                missed.map(|floor| Step::Restart(floor.end, Fate::SetAside))
+            }
+            (Removal::DamagedEnd(hole), Follows { following, .. }) => {
+                // A replica that can still be elected must keep its end, or its offsets would be used twice.
+                (following.is_replaced && hole.end == end)
+                    .then_some(Step::Truncate(hole.start, Fate::Deleted))
+            }
+            (Removal::LenderDeleted { hole, start }, _) => {
+                (committed.min(*start) > hole.start).then_some(advance(hole.end.min(*start)))
+            }
+            (Removal::GivenUp { confirmed, holes }, Leads(_)) => (!confirmed.is_empty()
+                && holes.as_ref() == Some(confirmed))
+            .then_some(Step::SkipHoles),
+            _ => None,
+        };
+        step.ok_or(Objection::Unfounded)
+    }
+
+    /// R9: a follower cuts off committed records only after an unclean election that somebody chose.
+    fn fate_of_end(
+        &self,
+        to: Offset,
+        following: Following,
+        committed: Offset,
+    ) -> Result<Fate, Objection> {
+        let is_overruled = self.last_epoch < following.unclean_epoch;
+        let is_committed = to.max(self.bounds.start) < committed;
+        if is_committed && self.knows_unclean_elections && !is_overruled {
+            Err(Objection::Conflict(to))
+        } else if is_committed || is_overruled || following.is_recovering {
+            Ok(Fate::SetAside)
+        } else {
+            Ok(Fate::Deleted)
+        }
+    }
+}
+
+/// A request to take a whole log out of its directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Eviction {
+    /// The topic was deleted. A topic that is kept can still be restored.
+    TopicDeleted { is_kept: bool },
+    /// The metadata record the purge of the topic.
+    Purged,
+    /// The broker has seen the metadata move the replica to another broker.
+    Reassigned,
+    /// The metadata give this broker no such replica, and do not say why.
+    Stray,
+    /// The metadata name another directory, which has the log too. A twin was closed cleanly and has the same bounds.
+    Superseded { is_twin: bool },
+    /// The replica was switched to another directory, whose journal should now know the copy.
+    Moved { has_copy: bool },
+}
+
+impl Eviction {
+    /// Decides the fate of the log, and states the reason for the node's log. `None` means that the log stays.
+    ///
+    /// S11: a log is never deleted because a record about it is missing, since the metadata may be the part that is wrong.
+    pub(crate) fn judge(self) -> Option<(Fate, &'static str)> {
+        Some(match self {
+            Self::TopicDeleted { is_kept: true } | Self::Moved { has_copy: false } => return None,
+            Self::TopicDeleted { .. } => (Fate::Deleted, "its topic was deleted"),
+            Self::Purged => (Fate::Deleted, "its topic was purged"),
+            Self::Reassigned => (Fate::Deleted, "the replica was moved to another broker"),
+            Self::Moved { .. } => (Fate::Deleted, "the replica was copied to another directory"),
+            Self::Superseded { is_twin: true } => {
+                (Fate::Deleted, "removing the twin that a move has left")
+            }
+            Self::Superseded { .. } => {
+                (Fate::SetAside, "the replica continues in another directory")
+            }
+            Self::Stray => (
+                Fate::SetAside,
+                "the metadata give this broker no such replica",
+            ),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,172 @@
+//! The judge's verdicts about a log with the offsets 10 to 30, which is committed up to 20 in leader epoch 5.
+
+use ottla_metadata::PartitionEpoch;
+use ottla_metadata::remote::RemoteLog;
+
+use super::super::partition::EpochState;
+use super::*;
+
+const DECLINED: Result<Step, Objection> = Err(Objection::Unfounded);
+
+fn leader(writers: Writers, is_tiered: bool) -> Facts {
+    Facts {
+        standing: Standing::Leads(EpochState {
+            leader_epoch: 5.into(),
+            epoch_start: 30.into(),
+            high_watermark: 20.into(),
+            common_start: 10.into(),
+        }),
+        next_epoch: None,
+        policy: LogPolicy { writers, is_tiered },
+        floor: None,
+        bounds: LogBounds {
+            start: 10.into(),
+            end: 30.into(),
+            flushed_end: 30.into(),
+        },
+        last_epoch: Some(3.into()),
+        knows_unclean_elections: true,
+    }
+}
+
+fn follower(unclean_epoch: Option<LeaderEpoch>) -> Facts {
+    let following = Following {
+        leader: None,
+        leader_epoch: 5.into(),
+        partition_epoch: PartitionEpoch::ZERO,
+        unclean_epoch,
+        is_recovering: false,
+        is_replaced: false,
+    };
+    let high_watermark = 20.into();
+    Facts {
+        standing: Standing::Follows {
+            following,
+            high_watermark,
+        },
+        ..leader(Writers::Clients, false)
+    }
+}
+
+#[test]
+fn s1_r1_r5_r11_a_log_that_breaks_an_invariant_loses_nothing() {
+    let with = |change: fn(&mut Facts)| {
+        let mut facts = follower(None);
+        change(&mut facts);
+        facts
+    };
+    for (label, facts) in [
+        ("S1", with(|it| it.bounds.start = 31.into())),
+        ("S1", with(|it| it.bounds.flushed_end = 31.into())),
+        ("R1", with(|it| it.bounds.start = 21.into())),
+        ("R5", with(|it| it.last_epoch = Some(6.into()))),
+    ] {
+        for removal in [Removal::Retention, Removal::Diverged(25.into())] {
+            let Err(Objection::Broken(breach)) = facts.judge(&removal) else {
+                panic!("{label} went unnoticed")
+            };
+            assert!(breach.to_string().starts_with(label), "{breach}");
+        }
+    }
+}
+
+#[test]
+fn r9_a_follower_keeps_committed_records_unless_an_election_overruled_them() {
+    let cut = |facts: Facts, to: u32| facts.judge(&Removal::Diverged(to.into()));
+    assert_eq!(
+        cut(follower(None), 20),
+        Ok(Step::Truncate(20.into(), Fate::Deleted))
+    );
+    assert_eq!(
+        cut(follower(Some(3.into())), 19),
+        Err(Objection::Conflict(19.into()))
+    );
+    assert_eq!(
+        cut(follower(Some(4.into())), 19),
+        Ok(Step::Truncate(19.into(), Fate::SetAside))
+    );
+    assert_eq!(cut(leader(Writers::Clients, false), 25), DECLINED);
+    assert_eq!(
+        follower(None).judge(&Removal::BehindLeader(29.into())),
+        DECLINED
+    );
+}
+
+#[test]
+fn x1_only_the_current_mirror_removes_mirrored_records() {
+    let mirrored = leader(Writers::Mirror, false);
+    let start =
+        |epoch: u16, at: u32| mirrored.judge(&Removal::SourceDeleted(epoch.into(), at.into()));
+    assert_eq!(start(5, 30), Ok(Step::AdvanceStart(20.into())));
+    assert_eq!(start(5, 31), Ok(Step::Restart(31.into(), Fate::Deleted)));
+    assert_eq!(start(4, 31), DECLINED);
+    assert_eq!(mirrored.judge(&Removal::DeleteRecords(15.into())), DECLINED);
+    let reversal = Removal::Reversal(5.into(), 15.into());
+    assert_eq!(
+        mirrored.judge(&reversal),
+        Ok(Step::Truncate(15.into(), Fate::SetAside))
+    );
+    assert_eq!(leader(Writers::Clients, false).judge(&reversal), DECLINED);
+}
+
+#[test]
+fn t1_the_local_start_stays_within_the_recorded_remote_log() {
+    let ask = |is_tiered, epoch: u16, recorded: Option<u32>| {
+        leader(Writers::Clients, is_tiered).judge(&Removal::Uploaded {
+            leader_epoch: epoch.into(),
+            below: 15.into(),
+            recorded: recorded.map(Offset::from),
+        })
+    };
+    assert_eq!(ask(true, 5, Some(15)), Ok(Step::AdvanceStart(15.into())));
+    assert_eq!(ask(true, 5, Some(14)), DECLINED);
+    assert_eq!(ask(true, 5, None), DECLINED);
+    assert_eq!(ask(true, 4, Some(15)), DECLINED);
+    assert_eq!(ask(false, 5, Some(15)), DECLINED);
+}
+
+#[test]
+fn t4_a_new_leader_sets_aside_a_log_that_does_not_continue_the_remote_log() {
+    let ask = |next_epoch: u16, end, last_epoch| {
+        let remote = RemoteLog {
+            last_epoch,
+            leader_epoch: 4,
+            ..RemoteLog::empty_at(end)
+        };
+        let facts = Facts {
+            floor: Some(Floor::of(&remote)),
+            next_epoch: Some(next_epoch.into()),
+            ..follower(None)
+        };
+        facts.judge(&Removal::MissesRemoteLog {
+            at_floor: facts.last_epoch,
+            at_end: facts.last_epoch,
+        })
+    };
+    assert_eq!(ask(6, 30, 3), DECLINED);
+    assert_eq!(ask(6, 31, 3), Ok(Step::Restart(31.into(), Fate::SetAside)));
+    assert_eq!(ask(6, 25, 4), Ok(Step::Restart(25.into(), Fate::SetAside)));
+    assert_eq!(ask(4, 31, 3), DECLINED, "R5: the order to lead is outdated");
+}
+
+#[test]
+fn a_repair_removes_no_more_than_its_holes() {
+    let (facts, hole) = (leader(Writers::Clients, false), Offset::from(12)..14.into());
+    let deleted = |start: u32| {
+        facts.judge(&Removal::LenderDeleted {
+            hole: hole.clone(),
+            start: start.into(),
+        })
+    };
+    assert_eq!(deleted(18), Ok(Step::AdvanceStart(14.into())));
+    assert_eq!(deleted(12), DECLINED);
+    let skip = |found: Option<Range<Offset>>| {
+        facts.judge(&Removal::GivenUp {
+            confirmed: [hole.clone()].into(),
+            holes: found.map(|it| [it].into()),
+        })
+    };
+    assert_eq!(skip(Some(hole.clone())), Ok(Step::SkipHoles));
+    assert_eq!(skip(Some(12.into()..15.into())), DECLINED);
+    assert_eq!(skip(None), DECLINED);
+}

@@ -1,0 +1,105 @@
+//! The rules that a mirror or tiered storage sets for a partition: who writes, who moves the start, and what a leader must contain.
+//!
+//! - X1: only the mirror changes a mirrored log, and that log has only the source's leader epochs.
+//! - T4: a replica leads only with a log that continues the remote log.
+
+use ottla_metadata::remote::RemoteLog;
+use ottla_storage::ids::{LeaderEpoch, Offset};
+
+/// The rules that follow from a topic's configuration.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LogPolicy {
+    pub(crate) writers: Writers,
+    /// Whether the leader moves the local start after its uploads.
+    pub(crate) is_tiered: bool,
+}
+
+/// Who may change the leader's log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Writers {
+    #[default]
+    Clients,
+    Mirror,
+    /// A mirror has ended, and only the markers that abort its open transactions are written.
+    Markers,
+}
+
+/// The sender of a request that changes the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Author {
+    Client,
+    /// A transaction coordinator that writes a marker.
+    Marker,
+    /// A writer whose batch was decided or verified in this leader epoch, and is valid in no other.
+    InEpoch(LeaderEpoch),
+}
+
+impl LogPolicy {
+    pub(crate) fn admits(self, author: Author) -> bool {
+        match self.writers {
+            Writers::Clients => true,
+            Writers::Mirror => false,
+            Writers::Markers => author == Author::Marker,
+        }
+    }
+
+    /// Whether age and size move the start. A mirrored log follows its source instead, and a tiered one waits for its uploads.
+    pub(crate) fn has_retention(self) -> bool {
+        self.writers != Writers::Mirror && !self.is_tiered
+    }
+
+    /// The epoch that a leader notes in its log, unless the log is mirrored.
+    pub(crate) fn epoch_in_log(self, leader_epoch: LeaderEpoch) -> Option<LeaderEpoch> {
+        (self.writers != Writers::Mirror).then_some(leader_epoch)
+    }
+}
+
+/// The rules that follow from a partition's remote log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Tier {
+    pub(crate) floor: Option<Floor>,
+    /// The store may already have other records at the next offsets, so no leader may write up to and including this epoch.
+    pub(crate) no_writes_until: Option<LeaderEpoch>,
+}
+
+/// The end of a partition's remote log. T4: a leader's log must continue from there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Floor {
+    pub end: Offset,
+    last_epoch: Option<LeaderEpoch>,
+    uploader_epoch: Option<LeaderEpoch>,
+}
+
+impl Floor {
+    pub fn of(log: &RemoteLog) -> Self {
+        Self {
+            end: Offset::from_wire(log.end).unwrap_or_default(),
+            last_epoch: LeaderEpoch::from_wire(log.last_epoch),
+            uploader_epoch: LeaderEpoch::from_wire(log.leader_epoch),
+        }
+    }
+
+    /// Whether a local log lacks uploaded records or has others in their place, which takes an unclean election or a loss of
+    /// data. `epoch_at` gives the leader epoch of a local record.
+    pub fn is_missed_by(
+        &self,
+        log_end: Offset,
+        epoch_at: impl Fn(Offset) -> Option<LeaderEpoch>,
+    ) -> bool {
+        let epoch_before = |end: Offset| epoch_at(end.saturating_sub(1));
+        self.is_missed(log_end, epoch_before(self.end), epoch_before(log_end))
+    }
+
+    pub(super) fn is_missed(
+        &self,
+        log_end: Offset,
+        at_floor: Option<LeaderEpoch>,
+        at_end: Option<LeaderEpoch>,
+    ) -> bool {
+        let differs = at_floor
+            .zip(self.last_epoch)
+            .is_some_and(|(local, remote)| local != remote);
+        // A log with records of the uploader, or of a later leader, has already been found to agree.
+        log_end < self.end || (differs && at_end < self.uploader_epoch)
+    }
+}

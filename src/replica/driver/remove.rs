@@ -1,0 +1,279 @@
+//! Carries out every step that removes or hides records, after asking the judge (decision 0042).
+//!
+//! - No other file may call the storage functions that remove records. `clippy.toml` lists them.
+//! - A step that changes the log's bounds leaves one line in the node's log, with the reason and the offsets.
+//! - A broken invariant takes the replica offline and keeps its files. The controller then elects another replica.
+
+#![expect(clippy::disallowed_methods, reason = "this is the judge's executor")]
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_storage::journal::{LogKey, LogState};
+use ottla_storage::log::{PartitionLog, TruncateError};
+use ottla_storage::log_dir::{LogDir, Repair};
+use ottla_storage::time::{MonoMillis, WallMillis};
+use ottla_storage::{LeaderEpoch, Offset};
+
+use super::log::{Disposal, Log, bounds};
+use super::{Driver, Part};
+use crate::Replica;
+use crate::core::effect::{Event, LogBounds};
+use crate::core::judge::{Breach, Eviction, Facts, Fate, Objection, Removal, Step};
+use crate::directories::log_key;
+
+/// Why a removal did not happen.
+#[derive(Debug)]
+pub(super) enum NotRemoved {
+    /// The judge has objected, or the log is not open.
+    Declined,
+    Failed(TruncateError),
+}
+
+impl Driver {
+    fn facts(&self, bounds: LogBounds, last_epoch: Option<LeaderEpoch>) -> Facts {
+        Facts {
+            standing: self.core.standing(),
+            next_epoch: self.part.as_ref().map(Part::leader_epoch),
+            policy: self.core.policy(),
+            floor: self.core.floor(),
+            bounds,
+            last_epoch,
+            knows_unclean_elections: self.directories.knows_unclean_elections(),
+        }
+    }
+
+    fn facts_of_open_log(&self) -> Option<Facts> {
+        let Log::Open(log) = &self.log else {
+            return None;
+        };
+        Some(self.facts(bounds(log), log.view().last_epoch()))
+    }
+
+    /// Checks the invariants after the role has changed, or after the log has changed by anything other than an append.
+    pub(super) fn check_invariants(&mut self, now: MonoMillis) {
+        if let Some(Err(breach)) = self.facts_of_open_log().map(|facts| facts.check()) {
+            self.stop_for(now, breach);
+        }
+    }
+
+    fn stop_for(&mut self, now: MonoMillis, breach: Breach) {
+        if let Some(replica) = self.replica.upgrade() {
+            let (topic, partition) = (replica.topic(), replica.key().partition.get());
+            tracing::error!(%topic, partition, %breach, "a log breaks an invariant, so its replica stops and keeps its files; see docs/disks.md");
+            self.directories.breaches().insert(replica.key(), breach);
+        }
+        self.end(now, Event::Offline, Disposal::Keep);
+    }
+
+    /// Like [`Self::try_remove`], but takes the replica offline after a failure that a retry cannot cure.
+    pub(super) fn remove(&mut self, now: MonoMillis, removal: &Removal) -> Result<(), NotRemoved> {
+        let result = self.try_remove(now, removal);
+        if let Err(NotRemoved::Failed(error)) = &result
+            && !matches!(error, TruncateError::Truncating | TruncateError::Shortage)
+            && !matches!(&self.log, Log::Open(log) if log.view().is_suspect())
+        {
+            let error = error as &dyn std::error::Error;
+            tracing::error!(
+                error,
+                "could not truncate a log: the partition goes offline"
+            );
+            self.end(now, Event::Offline, Disposal::Keep);
+        }
+        result
+    }
+
+    /// Asks the judge about the open log, and carries out the verdict. After an error the log is unchanged.
+    pub(super) fn try_remove(
+        &mut self,
+        now: MonoMillis,
+        removal: &Removal,
+    ) -> Result<(), NotRemoved> {
+        let facts = self.facts_of_open_log().ok_or(NotRemoved::Declined)?;
+        match facts.judge(removal) {
+            Ok(step) => {
+                return self
+                    .carry_out(now, removal, step)
+                    .map_err(NotRemoved::Failed);
+            }
+            Err(Objection::Unfounded) => {}
+            Err(Objection::Conflict(from)) => self.note_conflict(from),
+            Err(Objection::Broken(breach)) => self.stop_for(now, breach),
+        }
+        Err(NotRemoved::Declined)
+    }
+
+    fn carry_out(
+        &mut self,
+        now: MonoMillis,
+        removal: &Removal,
+        step: Step,
+    ) -> Result<(), TruncateError> {
+        let (wall, leads) = (self.clock.wall(), self.leads());
+        let committed = self.core.high_watermark().unwrap_or_default();
+        let Log::Open(log) = &mut self.log else {
+            return Ok(());
+        };
+        let before = bounds(log);
+        match step {
+            Step::Truncate(to, Fate::Deleted) => log.truncate_to(to, wall).map(drop)?,
+            Step::Truncate(to, Fate::SetAside) => log.truncate_and_set_aside(to, wall).map(drop)?,
+            Step::Restart(at, Fate::Deleted) => log.restart_at(at, wall)?,
+            Step::Restart(at, Fate::SetAside) => log.restart_and_set_aside(at, wall)?,
+            Step::AdvanceStart(to) => {
+                log.advance_log_start(to);
+                if self.core.policy().is_tiered {
+                    log.roll_if_passed(wall);
+                }
+                log.apply_retention(wall, committed);
+            }
+            Step::Expire => {
+                let view = log.view();
+                log.apply_retention(wall, committed);
+                // A new view would be news for every fetch session that has the partition.
+                if Arc::ptr_eq(&view, &log.view()) {
+                    return Ok(());
+                }
+            }
+            Step::SkipHoles => {
+                self.begin_repair(Repair::Skip);
+                return Ok(());
+            }
+        }
+        let after = bounds(log);
+        self.report(removal, step, before, after);
+        if matches!(
+            (step, leads),
+            (Step::Restart(..), _) | (Step::Truncate(..), true)
+        ) {
+            // Every waiting fetch has to look at the log again.
+            self.shown = None;
+            self.decide(now, Event::Restarted(after));
+        } else {
+            self.moved(now);
+        }
+        self.check_invariants(now);
+        Ok(())
+    }
+
+    /// Logs and counts a step, unless it has left the bounds as they were.
+    fn report(&self, removal: &Removal, step: Step, before: LogBounds, after: LogBounds) {
+        let is_changed = (before.start, before.end) != (after.start, after.end);
+        let Some(replica) = self.replica.upgrade().filter(|_| is_changed) else {
+            return;
+        };
+        let (topic, partition) = (replica.topic(), replica.key().partition.get());
+        let why = removal.reason();
+        let (first, fate) = match step {
+            Step::Truncate(_, fate) => (after.end, fate),
+            Step::Restart(_, fate) => (before.start, fate),
+            Step::AdvanceStart(to) if to > before.start => {
+                return tracing::info!(%topic, partition, from = %before.start, %to, why, "moved the start of the log");
+            }
+            // The storage crate logs which limit has expired a segment, and the broker logs a skip once it is done.
+            Step::AdvanceStart(_) | Step::Expire | Step::SkipHoles => return,
+        };
+        let (from, to, set_aside) = (before.end, after.end, fate == Fate::SetAside);
+        let removed = from.since(first).unwrap_or(0);
+        let counters = &self.counters.truncations;
+        let counter = match removal {
+            Removal::Diverged(_) => Some(&counters.diverged),
+            Removal::LeaderEnds(_) | Removal::DamagedEnd(_) => Some(&counters.out_of_range),
+            Removal::BehindLeader(_) => Some(&counters.restarted),
+            _ => None,
+        };
+        if let Some(counter) = counter {
+            counter.add(1);
+            counters.offsets.add(removed);
+        }
+        // A follower's truncation is routine, but the records that a leader sets aside may have no other copy.
+        if set_aside && counter.is_none() {
+            tracing::warn!(%topic, partition, %from, %to, why, removed, set_aside, "truncated the log");
+        } else {
+            tracing::info!(%topic, partition, %from, %to, why, removed, set_aside, "truncated the log");
+        }
+    }
+
+    fn note_conflict(&mut self, from: Offset) {
+        self.damage.is_stale = true;
+        if self.damage.trouble.conflict.replace(from).is_none()
+            && let Some(replica) = self.replica.upgrade()
+        {
+            let (topic, partition) = (replica.topic(), replica.key().partition.get());
+            tracing::error!(%topic, partition, %from, "the leader lacks records that this replica knows to be committed, so this replica keeps them and stops following; choose a history with `ottla partition elect`");
+        }
+    }
+
+    /// Applies retention to a closed log. Returns when more will be due, if an earlier call has found that out.
+    pub(super) fn expire_closed(
+        &mut self,
+        now: MonoMillis,
+        replica: Arc<Replica>,
+    ) -> Option<WallMillis> {
+        let (key, config) = (log_key(replica.key()), &self.config.log);
+        let dir = self.directories.find(replica.directory()?)?;
+        if let Some(due) = dir.retention_due(key, config) {
+            return Some(due);
+        }
+        let state = dir.log(key)?;
+        let bounds = LogBounds {
+            start: state.log_start,
+            end: state.log_end,
+            flushed_end: state.recovery_point,
+        };
+        match self
+            .facts(bounds, state.last_epoch)
+            .judge(&Removal::Retention)
+        {
+            // The log is opened only if its leader has to say how much of it is committed.
+            Ok(_) => dir.retain(key, config.clone(), Box::new(move || replica.ask_open())),
+            // The journal is only a summary, so the check of the open log decides.
+            Err(Objection::Broken(_)) => self.open(now),
+            Err(Objection::Unfounded | Objection::Conflict(_)) => {}
+        }
+        None
+    }
+}
+
+/// Asks the judge about a whole log, and carries out the verdict. An open log is handed over.
+///
+/// The files of a deleted log are removed after `delay`. `guard` is dropped once the directory has dealt with the log, or at once
+/// for a purge, which waits until the log is closed.
+pub(crate) fn evict(
+    (dir, key): (&LogDir, LogKey),
+    log: Option<PartitionLog>,
+    eviction: Eviction,
+    delay: Duration,
+    guard: impl Send + 'static,
+) {
+    let Some((fate, why)) = eviction.judge() else {
+        return;
+    };
+    // A directory that hangs may hold the lock of its journal, so the I/O thread looks the log up.
+    let open = log.as_ref().map(|log| (log.log_start(), log.log_end()));
+    let (path, partition) = (dir.path().to_owned(), key.partition);
+    let report = move |state: LogState| {
+        let (start, end) = open.unwrap_or((state.log_start, state.log_end));
+        let (topic, dir) = (state.topic, path.display());
+        match fate {
+            Fate::Deleted => {
+                tracing::info!(%topic, partition, %dir, %start, %end, why, "deleting a log");
+            }
+            Fate::SetAside => {
+                tracing::warn!(%topic, partition, %dir, %start, %end, why, "setting a stray log aside");
+            }
+        }
+    };
+    dir.look_up(key, Box::new(report));
+    let done = Box::new(move |result| {
+        if let Err(error) = result {
+            tracing::warn!(log = %key, %error, "could not remove a log");
+        }
+        drop(guard);
+    });
+    match fate {
+        Fate::Deleted if eviction == Eviction::Purged => dir.purge(key),
+        Fate::Deleted => dir.delete(key, log, delay, done),
+        Fate::SetAside => dir.set_aside(key, log, done),
+    }
+}
