@@ -66,7 +66,7 @@ impl Removal {
             Self::Reversal(..) => "the source of the reversed mirror does not have the records",
             Self::Uploaded { .. } => "the records were uploaded or have expired in both tiers",
             Self::MissesRemoteLog { .. } => {
-                "the new leader's log does not have all uploaded records"
+                "the new leader's log does not have all uploaded records, so it is set aside and continues at the end of the remote log"
             }
             Self::DamagedEnd(_) => "the records from there on are damaged, and are fetched again",
             Self::LenderDeleted { .. } => "another replica has deleted the records of a hole",
