@@ -36,7 +36,9 @@ pub(crate) fn check(
                 continue;
             };
             let new = &change.new;
-            check_epochs(old, new, is_chosen)
+            let is_for_mirror =
+                new.leader_epoch > old.leader_epoch && changes_phase(before, &after, *topic);
+            check_epochs(old, new, is_chosen || is_for_mirror)
                 .and_then(|()| check_damaged(new))
                 .and_then(|()| check_replicas(old, new, |id| is_active(&image, id)))
                 .and_then(|()| check_elr(old, new, minimum(&image, *topic), keeps_its_data))
@@ -54,6 +56,13 @@ pub(crate) fn check(
         image = next;
     }
     Ok(())
+}
+
+/// Whether a topic has entered another phase of a mirror, which raises its leader epochs (X2).
+pub(crate) fn changes_phase(before: &MetadataImage, after: &MetadataImage, topic: TopicId) -> bool {
+    let phase =
+        |image: &MetadataImage| Some(std::mem::discriminant(&image.mirrors().topic(topic)?.phase));
+    phase(before) != phase(after)
 }
 
 fn is_active(image: &MetadataImage, id: BrokerId) -> bool {

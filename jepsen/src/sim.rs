@@ -7,8 +7,9 @@
 //!   history, step by step, and its trace hash says so.
 //! - After every step the invariants of ARCHITECTURE.md (R, M, S) and the rules that `check` names are checked; at the end
 //!   everything is healed and has to come together.
+//! - `policy` makes the main topic of some histories a mirrored or a tiered one.
 //! - `disks` adds damage to the files, and plays the scrubber and the repair task.
-//! - Outside of it: full disks, and `groups`, `queues`, `transactions` and `tiering`, which have simulators of their own.
+//! - Outside of it: full disks, and `groups`, `queues`, `transactions` and the object store (`tiering`), which have simulators of their own.
 //! - A plan that fails is cut down to the shortest list of events that was found to fail.
 
 mod act;
@@ -35,6 +36,8 @@ mod metadata;
 mod network;
 mod node;
 mod plan;
+mod policy;
+mod policy_rules;
 pub mod queues;
 mod quorum;
 mod recovery;
@@ -55,4 +58,28 @@ pub use run::{Options, Report};
 /// Runs histories.
 pub fn run(options: &Options) -> Report {
     run::run::<plan::Plan>(options)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::count::POLICY_KINDS;
+    use super::plan::Plan;
+    use super::policy::Policy;
+    use super::simulated::Simulated;
+    use super::*;
+
+    #[test]
+    fn x1_x2_t1_t4_mirrored_and_tiered_histories_hold() {
+        let mut counts = Counts::of_kinds(POLICY_KINDS);
+        let plans = (0..1_000).map(|seed| <Plan as Simulated>::draw(seed, 300));
+        for plan in plans.filter(|plan| plan.shape.policy != Policy::Plain) {
+            let outcome = plan.play(false);
+            assert_eq!(outcome.violation, None, "seed {}", plan.seed);
+            counts.merge(&outcome.counts);
+            if counts.missing().is_empty() {
+                return;
+            }
+        }
+        panic!("these never happened: {:?}", counts.missing());
+    }
 }

@@ -6,6 +6,7 @@ use ottla::broker::fetch_session::PartitionAsk;
 use ottla::broker::handler::fetch::read::{Reader, read_led};
 use ottla::broker::lifecycle;
 use ottla::controller::command::Assignment;
+use ottla::metadata::remote::{RemoteChange, TIERING};
 use ottla::replica::ReplicaKey;
 use ottla::replica::view::View;
 use ottla::wire::error_code::ErrorCode;
@@ -19,6 +20,7 @@ use super::check::{Violation, broken};
 use super::machine::Ending;
 use super::node::{broker, position};
 use super::plan::Act;
+use super::policy::Policy;
 use super::world::{Event, World};
 use super::{client, log_content};
 
@@ -143,6 +145,8 @@ impl World<'_> {
             Act::Scrub(node) => self.scrub(node),
             Act::BackUp(node) => self.back_up(node),
             Act::Restore(node) => self.restore(node),
+            Act::Work(partition, work) => self.work_for_policy(partition, work)?,
+            Act::NextPhase => self.next_phase(),
         }
         Ok(())
     }
@@ -194,7 +198,12 @@ impl World<'_> {
         }
         self.is_topic_asked_for = true;
         let shape = &self.plan.shape;
-        let mut topics = vec![self.new_topic(TOPIC, shape.partitions, 0, &[])];
+        if shape.policy == Policy::Tiered {
+            let id = "store".to_owned();
+            self.ask_controller(Command::UpdateRemote(RemoteChange::Claim { id, now_ms: 0 }));
+        }
+        let is_mirrored = shape.policy == Policy::Mirrored;
+        let mut topics = Vec::from_iter((!is_mirrored).then(|| self.main_topic()));
         if shape.has_table {
             let configs = [
                 ("cleanup.policy", "compact"),
@@ -206,6 +215,15 @@ impl World<'_> {
             topics,
             validate_only: false,
         }));
+        if is_mirrored {
+            self.begin_mirror(self.main_topic(), None);
+        }
+    }
+
+    pub(super) fn main_topic(&self) -> NewTopic {
+        let shape = &self.plan.shape;
+        let tiering = (shape.policy == Policy::Tiered).then_some((TIERING, "true"));
+        self.new_topic(TOPIC, shape.partitions, 0, tiering.as_slice())
     }
 
     /// A topic as the plan has them, on the nodes from `first` on.

@@ -10,6 +10,7 @@
 //! - `refused`: a batch whose producer was told that it is not written is in no log, nor ever will be.
 //! - `wrong record`: a consumer gets whole batches with the right CRC, from the offset that it asked for and without a gap.
 //! - `compaction`, `producer`: a compacted log has the latest record of each key, and knows its producer's last batch.
+//! - `stopped`: no replica stops because of a broken invariant.
 //!
 //! How it is checked:
 //!
@@ -17,6 +18,7 @@
 //!   one, every clean leader begins with all of it, and whoever is in sync has it (R4).
 //! - Only an unclean election that the topic's setting or an operator chose may cut it: what was acknowledged is excused from
 //!   there on. An election by the most complete log must lose nothing.
+//! - The reversal of a mirror cuts it at the end that both clusters share. `policy_rules` has the rules of mirrors and tiers.
 //! - The logs of a node with damaged files are not read until the node is whole again, because a read would find the damage on the
 //!   node's behalf. Their offsets are still checked, and so is whatever consumers and other replicas get from them.
 
@@ -37,12 +39,13 @@ use super::history::{History, refused_and_appended};
 use super::log_content::{Batch, batches, raw};
 use super::mark::{Content, Left, Mark};
 use super::node::{Node, broker, position};
+use super::policy_rules::{Outside, SOURCE_EPOCH};
 use super::rules::{
     check_members, check_minimum, check_move, check_order, check_recovered, check_recovered_length,
     count_move, eligible, is_removed_in, may_let_in_and_elect, standing,
 };
 use super::table::Writer;
-use crate::decisions::state;
+use crate::decisions::{changes_phase, state};
 
 /// A broken rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,6 +88,7 @@ pub(super) struct Oracle {
     pub(super) writer: Writer,
     /// Even a chosen unclean election must lose nothing, because an operator asks for one only when all nodes are back.
     pub(super) excuses_nothing: bool,
+    pub(super) policy: Outside,
 }
 
 /// What a check needs besides the past.
@@ -180,6 +184,9 @@ impl Oracle {
         let Some(process) = &machine.process else {
             return Ok(());
         };
+        if let Some((replica, breach)) = process.replicas.broken_invariants().pop() {
+            return Err(broken("stopped", node, replica.key(), &breach));
+        }
         let replicas = process.all_replicas();
         self.forget_moved(node, process.applied(), &replicas);
         for (key, replica) in replicas {
@@ -187,7 +194,7 @@ impl Oracle {
                 continue;
             }
             let view = replica.view_owned();
-            let (mark, log) = match &*view {
+            let (mut mark, log) = match &*view {
                 View::Led(led) => (
                     Mark {
                         epoch: led.state.leader_epoch,
@@ -210,6 +217,17 @@ impl Oracle {
                 ),
                 View::Closed | View::Refused(_) => continue,
             };
+            let source = self.policy.sources.get(&key);
+            if let Some(source) =
+                source.filter(|it| it.is_forked_from(log) && mark.epoch.get() > SOURCE_EPOCH)
+            {
+                // The records that a reversal has given up do not count as committed, even before they are set aside.
+                mark.high_watermark = mark
+                    .high_watermark
+                    .min(source.shared_end)
+                    .max(mark.log_start);
+                self.known_at_stop.remove(&(node, key));
+            }
             let state = process.directory.log(Replicas::log_key(key));
             if let Some(state) = state.filter(|state| raw(state.recovery_point) > mark.log_end) {
                 let text = format!(
@@ -232,7 +250,8 @@ impl Oracle {
                 );
                 return Err(broken("orderly stop", node, key, &text));
             }
-            if let Some(left) = self.left.remove(&(node, key)) {
+            let left = self.left.remove(&(node, key));
+            if let Some(left) = left.filter(|it| !self.is_set_aside(scene, key, it.start, &view)) {
                 if machine.is_injured() {
                     check_recovered_length(&left, (mark, node, key))?;
                 } else {
@@ -248,9 +267,48 @@ impl Oracle {
             }) {
                 continue;
             }
+            let is_readable = !machine.is_injured() && !machine.is_dark();
+            self.policy
+                .check(scene, (node, key), mark, (log, is_readable))?;
+            let is_set_aside = before.is_some_and(|it| {
+                it.epoch < mark.epoch && self.is_set_aside(scene, key, it.log_start, &view)
+            });
+            if is_set_aside {
+                counts.add("leader's log set aside for the remote log");
+            }
+            let before = before.filter(|_| !is_set_aside);
             self.check_replica(scene, (node, key), (before, mark), log, counts)?;
         }
         Ok(())
+    }
+
+    /// T4: whether a new leader, whose log started at `old_start`, has begun its epoch with an empty log after an unclean election.
+    fn is_set_aside(
+        &self,
+        scene: &Scene<'_>,
+        key: ReplicaKey,
+        old_start: u64,
+        view: &View,
+    ) -> bool {
+        let is_anew = matches!(view, View::Led(led) if led.state.epoch_start == led.log.log_start() && raw(led.log.log_start()) > old_start);
+        is_anew && scene.truth.is_tiered(key.topic) && self.has_lost(key)
+    }
+
+    /// Where the committed history ends without its last `count` batches.
+    pub(super) fn committed_without(&self, key: ReplicaKey, count: usize) -> u64 {
+        let last = self
+            .histories
+            .get(&key)
+            .and_then(|it| it.committed.values().nth_back(count));
+        last.map_or(0, |batch| batch.last + 1)
+    }
+
+    /// A reversal has given up the records from `shared_end` on.
+    pub(super) fn reverse(&mut self, key: ReplicaKey, shared_end: u64) {
+        let history = self.histories.entry(key).or_default();
+        history.committed.split_off(&shared_end);
+        history.acked.split_off(&shared_end);
+        history.end = history.end.min(shared_end);
     }
 
     fn check_replica(
@@ -281,9 +339,12 @@ impl Oracle {
         if before.is_some_and(|before| before.epoch > now.epoch) {
             return bad("R5", "it acts under an older leader epoch than before");
         }
+        let source = self.policy.sources.get(&key);
+        // A mirrored log that begins anew at its source's start moves its high watermark without committing anything.
+        let is_skipped_to = source.is_some() && now.high_watermark == now.log_start;
         if let Some(before) = before.filter(|before| before.log_end > now.log_end) {
             counts.add("truncation of a batch or more");
-            if now.is_led {
+            if now.is_led && source.is_none_or(|it| it.shared_end != now.log_end) {
                 return bad(
                     "R6",
                     &format!(
@@ -323,7 +384,9 @@ impl Oracle {
                     ),
                 );
             }
-            check_minimum(scene, (node, key), before, now)?;
+            if !is_skipped_to {
+                check_minimum(scene, (node, key), before, now)?;
+            }
         }
         let history = self.histories.entry(key).or_default();
         if history
@@ -340,7 +403,7 @@ impl Oracle {
         if is_new && !is_late {
             history.begin_epoch((node, key), now, (log, is_injured))?;
         }
-        if now.high_watermark > history.end {
+        if now.high_watermark > history.end && !is_skipped_to {
             let fresh = match batches(log, history.end, now.high_watermark) {
                 Ok(fresh) => fresh,
                 Err(error) if !is_injured => return Err(broken("S5", node, key, &error)),
@@ -561,7 +624,12 @@ impl Oracle {
         }
         let is_known = |batch: &&Batch| !history.unread.iter().any(|it| it.contains(&batch.base));
         for batch in read.iter().filter(is_known) {
-            if history.committed.get(&batch.base) != Some(batch) {
+            let is_given_up = self
+                .policy
+                .sources
+                .get(&key)
+                .is_some_and(|it| it.has_given_up(batch));
+            if history.committed.get(&batch.base) != Some(batch) && !is_given_up {
                 let text = format!(
                     "a consumer read {batch:?}, committed is {:?}",
                     history.committed.get(&batch.base)
@@ -701,13 +769,14 @@ impl Oracle {
                 self.check_change(
                     key,
                     (old, &change.new),
-                    may_lose,
+                    may_lose || changes_phase(before, after, *topic),
                     |both| alive(key, both),
                     counts,
                 )?;
             }
         }
         for topic in after.topics().iter() {
+            self.follow_policy((before, after), topic, counts)?;
             for (index, partition) in topic.partitions() {
                 check_members(after, index.get(), partition)?;
             }

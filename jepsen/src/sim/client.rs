@@ -34,6 +34,8 @@ pub(super) enum Answer {
     Done(Done),
     /// Nothing of it is in the log, nor ever will be.
     NotWritten,
+    /// The same, because the topic is mirrored.
+    ReadOnly,
     /// The producer has sent another batch before, or not yet.
     OutOfSequence,
     /// Nobody can tell.
@@ -50,6 +52,7 @@ impl Answer {
             Err(RequestError::Prepare(_) | RequestError::Refused(Refusal::NotEnoughReplicas)) => {
                 Self::NotWritten
             }
+            Err(RequestError::Refused(Refusal::Mirrored)) => Self::ReadOnly,
             Err(RequestError::Refused(_) | RequestError::Write(_)) => Self::Unclear,
         }
     }

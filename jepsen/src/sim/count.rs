@@ -56,6 +56,21 @@ pub(super) const KINDS: &[&str] = &[
     "index files lost",
 ];
 
+/// The kinds that mirrored and tiered histories must have seen as well.
+pub(super) const POLICY_KINDS: &[&str] = &[
+    "batches mirrored",
+    "source's log start followed",
+    "log begun anew behind its source",
+    "records set aside in a reversal",
+    "mirror promoted",
+    "produce refused by a mirrored log",
+    "mirror's step declined by a writable log",
+    "upload recorded",
+    "uploaded records dropped locally",
+    "local start asked to pass the remote log",
+    "leader's log set aside for the remote log",
+];
+
 /// The kinds that histories with disk damage must have seen as well.
 pub(super) const DAMAGE_KINDS: &[&str] = &[
     "history with disk damage",
@@ -89,7 +104,7 @@ pub struct Counts {
 
 impl Default for Counts {
     fn default() -> Self {
-        Self::of_kinds(&[KINDS, DAMAGE_KINDS].concat())
+        Self::of_kinds(&[KINDS, POLICY_KINDS, DAMAGE_KINDS].concat())
     }
 }
 

@@ -1,6 +1,7 @@
 //! What a history is made of: the cluster's shape, and the faults and client operations with their times. Drawn from a
 //! seed; every seed draws its own probabilities (swarm testing), so that some histories are rich in what others lack.
 
+use super::policy::{Policy, Work};
 use crate::rng::Rng;
 
 /// A history before it happens.
@@ -47,6 +48,7 @@ pub(super) struct Shape {
     pub(super) throttle: Option<u64>,
     /// Files are damaged, and nodes scrub and repair their logs.
     pub(super) has_damage: bool,
+    pub(super) policy: Policy,
 }
 
 /// One thing that happens from outside.
@@ -112,6 +114,10 @@ pub(super) enum Act {
     BackUp(usize),
     /// Ends a node and gives it its snapshot back.
     Restore(usize),
+    /// A mirror or tiered storage works on this partition.
+    Work(i32, Work),
+    /// The main topic enters the next phase of a mirror.
+    NextPhase,
 }
 
 /// Damage to one file. The seed chooses the file and the place in it.
@@ -248,6 +254,7 @@ impl Shape {
             has_table: rng.chance(50),
             throttle: rng.chance(20).then(|| 100 + rng.below(4_000)),
             has_damage: false,
+            policy: Policy::Plain,
         }
     }
 }

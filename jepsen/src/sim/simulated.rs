@@ -54,8 +54,12 @@ pub(super) fn all_but<T: Clone>(events: &[T], at: usize, count: usize) -> Vec<T>
 impl Simulated for Plan {
     const KINDS: &'static [&'static str] = count::KINDS;
 
+    fn kinds() -> Vec<&'static str> {
+        [Self::KINDS, count::POLICY_KINDS].concat()
+    }
+
     fn draw(seed: u64, events: usize) -> Self {
-        Self::draw(seed, events)
+        Self::draw(seed, events).with_policy()
     }
 
     fn event_count(&self) -> usize {

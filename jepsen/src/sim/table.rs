@@ -53,7 +53,7 @@ impl Writer {
                 return Err(broken("producer", told.node, told.key, what));
             }
             // It is sent again.
-            Answer::OutOfSequence | Answer::NotWritten | Answer::Unclear => {}
+            Answer::OutOfSequence | Answer::NotWritten | Answer::ReadOnly | Answer::Unclear => {}
         }
         self.out = None;
         Ok(())

@@ -515,7 +515,10 @@ impl<'p> World<'p> {
                 if told.records > 0 {
                     self.counts.add("produce refused or unclear");
                 }
-                if told.answer == Answer::NotWritten {
+                if told.answer == Answer::ReadOnly {
+                    self.counts.add("produce refused by a mirrored log");
+                }
+                if matches!(told.answer, Answer::NotWritten | Answer::ReadOnly) {
                     self.oracle.refused((told.node, told.key), told.crc)?;
                 }
                 continue;
