@@ -72,6 +72,11 @@ impl Inner {
         if *self.log.blocked().borrow() {
             return Err(Refusal::DiskFull);
         }
+        let checked = request.call.vote().check(self.log.vote());
+        if checked == Err(Refusal::UnknownSender) {
+            self.fork.refused(from.node);
+        }
+        checked?;
         match request.call {
             Call::Append {
                 vote,
@@ -79,7 +84,7 @@ impl Inner {
                 entries,
                 committed,
             } => {
-                if !append::is_well_formed(&vote, previous, &entries) {
+                if !append::is_well_formed(&vote, previous, &entries, committed) {
                     return Err(Refusal::Malformed);
                 }
                 let ids = previous

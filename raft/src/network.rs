@@ -28,6 +28,7 @@ use openraft::{EntryPayload, RaftNetwork, RaftNetworkFactory, SnapshotSegmentId}
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::archive::VoteRecord;
 use crate::elections::Silence;
 use crate::engine::{Engine, LogId, Types, Vote};
 use crate::log::LogStore;
@@ -285,6 +286,8 @@ enum AnswerError {
     OtherSender,
     #[error("the answer is to another call")]
     OtherAnswer,
+    #[error("the answer has a vote that cannot exist in this quorum")]
+    ImpossibleVote,
 }
 
 impl Line {
@@ -293,6 +296,7 @@ impl Line {
         class: CallClass,
         call: Call,
     ) -> Result<Answer, CallError<E>> {
+        let sent = call.vote();
         let request = crate::rpc::encode_request(&Request {
             address: self.address,
             call,
@@ -311,7 +315,7 @@ impl Line {
             TransportError::Unreachable(_) => RPCError::Unreachable(Unreachable::new(&error)),
             TransportError::Broken(_) => RPCError::Network(NetworkError::new(&error)),
         })?;
-        let answer = self.check(&bytes);
+        let answer = self.check(&bytes, sent);
         // A refusal lasts: calling again at once would only keep both sides busy.
         answer.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }
@@ -364,7 +368,7 @@ impl Line {
         }
     }
 
-    fn check(&self, bytes: &[u8]) -> Result<Answer, AnswerError> {
+    fn check(&self, bytes: &[u8], sent: VoteRecord) -> Result<Answer, AnswerError> {
         let response = crate::rpc::decode_response(bytes).map_err(|_| AnswerError::Unreadable)?;
         if let Answer::Refused(refusal) = response.answer {
             return Err(AnswerError::Refused(refusal));
@@ -372,6 +376,15 @@ impl Line {
         let Address { cluster, from, to } = response.address;
         if (cluster, from, to) != (self.address.cluster, self.address.to, self.address.from) {
             return Err(AnswerError::OtherSender);
+        }
+        if let Answer::Append(AppendAnswer::HigherVote(vote))
+        | Answer::Vote { vote, .. }
+        | Answer::Snapshot { vote } = response.answer
+        {
+            let checked = vote
+                .check(Some(sent))
+                .and_then(|()| vote.check(self.log.vote()));
+            checked.map_err(|_| AnswerError::ImpossibleVote)?;
         }
         self.contacts.note(self.peer.id);
         Ok(response.answer)
@@ -435,10 +448,10 @@ impl RaftNetwork<Types> for Connection {
                 ));
                 Ok(AppendEntriesResponse::Success)
             }
-            Answer::Append(AppendAnswer::PartialSuccess(matching)) => Ok(
-                AppendEntriesResponse::PartialSuccess(matching.map(Into::into)),
-            ),
-            Answer::Append(AppendAnswer::Conflict) => Ok(AppendEntriesResponse::Conflict),
+            // No log conflicts with its own beginning, and no release answers with a partial success.
+            Answer::Append(AppendAnswer::Conflict) if rpc.prev_log_id.is_some() => {
+                Ok(AppendEntriesResponse::Conflict)
+            }
             Answer::Append(AppendAnswer::HigherVote(vote)) => {
                 self.line.core.catch_up().await;
                 Ok(AppendEntriesResponse::HigherVote(vote.into()))

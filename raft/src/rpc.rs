@@ -94,6 +94,32 @@ pub(crate) enum AppendAnswer {
     HigherVote(VoteRecord),
 }
 
+impl Call {
+    pub(crate) const fn vote(&self) -> VoteRecord {
+        match *self {
+            Self::Append { vote, .. }
+            | Self::Vote { vote, .. }
+            | Self::Snapshot { vote, .. }
+            | Self::Stand { vote } => vote,
+        }
+    }
+}
+
+impl VoteRecord {
+    /// Checks a peer's vote before openraft compares it with `own`. openraft panics on a leader without an id, on a term that
+    /// overflows, and on two leaders of one term, which voters with restored disks can elect.
+    pub(crate) fn check(self, own: Option<Self>) -> Result<(), Refusal> {
+        let is_rival = |own: Self| own.is_committed && own.term == self.term && own != self;
+        if self.term > u64::MAX / 2 || (self.is_committed && self.voted_for.is_none()) {
+            Err(Refusal::Malformed)
+        } else if self.is_committed && own.is_some_and(is_rival) {
+            Err(Refusal::UnknownSender)
+        } else {
+            Ok(())
+        }
+    }
+}
+
 /// Why a call was refused.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {

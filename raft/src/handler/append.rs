@@ -6,12 +6,20 @@
 use crate::archive::{EntryRecord, LogIdRecord, VoteRecord};
 
 /// Whether `entries` follow `previous` without a hole, in terms that never fall and never exceed the
-/// leader's own.
+/// leader's own, and whether `committed` can lie in the same log.
 pub(super) fn is_well_formed(
     vote: &VoteRecord,
     previous: Option<LogIdRecord>,
     entries: &[EntryRecord],
+    committed: Option<LogIdRecord>,
 ) -> bool {
+    let last = entries.last().map(|entry| entry.id).or(previous);
+    if let Some((last, committed)) = last.zip(committed)
+        && committed.term < last.term
+        && committed.index >= last.index
+    {
+        return false;
+    }
     let mut before = previous;
     if before.is_some_and(|id| id.term > vote.term) {
         return false;
@@ -47,7 +55,7 @@ mod tests {
             payload: PayloadRecord::Blank,
         };
         let entries: Vec<_> = ids.iter().map(entry).collect();
-        is_well_formed(&vote, previous, &entries)
+        is_well_formed(&vote, previous, &entries, None)
     }
 
     #[test]

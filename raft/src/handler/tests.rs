@@ -142,3 +142,47 @@ async fn a_piece_of_a_snapshot_beyond_what_was_received_is_refused() {
     // The transfer is over.
     assert_eq!(piece(&raft, 20, false).await, mismatch(0, 20));
 }
+
+/// W1: openraft panicked on each of these calls, or at the next election. A restored disk can cause two leaders in one term.
+#[tokio::test]
+async fn a_vote_that_cannot_exist_is_refused() {
+    for (term, voted_for, refusal) in [
+        (5, Some(3), Refusal::UnknownSender),
+        (6, None, Refusal::Malformed),
+        (u64::MAX, Some(2), Refusal::Malformed),
+    ] {
+        let raft = start().await;
+        append(&raft, &[]).await;
+        let vote = VoteRecord {
+            term,
+            voted_for,
+            ..LEADER
+        };
+        let heartbeat = Call::Append {
+            vote,
+            previous: None,
+            entries: Vec::new(),
+            committed: None,
+        };
+        for bad in [heartbeat, Call::Vote { vote, last: None }] {
+            assert_eq!(call(&raft, bad).await, Answer::Refused(refusal), "{vote:?}");
+        }
+        let answer = append(&raft, &[(5, 0)]).await;
+        assert_eq!(answer, Answer::Append(AppendAnswer::Success));
+    }
+}
+
+/// W1: openraft compares terms first, so it tried to apply entries that the log does not have.
+#[tokio::test]
+async fn a_commit_of_an_earlier_term_beyond_the_entries_is_refused() {
+    let raft = start().await;
+    append(&raft, &[(5, 0)]).await;
+    let id = |term, index| Some(LogIdRecord { term, index });
+    let bad = Call::Append {
+        vote: LEADER,
+        previous: id(5, 0),
+        entries: Vec::new(),
+        committed: id(4, 100),
+    };
+    assert_eq!(call(&raft, bad).await, Answer::Refused(Refusal::Malformed));
+}

@@ -332,8 +332,13 @@ impl LogStore {
 
     /// Whether this node has stored a vote of a later term than that of `vote`.
     pub(crate) fn has_voted_after(&self, vote: &Vote) -> bool {
-        let own = self.shared.with_state(|state| state.vote);
-        own.is_some_and(|own| own.term > vote.leader_id.term)
+        self.vote()
+            .is_some_and(|own| own.term > vote.leader_id.term)
+    }
+
+    /// Returns this node's last durable vote.
+    pub(crate) fn vote(&self) -> Option<VoteRecord> {
+        self.shared.with_state(|state| state.vote)
     }
 
     /// Why the log failed, once it has.
