@@ -305,10 +305,7 @@ impl Oracle {
 
     /// A reversal has given up the records from `shared_end` on.
     pub(super) fn reverse(&mut self, key: ReplicaKey, shared_end: u64) {
-        let history = self.histories.entry(key).or_default();
-        history.committed.split_off(&shared_end);
-        history.acked.split_off(&shared_end);
-        history.end = history.end.min(shared_end);
+        self.histories.entry(key).or_default().cut_at(shared_end);
     }
 
     fn check_replica(
@@ -401,6 +398,12 @@ impl Oracle {
         let is_late = history.latest > Some(now.epoch);
         history.latest = history.latest.max(Some(now.epoch));
         if is_new && !is_late {
+            // A mirrored log that has begun anew has no epoch, so an election by logs prefers an older log. That log may lack only
+            // records that the source has deleted.
+            let is_deleted = Some(&history.end) <= self.deleted_below.get(&key);
+            if self.policy.sources.contains_key(&key) && is_deleted && now.log_end < history.end {
+                history.cut_at(now.log_end);
+            }
             history.begin_epoch((node, key), now, (log, is_injured))?;
         }
         if now.high_watermark > history.end && !is_skipped_to {

@@ -70,6 +70,13 @@ impl History {
         Ok(found)
     }
 
+    /// Excuses the loss of the records from `end` on.
+    pub(super) fn cut_at(&mut self, end: u64) {
+        self.committed.split_off(&end);
+        self.acked.split_off(&end);
+        self.end = self.end.min(end);
+    }
+
     pub(super) fn has_seen(&self, batch: &Batch) -> bool {
         let place = self.places.get(&(batch.epoch, batch.base));
         place.is_some_and(|(there, _)| there == batch)
@@ -102,9 +109,7 @@ impl History {
                 .chain(parts(&self.acked))
                 .min()
             {
-                self.committed.split_off(&cut);
-                self.acked.split_off(&cut);
-                self.end = self.end.min(cut);
+                self.cut_at(cut);
             }
             self.end = self.end.min(mark.log_end.max(start));
             return Ok(());
