@@ -28,6 +28,7 @@ pub(super) fn of_node(page: &mut Page, counters: &Counters) {
         truncations,
         cleaner,
         traffic,
+        problems: _,
     } = counters;
     let total = &traffic.total;
     for (metric, _, flow) in FLOWS {

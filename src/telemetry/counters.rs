@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_storage::compact::CleanerCounters;
 
+use super::problems::Problems;
 use super::traffic::Traffic;
 
 /// A count that only grows.
@@ -45,6 +46,8 @@ pub struct Counters {
     pub cleaner: Arc<CleanerCounters>,
     /// Records and bytes by topic.
     pub traffic: Arc<Traffic>,
+    /// The node's list of problems, which every component that counts can report into.
+    pub problems: Problems,
 }
 
 /// Changes of in-sync sets.

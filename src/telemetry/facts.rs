@@ -1,11 +1,13 @@
 //! What a node reports about itself and its machine for `ottla doctor` (docs/protocol.md).
 //!
-//! The node measures, and the command line judges. Nodes and command lines of different releases meet, so a field that is added
-//! later must be optional.
+//! Nodes and command lines of different releases meet, so a field that is added later must be optional. A node applies the limits in
+//! this file to itself, and the command line applies them to a node that is too old to list its problems.
 
 use std::fs;
 
 use serde::{Deserialize, Serialize};
+
+use crate::problems::{Code, Problem};
 
 /// The resource type of `DescribeConfigs`. The resource's name is [`IDENTITY`] or [`MACHINE`], and its one entry is JSON.
 pub const FACTS_RESOURCE: i8 = 115;
@@ -13,6 +15,13 @@ pub const FACTS_RESOURCE: i8 = 115;
 pub const IDENTITY: &str = "identity";
 /// Asks for the [`Machine`], which may take some seconds.
 pub const MACHINE: &str = "machine";
+
+/// Each connection needs a descriptor, and segment files may take up to three quarters of them.
+const OPEN_FILES_MIN: u64 = 4096;
+/// As in the alert `OttlaCertificateExpiring`.
+const RENEW_WITHIN_MS: i64 = 14 * 86_400_000;
+/// A disk is short of space if it has less than this, and less than a tenth of its size.
+const FREE_BYTES_MIN: u64 = 1 << 30;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Identity {
@@ -56,6 +65,20 @@ pub struct Certificate {
     pub expires_ms: i64,
 }
 
+impl Certificate {
+    /// The problem, if the certificate has expired or is about to.
+    pub fn problem(&self, now_ms: i64) -> Option<Problem> {
+        let left_ms = self.expires_ms.saturating_sub(now_ms);
+        (left_ms < RENEW_WITHIN_MS).then(|| {
+            let verb = if left_ms < 0 { "expired" } else { "expires" };
+            let time = jiff::Timestamp::from_millisecond(self.expires_ms).unwrap_or_default();
+            let listener = &self.listener;
+            let message = format!("the certificate of the listener {listener} {verb} at {time:.3}");
+            Problem::new(Code::CertificateExpiring, message).affecting("listener", [listener])
+        })
+    }
+}
+
 /// A setting that does not do what it seems to do. Only the node knows which settings its release acts on, so it supplies the words.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct IdleSetting {
@@ -70,4 +93,23 @@ pub fn open_descriptors() -> Option<u64> {
         0 => Some(fs::read_dir("/proc/self/fd").ok()?.count() as u64),
         count => Some(count),
     }
+}
+
+/// The problem, if a node's limit on open files is low or nearly reached.
+pub fn descriptor_problem(open: Option<u64>, limit: u64) -> Option<Problem> {
+    let message = if limit < OPEN_FILES_MIN {
+        format!("the node may open only {limit} files and connections")
+    } else {
+        let open = open.filter(|open| *open > limit / 5 * 4)?;
+        format!("the node uses {open} of its {limit} file descriptors")
+    };
+    Some(Problem::new(Code::DescriptorsLow, message))
+}
+
+/// The problem, if the disk of a data directory is short of space.
+pub fn space_problem(path: &str, free: u64, total: u64) -> Option<Problem> {
+    (free < FREE_BYTES_MIN.min(total / 10)).then(|| {
+        let message = format!("the disk of {path} has only {} MiB free", free >> 20);
+        Problem::new(Code::DiskLow, message).affecting("directory", [path])
+    })
 }

@@ -1,0 +1,158 @@
+//! Every kind of problem, with its severity and its usual cure. Scripts and alerts rely on the names, so a name never changes.
+//!
+//! `tests/tidy` checks that each code has an entry in docs/troubleshooting.md, and a test that raises and cures it.
+
+use std::time::Duration;
+
+use super::Severity;
+
+macro_rules! codes {
+    ($($severity:ident { $($variant:ident $name:literal $cure:literal;)* })*) => {
+        /// The kind of a problem.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Code {
+            $($($variant,)*)*
+        }
+
+        impl Code {
+            pub const ALL: &[Self] = &[$($(Self::$variant,)*)*];
+
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $($(Self::$variant => $name,)*)*
+                }
+            }
+
+            pub const fn severity(self) -> Severity {
+                match self {
+                    $($(Self::$variant)|* => Severity::$severity,)*
+                }
+            }
+
+            /// The cure for a problem that does not name a more exact one.
+            pub const fn cure(self) -> &'static str {
+                match self {
+                    $($(Self::$variant => $cure,)*)*
+                }
+            }
+        }
+    };
+}
+
+codes! {
+    Error {
+        ClusterUnreachable "cluster-unreachable"
+            "start the nodes, or correct --bootstrap and the login";
+        ClustersMixed "clusters-mixed"
+            "list the brokers of one cluster only; nodes form one cluster only if they start with the same --peers";
+        BrokerDown "broker-down"
+            "start the nodes that are down, and read the logs of the others; `ottla broker decommission` removes one that is gone for good";
+        BrokerUnreachable "broker-unreachable"
+            "open the broker's port in the firewall, or correct its advertised.listeners; if you stop it, other replicas take over";
+        QuorumNoLeader "quorum-no-leader"
+            "start a majority of the voters, and check that the nodes reach each other's quorum ports";
+        VoterAwaited "voter-awaited"
+            "do not stop another voter until this node has caught up, which `ottla quorum status` shows";
+        ControllerDown "controller-down"
+            "start the controller, or replace it with `ottla quorum add` and `ottla quorum remove`";
+        PartitionLeaderless "partition-leaderless"
+            "start the nodes that are down, or compare the replicas and choose one with `ottla partition elect`";
+        PartitionUnderReplicated "partition-under-replicated"
+            "start the nodes that are down, and wait for their replicas; `ottla topic describe --under-replicated` lists them";
+        MoveUnfinished "move-unfinished"
+            "wait for the move, which `ottla reassign status` shows, or end it with `ottla reassign cancel`";
+        DiskFull "disk-full"
+            "free some space, or lower retention.ms or retention.bytes of the largest topics";
+        DiskFailed "disk-failed"
+            "repair or replace the disk, and restart the broker";
+        RecordsLost "records-lost"
+            "restore a copy of the log, or give up the offsets with `ottla log repair --skip-lost`";
+        ReplicaConflict "replica-conflict"
+            "choose one of the two logs with `ottla partition elect`";
+        ReplicaDamaged "replica-damaged"
+            "run `ottla log repair`, and start any broker that the repair waits for";
+        ReplicaOffline "replica-offline"
+            "correct the cause that the broker's log names, and restart the broker";
+        InvariantBroken "invariant-broken"
+            "copy the partition's directory and read \"A replica has stopped\" in docs/disks.md before you restart the broker";
+    }
+    Warning {
+        LeaderUnreachable "leader-unreachable"
+            "check the firewall, the leader's advertised.listeners and the credentials of the inter-broker listener";
+        DiskLow "disk-low"
+            "enlarge the disk, or lower retention.ms or retention.bytes of the largest topics";
+        DiskStalled "disk-stalled"
+            "check the disk and the kernel's log; the replicas return when the disk responds";
+        QuorumDiskFull "quorum-disk-full"
+            "free some space on the disk of the quorum's log; the next change of the metadata ends this problem";
+        DescriptorsLow "descriptors-low"
+            "raise the hard limit and restart the node: LimitNOFILE=1048576 under systemd, --ulimit nofile=1048576 in Docker";
+        CompactionStuck "compaction-stuck"
+            "search the broker's log for \"can't be cleaned\", correct the cause that it names, and restart the broker";
+        JobFailed "job-failed"
+            "check the node's limits on threads, memory and open files, and restart it if the problem stays";
+        CoordinatorUnavailable "coordinator-unavailable"
+            "run `ottla log repair` to see whether the partition has lost records, and restore or skip them";
+        TransactionStuck "transaction-stuck"
+            "give the partition a leader and enough in-sync replicas; the transaction then completes by itself";
+        QueueStalled "queue-stalled"
+            "give every partition of __consumer_offsets a leader and enough in-sync replicas";
+        DeadLettersBlocked "dead-letters-blocked"
+            "make the dead-letter topic writable, or unset errors.deadletterqueue.topic.name with `ottla group config unset`";
+        MirrorSyncFailed "mirror-sync-failed"
+            "check that the source is reachable and that the mirror's user has its permissions; see `ottla mirror status`";
+        MirrorStalled "mirror-stalled"
+            "correct the cause that `ottla mirror status --partitions` names; copying then continues by itself";
+        MirrorStopped "mirror-stopped"
+            "follow the advice that `ottla mirror status` gives for each stopped partition";
+        MirrorLateWrites "mirror-late-writes"
+            "move the producers that still write to the source, copy the records that `ottla mirror status` lists, and delete the mirror";
+        StoreUnavailable "store-unavailable"
+            "check remote.storage.url, the endpoint and the keys on this broker; see `ottla remote status`";
+        TieringFailed "tiering-failed"
+            "correct the cause that `ottla remote status` names; the broker tries again by itself";
+        ObjectUnreadable "object-unreadable"
+            "put an intact copy of the object back, or delete its offsets with `ottla topic trim` and run `ottla backup now`";
+        ObjectsMissing "objects-missing"
+            "put the objects back and run `ottla remote sweep --dry-run`, or see \"Lost objects\" in docs/backup.md";
+        SweepFailed "sweep-failed"
+            "check that the brokers may list and delete objects, and run `ottla remote sweep`";
+        SweepsHeld "sweeps-held"
+            "check `ottla remote sweep --dry-run`, then run `ottla remote sweep`";
+        BackupFailed "backup-failed"
+            "correct the cause, and run `ottla backup now`";
+        BackupOverdue "backup-overdue"
+            "run `ottla backup now`; `ottla backup status` says why the scheduled backups are missing";
+        BackupLacksSecrets "backup-lacks-secrets"
+            "start all brokers with backup.passphrase, and run `ottla backup now`";
+        BackupSettingsDiffer "backup-settings-differ"
+            "give all brokers the same backup settings, and restart those that you changed";
+        CertificateExpiring "certificate-expiring"
+            "replace the certificate in the node's key store; the node reloads the file without a restart";
+        CertificateNotLoaded "certificate-not-loaded"
+            "correct the key store or trust store before you restart the node; the node reloads the file by itself";
+        TokenKeysUnavailable "token-keys-unavailable"
+            "check sasl.oauthbearer.jwks.endpoint.url, and that the node reaches and trusts the issuer";
+        AuditLogFailed "audit-log-failed"
+            "make the file of audit.log writable; the next entry ends this problem, and the node's log has the missing entries";
+        SettingUnsafe "setting-unsafe"
+            "correct the node's configuration and restart it; `ottla node config` shows where each setting comes from";
+    }
+    Notice {
+        SettingUnused "setting-unused"
+            "remove the setting";
+    }
+}
+
+impl Code {
+    /// How long a problem must last before it is listed. An ordinary failover causes these problems for a shorter time.
+    pub(super) const fn grace(self) -> Duration {
+        match self {
+            Self::LeaderUnreachable | Self::TransactionStuck | Self::QueueStalled => {
+                Duration::from_secs(10)
+            }
+            _ => Duration::ZERO,
+        }
+    }
+}
