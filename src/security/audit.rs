@@ -7,9 +7,11 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use ottla_config::security::AuditTarget;
 use ottla_telemetry::clock;
+use ottla_telemetry::problems::{Code, Problem, Reporter};
 use serde::Serialize;
 
 use super::SetupError;
@@ -46,10 +48,11 @@ struct Line<'a> {
 pub struct AuditLog {
     target: AuditTarget,
     writer: Worker,
+    reporter: Arc<Mutex<Reporter>>,
 }
 
 impl AuditLog {
-    pub(super) fn open(target: &AuditTarget) -> Result<Self, SetupError> {
+    pub(super) fn open(target: &AuditTarget, reporter: Reporter) -> Result<Self, SetupError> {
         if let AuditTarget::File(path) = target {
             append_to(path).map_err(|cause| {
                 SetupError::content(
@@ -61,6 +64,7 @@ impl AuditLog {
         Ok(Self {
             target: target.clone(),
             writer: Worker::start("audit").map_err(SetupError::Thread)?,
+            reporter: Arc::new(Mutex::new(reporter)),
         })
     }
 
@@ -69,6 +73,7 @@ impl AuditLog {
         let time = &format!("{time:.3}");
         let line = |act| serde_json::to_string(&Line { time, act }).unwrap_or_default() + "\n";
         let (lines, target): (String, _) = (acts.iter().map(line).collect(), self.target.clone());
+        let reporter = self.reporter.clone();
         let write = async move {
             let written = match &target {
                 AuditTarget::Journal => io::stderr().write_all(lines.as_bytes()),
@@ -76,8 +81,13 @@ impl AuditLog {
                     append_to(path).and_then(|mut file| file.write_all(lines.as_bytes()))
                 }
             };
+            let mut reporter = reporter.lock().unwrap_or_else(PoisonError::into_inner);
             if let Err(error) = written {
                 tracing::error!(%error, lines, "could not write the audit log");
+                let message = format!("the audit log cannot be written: {error}");
+                reporter.raise(Problem::new(Code::AuditLogFailed, message));
+            } else {
+                reporter.clear();
             }
         };
         self.writer.run(write).await;

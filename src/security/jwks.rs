@@ -13,6 +13,7 @@ use ottla_config::sasl::TokenConfig;
 use ottla_config::security::Lookup;
 use ottla_config::tls::TlsConfig;
 use ottla_telemetry::clock;
+use ottla_telemetry::problems::{Code, Problem, Reporter};
 use reqwest::Url;
 use reqwest::header::ACCEPT;
 use reqwest::redirect::{Action, Attempt, Policy};
@@ -109,7 +110,7 @@ impl Issuer {
     }
 
     /// Keeps the keys up to date, for ever.
-    pub(super) async fn follow(self: Arc<Self>) {
+    pub(super) async fn follow(self: Arc<Self>, mut reporter: Reporter) {
         let url = self.source.to_string();
         loop {
             let fetched = self.fetch().await;
@@ -119,6 +120,7 @@ impl Issuer {
             };
             match fetched {
                 Ok(keys) => {
+                    reporter.clear();
                     let keys = Arc::new(keys);
                     if self.keys.send_replace(keys.clone()) != keys {
                         let usable = keys.len();
@@ -133,6 +135,10 @@ impl Issuer {
                         _ => "those loaded before stay in use",
                     };
                     tracing::warn!(url, %error, "could not load the keys that sign tokens: {effect}");
+                    let message = format!(
+                        "the keys that sign tokens cannot be loaded from {url} ({error}): {effect}"
+                    );
+                    reporter.raise(Problem::new(Code::TokenKeysUnavailable, message));
                     self.keys.send_modify(|_| {});
                     pause = RETRY_AFTER;
                 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ottla_config::tls::{Store, TlsConfig, store_key};
 use ottla_config::{NodeConfig, Overrides, StaticConfig};
 use ottla_metadata::{BrokerId, Publisher};
+use ottla_telemetry::problems::{Code, Problem, Reporter};
 
 use super::SetupError;
 use super::tls::replacement::Conditions;
@@ -23,6 +24,15 @@ pub(super) struct Followed {
     pub(super) server: Arc<ServerTls>,
     /// Set if this node connects to the same listener of other nodes.
     pub(super) client: Option<Arc<ClientTls>>,
+}
+
+impl Followed {
+    fn problem(&self) -> Option<Problem> {
+        let of_client = || self.client.as_ref()?.failure();
+        let (name, error) = (&self.listener, self.server.failure().or_else(of_client)?);
+        let message = format!("the listener {name} still uses its previous certificates: {error}");
+        Some(Problem::new(Code::CertificateNotLoaded, message).affecting("listener", [name]))
+    }
 }
 
 #[derive(Debug)]
@@ -43,10 +53,12 @@ impl Renewal {
         }
     }
 
-    pub(super) async fn follow(self: Arc<Self>) {
+    pub(super) async fn follow(self: Arc<Self>, mut reporter: Reporter) {
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
             self.refresh();
+            let problems = self.listeners.iter().filter_map(Followed::problem);
+            reporter.replace(problems.collect(), Vec::new());
         }
     }
 

@@ -7,6 +7,7 @@ use ottla_config::security::{HTTP_LISTENER, ListenerSecurity};
 use ottla_config::tls::{ClientAuth, QUORUM_CHOICES, Store, TlsConfig};
 use ottla_config::{NodeConfig, Overrides, SecurityConfig};
 use ottla_metadata::Publisher;
+use ottla_telemetry::problems::Problems;
 
 use super::access::Access;
 use super::audit::AuditLog;
@@ -44,6 +45,7 @@ pub struct Security {
 struct Builder<'a> {
     config: &'a SecurityConfig,
     metadata: &'a Publisher,
+    problems: &'a Problems,
     secret: Option<Arc<NodeSecret>>,
     renewal: Renewal,
     /// Follows certificates and keys; started when the first is loaded.
@@ -56,6 +58,18 @@ impl Security {
     /// # Errors
     /// [`SetupError`].
     pub fn start(node: &NodeConfig, metadata: &Publisher) -> Result<Arc<Self>, SetupError> {
+        Self::start_reporting(node, metadata, &Problems::default())
+    }
+
+    /// Like [`Security::start`], and reports later failures of certificates, token keys and the audit log into `problems`.
+    ///
+    /// # Errors
+    /// [`SetupError`].
+    pub fn start_reporting(
+        node: &NodeConfig,
+        metadata: &Publisher,
+        problems: &Problems,
+    ) -> Result<Arc<Self>, SetupError> {
         let config = &node.security;
         let secret = config
             .secret_file
@@ -64,6 +78,7 @@ impl Security {
         let mut builder = Builder {
             config,
             metadata,
+            problems,
             secret: secret.map(NodeSecret::read).transpose()?.map(Arc::new),
             renewal: Renewal::new(node, metadata.clone()),
             reloader: None,
@@ -91,8 +106,12 @@ impl Security {
         }
         let renewal = Arc::new(builder.renewal);
         if !renewal.listeners.is_empty() {
-            keep(&mut builder.reloader, renewal.clone().follow())?;
+            keep(
+                &mut builder.reloader,
+                renewal.clone().follow(problems.reporter()),
+            )?;
         }
+        let audit = config.audit.as_ref();
         Ok(Arc::new(Self {
             listeners,
             quorum: Arc::new(quorum),
@@ -100,7 +119,9 @@ impl Security {
             to_quorum,
             to_brokers,
             access: Access::new(config, metadata.clone()),
-            audit: config.audit.as_ref().map(AuditLog::open).transpose()?,
+            audit: audit
+                .map(|it| AuditLog::open(it, problems.reporter()))
+                .transpose()?,
             has_logins,
             renewal,
             reloader: builder.reloader,
@@ -181,7 +202,10 @@ impl Builder<'_> {
             .map(|tokens| Issuer::new(tokens, listener.sasl.issuer_tls.as_ref()))
             .transpose()?;
         if let Some(issuer) = &issuer {
-            keep(&mut self.reloader, issuer.clone().follow())?;
+            keep(
+                &mut self.reloader,
+                issuer.clone().follow(self.problems.reporter()),
+            )?;
         }
         let offered = self
             .config

@@ -11,7 +11,7 @@ pub(crate) mod replacement;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_config::tls::{ClientAuth, Store, TlsConfig};
 use ottla_telemetry::clock;
 use rustls::crypto::CryptoProvider;
@@ -108,6 +108,7 @@ pub struct Tls<T> {
     loaded: ArcSwap<Loaded<T>>,
     /// What the last refresh found, even if it did not work. The stores are `None` if they could not be read.
     seen: Mutex<(TlsConfig, Option<Stored>)>,
+    failure: ArcSwapOption<String>,
 }
 
 pub type ServerTls = Tls<ServerConfig>;
@@ -169,6 +170,7 @@ impl<T> Tls<T> {
             build,
             loaded,
             seen,
+            failure: ArcSwapOption::empty(),
         }))
     }
 
@@ -180,6 +182,11 @@ impl<T> Tls<T> {
     /// When the chain in use expires, in seconds since 1970.
     pub(super) fn expiry(&self) -> Option<i64> {
         self.loaded.load().expiry()
+    }
+
+    /// Why the stores that the last refresh found are not in use.
+    pub(super) fn failure(&self) -> Option<Arc<String>> {
+        self.failure.load_full()
     }
 
     /// Loads the stores again if they have changed, or if `config` names others. Contents are compared, so it does not matter how
@@ -201,6 +208,8 @@ impl<T> Tls<T> {
             };
             Loaded::build(self.build, config, stored, expired)
         });
+        let failure = loaded.as_ref().err().map(ToString::to_string);
+        self.failure.store(failure.map(Arc::new));
         match loaded {
             Ok(loaded) => {
                 self.loaded.store(Arc::new(loaded));
