@@ -21,6 +21,7 @@ use ottla_replica::{OPEN_PAUSE, Replica, Watching};
 use ottla_storage::log::PrepareError;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::{LeaderEpoch, Offset};
+use ottla_telemetry::problems::{Code, Problem, Reporter};
 
 use super::inbox::{Appended, Asked, Inbox, News, ReplyTo};
 use super::load::Load;
@@ -45,6 +46,8 @@ pub(super) struct Partition<M: Machine> {
     _watching: Watching,
     waker: Waker,
     state: State<M>,
+    /// Reports the last failure, until a shard serves again or another broker coordinates.
+    reporter: Reporter,
 }
 
 #[derive(Debug)]
@@ -131,7 +134,12 @@ impl<M: Machine> Asker for Appending<M> {
 }
 
 impl<M: Machine> Partition<M> {
-    pub(super) fn new(index: PartitionIndex, replica: Arc<Replica>, inbox: &Arc<Inbox<M>>) -> Self {
+    pub(super) fn new(
+        index: PartitionIndex,
+        replica: Arc<Replica>,
+        inbox: &Arc<Inbox<M>>,
+        reporter: Reporter,
+    ) -> Self {
         let watcher = Arc::new(Watcher {
             index,
             inbox: inbox.clone(),
@@ -143,6 +151,7 @@ impl<M: Machine> Partition<M> {
             replica,
             waker: Waker::from(watcher),
             state: State::Elsewhere,
+            reporter,
         }
     }
 
@@ -250,6 +259,7 @@ impl<M: Machine> Partition<M> {
             View::Led(led) => self.led(cx, led),
             View::Closed => self.opening(cx.now),
             View::Refused(_) | View::Followed(_) => {
+                self.reporter.clear();
                 if !matches!(self.state, State::Elsewhere) {
                     self.unload(Unserved::NotCoordinator);
                 }
@@ -288,6 +298,7 @@ impl<M: Machine> Partition<M> {
                 if count > 0 {
                     tracing::info!(partition, %epoch, count, "{}: coordinating", M::SUBJECT);
                 }
+                self.reporter.clear();
                 State::Serving(Box::new(Serving::new(epoch, *shard)))
             }
             other => other,
@@ -401,9 +412,13 @@ impl<M: Machine> Partition<M> {
         self.state = State::Broken(epoch, now.saturating_add(OPEN_PAUSE));
     }
 
-    fn warn(&self, what: &'static str, error: &(dyn std::error::Error + 'static)) {
+    fn warn(&mut self, what: &'static str, error: &(dyn std::error::Error + 'static)) {
         let partition = self.index.get();
         tracing::warn!(partition, error, "{}: {what}", M::SUBJECT);
+        let name = format!("{}-{partition}", M::TOPIC);
+        let message = format!("the {} of {name} have no coordinator: {error}", M::SUBJECT);
+        let problem = Problem::new(Code::CoordinatorUnavailable, message);
+        self.reporter.raise(problem.affecting("partition", [name]));
     }
 }
 

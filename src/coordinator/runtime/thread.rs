@@ -130,10 +130,12 @@ impl<M: Machine> Worker<M> {
             image: &news.image,
             settings: &self.settings,
         };
+        let problems = &self.replicas.counters().problems;
         for (index, replica) in led {
             let partition = self.partitions.entry(index);
-            let partition =
-                partition.or_insert_with(|| Partition::new(index, replica, &self.inbox));
+            let partition = partition.or_insert_with(|| {
+                Partition::new(index, replica, &self.inbox, problems.reporter())
+            });
             partition.news(&cx, news);
             touched.insert(index);
         }
