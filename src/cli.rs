@@ -9,7 +9,7 @@ use anyhow::{Result, bail};
 
 use crate::VERSION;
 use crate::config::NodeConfig;
-use crate::monitor::dump::DUMPS;
+use crate::monitor::dump;
 use crate::node::{Disks, Ending, Node, StartError};
 use crate::offline::{import, recovery, restore};
 
@@ -17,7 +17,7 @@ use crate::offline::{import, recovery, restore};
 pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> ExitCode {
     let server = ottla_cli::Server {
         version: VERSION,
-        dumps: &DUMPS.map(|(name, _)| name),
+        dumps: &dump::all().map(|(name, _)| name).collect::<Vec<_>>(),
         run_node: &|config| run_node(config, disks),
         prepare_recovery: &|request| Ok(recovery::prepare(request, disks)?),
         import_kafka: import::run,

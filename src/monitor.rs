@@ -41,6 +41,7 @@ use crate::net::ConnectionCounts;
 use crate::quorum::{Carriers, Roster};
 use crate::security::ClientSecurity;
 use crate::telemetry::counters::Counters;
+use crate::telemetry::problems::{Code, Listing};
 use catalog::Metric;
 use page::Page;
 
@@ -157,10 +158,33 @@ impl Monitor {
         page.finish()
     }
 
+    /// This node's problems. It may wait for a disk.
+    fn problems(&self) -> Listing {
+        if let Some(broker) = self.serving_broker() {
+            return broker.problems();
+        }
+        let id = self.config.node_id.get();
+        let mut listing = self.counters.problems.list(id);
+        listing.skip(
+            Some(id),
+            format!("the node is starting: {}", self.startup().status),
+        );
+        listing
+    }
+
     fn of_node(&self, page: &mut Page, groups: &[GroupLag]) {
         page.add(Metric::Info, &[&self.config.node_id, &crate::VERSION], 1);
         page.set(Metric::Ready, self.readiness().ok);
         page.set(Metric::BrokerState, self.phase().broker_state());
+        let problems = self.problems().problems;
+        for code in Code::ALL {
+            let count = problems.iter().filter(|it| it.code == code.name()).count();
+            page.add(
+                Metric::Problems,
+                &[&code.name(), &code.severity().name()],
+                count,
+            );
+        }
         process::write(page, self.started);
         counters::of_node(page, &self.counters);
         let Some(broker) = self.broker.get() else {

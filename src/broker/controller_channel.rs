@@ -28,6 +28,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::controller_service::ControllerService;
+use super::members;
 
 /// Between two looks for the controller.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
@@ -217,6 +218,28 @@ impl ControllerChannel {
         within: Duration,
     ) -> Result<Answered, Unanswered> {
         self.run(Call::Forward(request), within).await
+    }
+
+    /// Sends an encoded `RelayCall` to one member of the quorum, whether it leads or not, and returns its answer.
+    pub(crate) async fn relay(
+        &self,
+        to: BrokerId,
+        body: Vec<u8>,
+        within: Duration,
+    ) -> Option<Vec<u8>> {
+        let (inner, quorum) = (Arc::clone(&self.0), self.0.quorum.metrics());
+        let (_, member) = members::all(&quorum).find(|(id, _)| *id == to)?;
+        let peer = Peer {
+            id: members::node_id(to),
+            member: member.clone(),
+        };
+        let call = async move {
+            inner
+                .carry
+                .carry(&peer, CarryClass::Relay, &body, within)
+                .await
+        };
+        self.0.runtime.spawn(call).await.ok()?.ok()
     }
 
     async fn run(&self, call: Call, within: Duration) -> Result<Answered, Unanswered> {

@@ -36,6 +36,7 @@ pub mod mirrors;
 mod partitions;
 pub mod pauses;
 pub mod peers;
+mod problems;
 pub mod purgatory;
 pub mod quota;
 mod recently_live;
@@ -51,6 +52,7 @@ pub mod vouch;
 mod wait;
 mod workers;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use ottla_config::{LiveConfig, NodeConfig};
@@ -60,6 +62,7 @@ use ottla_replica::Replicas;
 use ottla_replica::throttle::Throttle;
 use ottla_security::Security;
 use ottla_telemetry::callers::Callers;
+use ottla_telemetry::problems::Problem;
 use tokio::sync::{Semaphore, watch};
 
 use activity::Activity;
@@ -147,6 +150,9 @@ pub struct Broker {
     all_topics: handler::metadata::AllTopics,
     losses: repair::Losses,
     scrubber: scrub::Scrubber,
+    survey: Mutex<problems::Survey>,
+    /// The internal topics whose creation has failed.
+    missing_topics: Mutex<BTreeMap<&'static str, Problem>>,
 }
 
 impl Broker {
@@ -179,6 +185,8 @@ impl Broker {
             follower_throttle: throttle(config.live.follower_rate),
             remote: Arc::new(remote::Remote::new(metadata.clone())),
             marker_holds: OnceLock::new(),
+            survey: problems::Survey::new(&replicas.counters().problems),
+            missing_topics: Mutex::default(),
             id: config.node_id,
             security,
             quotas: Quotas::new(config.quota),

@@ -9,7 +9,7 @@ use ottla_raft::members::is_vote_due;
 use ottla_raft::{Member, Metrics, NodeId};
 
 /// A node that is not a broker counts as running for this long after its last answer to the leader.
-const RUNNING_FOR: Duration = Duration::from_secs(3);
+pub(crate) const RUNNING_FOR: Duration = Duration::from_secs(3);
 /// Below this number of voters, a node that has joined gets a vote too.
 const VOTERS_MIN: usize = 3;
 

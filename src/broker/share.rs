@@ -13,6 +13,7 @@ mod inbox;
 pub(crate) mod inspect;
 mod lender;
 mod log;
+pub(crate) mod problems;
 pub(crate) mod session;
 pub(crate) mod store;
 

@@ -16,7 +16,7 @@ use super::console::ConsoleRoutes;
 use super::guard::{Client, Guard, Kind, Verdict};
 use super::hosts::Hosts;
 use crate::console::Console;
-use crate::monitor::dump::DUMPS;
+use crate::monitor::dump;
 use crate::monitor::{Health, Monitor, Names, Scope};
 
 /// Pages of one kind that are being made or sent.
@@ -164,9 +164,8 @@ impl Routes {
     }
 
     async fn dump(&self, path: &str, is_trusted: bool) -> Option<Response> {
-        let Some((_, dump)) = DUMPS
-            .into_iter()
-            .find(|(name, _)| path.strip_prefix("/debug/") == Some(name))
+        let Some((_, dump)) =
+            dump::all().find(|(name, _)| path.strip_prefix("/debug/") == Some(name))
         else {
             return Some(text(
                 StatusCode::NOT_FOUND,

@@ -12,7 +12,7 @@ use crate::telemetry::{levels, recent};
 /// Makes the text of a file. It may wait for a disk.
 pub type Dump = fn(&Monitor) -> String;
 
-/// Every dump, by the name of its file.
+/// The dumps of the node's state, by the names of their files.
 pub const DUMPS: [(&str, Dump); 5] = [
     ("node.log", |_| recent::lines()),
     ("settings.jsonl", settings),
@@ -20,6 +20,12 @@ pub const DUMPS: [(&str, Dump); 5] = [
     ("topics.jsonl", topics),
     ("replicas.jsonl", replicas),
 ];
+
+/// Every dump. The length of [`DUMPS`] is part of its public type, so further ones are added here.
+pub(crate) fn all() -> impl Iterator<Item = (&'static str, Dump)> {
+    let problems: Dump = |monitor| format!("{:#}\n", json!(monitor.problems()));
+    DUMPS.into_iter().chain([("problems.json", problems)])
+}
 
 const NOT_JOINED: &str = "\"this node has not joined a quorum yet\"\n";
 

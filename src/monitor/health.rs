@@ -5,12 +5,10 @@
 
 use std::sync::atomic::Ordering;
 
-use ottla_raft::majority;
 use serde::Serialize;
 
 use super::{Monitor, remote};
 use crate::broker::Broker;
-use crate::broker::members::awaited_voters;
 use crate::metadata::{BrokerId, PartitionImage};
 
 /// The most out-of-sync partitions that a status lists.
@@ -155,17 +153,8 @@ fn check(broker: &Broker) -> Result<(), String> {
     {
         return Err("fenced by the controller".to_owned());
     }
-    if let Some(silent) = broker.admin.quorum.metrics().lost_majority() {
-        let reason = majority::describe(broker.id, &silent);
-        return Err(format!("no contact with the controller: {reason}"));
-    }
-    // An election is too short to count, so a node without a leader stays ready for as long as its session lasts.
-    if !broker.has_controller() {
-        return Err("no contact with the controller".to_owned());
-    }
-    // A node with a new disk serves before it votes. Stopping another voter until then may cost the majority.
-    if awaited_voters(&broker.admin.quorum.metrics(), &image).contains(&broker.id) {
-        return Err("no vote in the quorum yet".to_owned());
+    if let Some(problem) = broker.quorum_problem(&image) {
+        return Err(problem.message);
     }
     let load = image.topics().load(broker.id);
     if load.in_sync == load.replicas {

@@ -2,6 +2,12 @@
 groups:
   - name: ottla
     rules:
+      - alert: OttlaProblem
+        # This covers every component. The alerts below fire sooner, or watch a trend.
+        expr: sum by (job, code) (ottla_problems{severity!="notice"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The cluster has the problem {{ $labels.code }}; `ottla cluster health` prints the cure"}
       - alert: OttlaNodeDown
         expr: up{job="ottla", page="node"} == 0
         for: 1m

@@ -2,6 +2,7 @@
 
 use ottla_config::group::CoordinatorTopicConfig;
 use ottla_metadata::{GROUP_TOPIC, TRANSACTION_TOPIC};
+use ottla_telemetry::problems::{Code, Problem};
 use ottla_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 
 use super::create_topics::{create_needed, with_defaults};
@@ -48,6 +49,14 @@ async fn make(
         ..with_defaults(name)
     };
     for (topic, code) in create_needed(cx, vec![topic]).await {
-        tracing::warn!(topic, %code, "the topic of the coordinators was not created");
+        tracing::warn!(topic, %code, "cannot create the internal topic");
+        let message = format!(
+            "clients find no coordinator, because the internal topic {name} cannot be created ({code})"
+        );
+        let cure = "start more brokers, or lower offsets.topic.replication.factor and transaction.state.log.replication.factor; \
+                    the next client creates the topic";
+        let problem = Problem::new(Code::CoordinatorUnavailable, message).with_cure(cure);
+        cx.broker
+            .report_missing_topic(name, problem.affecting("topic", [name]));
     }
 }

@@ -1,15 +1,16 @@
-//! What `ottla doctor` asks a node, as a resource of `DescribeConfigs` that only ottla has.
+//! What `ottla doctor` and `ottla cluster health` ask a node, as a resource of `DescribeConfigs` that only ottla has.
 
 mod fsync;
-mod settings;
+mod problems;
 
 use std::time::Duration;
 
 use ottla_config::describe::ConfigEntry;
 use ottla_telemetry::clock;
 use ottla_telemetry::facts::{
-    Certificate, Disk, IDENTITY, Identity, MACHINE, Machine, Unresolved, open_descriptors,
+    Disk, IDENTITY, Identity, IdleSetting, MACHINE, Machine, Unresolved, open_descriptors,
 };
+use ottla_telemetry::problems::{OF_CONTROLLERS, OF_NODE};
 use ottla_wire::error_code::ErrorCode;
 use rustix::process::{Resource as Limit, getrlimit};
 use tokio::net::lookup_host;
@@ -18,13 +19,17 @@ use tokio::time::timeout;
 
 use super::access_status::entry;
 use crate::Broker;
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
+use crate::problems::settings;
 
 /// A name that takes longer to resolve counts as unknown.
 const RESOLVE_WITHIN: Duration = Duration::from_secs(5);
 
 pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, ErrorCode> {
+    if name.starts_with(OF_NODE) || name == OF_CONTROLLERS {
+        return problems::entries(cx, name).await;
+    }
     if !authorize(cx, Operation::DescribeConfigs, Resource::Cluster) {
         return Err(ErrorCode::ClusterAuthorizationFailed);
     }
@@ -40,18 +45,22 @@ pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>
 
 async fn machine(cx: &Context) -> Machine {
     let (unresolved, disks) = tokio::join!(unresolved(&cx.broker), disks(&cx.broker));
-    let expiries = cx.broker.security.certificate_expiries();
-    let certificates = expiries.map(|(listener, seconds)| Certificate {
-        listener: listener.to_owned(),
-        expires_ms: seconds.saturating_mul(1000),
+    let image = cx.broker.metadata.image();
+    let mut idle = settings::of_node(&cx.broker, &image);
+    idle.extend(settings::of_cluster(&image, |topic| {
+        permits(cx, Operation::DescribeConfigs, Resource::Topic(topic))
+    }));
+    let idle = idle.into_iter().map(|it| IdleSetting {
+        problem: it.message,
+        cure: it.cure,
     });
     Machine {
         unresolved,
         disks,
         open_files: open_descriptors(),
         open_files_max: getrlimit(Limit::Nofile).current,
-        certificates: certificates.collect(),
-        idle_settings: settings::idle(cx),
+        certificates: cx.broker.certificates().collect(),
+        idle_settings: idle.collect(),
     }
 }
 

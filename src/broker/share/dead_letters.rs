@@ -29,6 +29,7 @@ use tokio::sync::Notify;
 
 use super::lender::Lender;
 use super::{lock, log};
+use crate::Broker;
 use crate::context::{ConnectionContext, Context};
 use crate::dispatch::Dispatcher;
 use crate::handler::create_topics::{create_needed, with_defaults};
@@ -70,9 +71,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
                 lender.change(|window, _| window.bury(&written));
             }
             Err(reason) => {
-                let trouble =
-                    format!("Dead letters cannot be written, so their records are kept: {reason}.");
-                if lock(&lender.trouble).replace(trouble.clone()).as_ref() != Some(&trouble) {
+                if lock(&lender.trouble).replace(reason.clone()).as_ref() != Some(&reason) {
                     let (group, topic) =
                         (shortened(lender.group.as_str()), &**lender.replica.topic());
                     tracing::warn!(
@@ -97,10 +96,7 @@ async fn write_some(
     mut letters: Vec<DeadLetters>,
 ) -> Result<Vec<DeadLetters>, String> {
     let (broker, replica, image) = (&cx.broker, &lender.replica, cx.broker.metadata.image());
-    let config = DeadLetterConfig::resolve(
-        &broker.config_layers(&image, None),
-        image.group_overrides(lender.group.as_str()),
-    );
+    let config = settings_of(broker, &image, lender.group.as_str());
     // A record of the dead-letter topic is already there, and the group would receive a letter about it as another record.
     if config.topic.is_empty() || config.topic.as_str() == &**replica.topic() {
         return Ok(letters);
@@ -180,34 +176,47 @@ fn cut(letters: &mut Vec<DeadLetters>, end: i64) {
     });
 }
 
-/// The broker writes in its own name. The prefix and the topic's consent keep a group from writing to any topic that it likes.
+pub(super) fn settings_of(broker: &Broker, image: &MetadataImage, group: &str) -> DeadLetterConfig {
+    DeadLetterConfig::resolve(
+        &broker.config_layers(image, None),
+        image.group_overrides(group),
+    )
+}
+
+/// The dead-letter topic, which is created first if the settings ask for that.
 async fn destination(cx: &Context, config: &DeadLetterConfig) -> Result<Arc<TopicImage>, String> {
+    if let Some(topic) = configured_topic(&cx.broker.metadata.load(), config)? {
+        return Ok(topic);
+    }
+    let (name, mut topic) = (shortened(&config.topic), with_defaults(&config.topic));
+    topic.configs.push(CreatableTopicConfig {
+        name: TAKES_DEAD_LETTERS.into(),
+        value: Some("true".into()),
+    });
+    if let Some((_, code)) = create_needed(cx, vec![topic]).await.pop_first() {
+        return Err(format!("topic {name} cannot be created ({code})"));
+    }
+    configured_topic(&cx.broker.metadata.load(), config)?
+        .ok_or_else(|| format!("topic {name} does not exist yet"))
+}
+
+/// The dead-letter topic, or `None` if the broker still has to create it.
+///
+/// The broker writes in its own name. The prefix and the topic's consent keep a group from writing to any topic that it likes.
+pub(super) fn configured_topic(
+    image: &MetadataImage,
+    config: &DeadLetterConfig,
+) -> Result<Option<Arc<TopicImage>>, String> {
     let (name, prefix) = (shortened(&config.topic), &config.prefix);
     if !config.topic.starts_with(prefix) {
         return Err(format!(
             "the name of topic {name} does not start with '{prefix}'. Change the group's errors.deadletterqueue.topic.name"
         ));
     }
-    if config.creates_topic
-        && cx
-            .broker
-            .metadata
-            .load()
-            .topics()
-            .by_name(&config.topic)
-            .is_none()
-    {
-        let mut topic = with_defaults(&config.topic);
-        topic.configs.push(CreatableTopicConfig {
-            name: TAKES_DEAD_LETTERS.into(),
-            value: Some("true".into()),
-        });
-        if let Some((_, code)) = create_needed(cx, vec![topic]).await.pop_first() {
-            return Err(format!("topic {name} cannot be created ({code})"));
-        }
-    }
-    let image = cx.broker.metadata.load();
     let Some(topic) = image.topics().by_name(&config.topic) else {
+        if config.creates_topic {
+            return Ok(None);
+        }
         return Err(format!(
             "topic {name} does not exist. Run `ottla topic create {name} -c {TAKES_DEAD_LETTERS}=true`"
         ));
@@ -216,7 +225,7 @@ async fn destination(cx: &Context, config: &DeadLetterConfig) -> Result<Arc<Topi
         .topic_overrides(topic.id())
         .and_then(|it| it.get(TAKES_DEAD_LETTERS))
     {
-        Some(value) if value == "true" => Ok(topic.clone()),
+        Some(value) if value == "true" => Ok(Some(topic.clone())),
         _ => Err(format!(
             "topic {name} does not allow them. Run `ottla topic alter {name} --set {TAKES_DEAD_LETTERS}=true`"
         )),

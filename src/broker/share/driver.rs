@@ -14,6 +14,7 @@ use ottla_replica::view::View;
 use ottla_security::shortened;
 use ottla_storage::{LeaderEpoch, Offset};
 use ottla_telemetry::clock;
+use ottla_telemetry::problems::{Code, Problem, Reporter};
 use ottla_wire::error_code::ErrorCode;
 use tokio::sync::Notify;
 
@@ -33,6 +34,7 @@ struct Driver {
     cx: Context,
     lender: Arc<Lender>,
     failure_count: u32,
+    reporter: Reporter,
     /// Where the log ended at the first attempt to load. With `latest`, the group starts there however long loading takes.
     latest: Option<Offset>,
     /// What fetches get once the task has ended.
@@ -44,6 +46,7 @@ pub(super) fn spawn(cx: &Context, lender: Arc<Lender>) {
     let cx = Context::of_node(cx.broker.clone(), cx.core.clone(), cx.api);
     tokio::task::spawn_local(
         Driver {
+            reporter: cx.broker.problem_list().reporter(),
             cx,
             lender,
             failure_count: 0,
@@ -76,6 +79,7 @@ impl Driver {
             });
             return;
         };
+        self.reporter.clear();
         let dying = Notify::new();
         tokio::select! {
             () = self.serve(epoch, &dying) => {}
@@ -162,6 +166,7 @@ impl Driver {
                 match self.store(state).await {
                     Ok(_) => {
                         self.failure_count = 0;
+                        self.reporter.clear();
                         lender.saved(revision);
                         linger_end = Some(clock::mono().saturating_add(LINGER));
                     }
@@ -214,9 +219,16 @@ impl Driver {
     /// Waits before the next attempt. Returns false if the node is stopping.
     async fn pause(&mut self, code: ErrorCode) -> bool {
         self.failure_count = self.failure_count.saturating_add(1);
+        let (group, replica) = (shortened(self.lender.group.as_str()), &self.lender.replica);
+        let (topic, partition) = (&**replica.topic(), replica.key().partition.get());
+        let message = format!(
+            "share group {group} gets no records from {topic}-{partition}, because its progress cannot be loaded or saved ({code})"
+        );
+        let problem = Problem::new(Code::QueueStalled, message)
+            .affecting("group", [self.lender.group.as_str()])
+            .affecting("partition", [format!("{topic}-{partition}")]);
+        self.reporter.raise(problem);
         if self.failure_count == PAUSE_STEPS {
-            let (group, replica) = (shortened(self.lender.group.as_str()), &self.lender.replica);
-            let (topic, partition) = (&**replica.topic(), replica.key().partition.get());
             tracing::warn!(group, topic, partition, %code, "share groups: no records are delivered until the group's coordinator stores its progress");
         }
         tokio::time::sleep(PAUSE * self.failure_count.min(PAUSE_STEPS)).await;

@@ -132,7 +132,9 @@ async fn inspect(
         answer.lent = lender
             .with_window(|window, _| window.lent_count())
             .unwrap_or(0);
-        answer.trouble = lock(&lender.trouble).clone().map(Into::into);
+        answer.trouble = lock(&lender.trouble).as_ref().map(|reason| {
+            format!("Dead letters cannot be written, so their records are kept: {reason}.").into()
+        });
     }
     let led = partitions::open_view(cx, &replica, LeaderEpoch::ZERO).await?;
     answer.log_start_offset = log::start(&cx.broker, &replica, &led);

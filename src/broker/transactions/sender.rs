@@ -16,6 +16,7 @@ use ottla_storage::pace::Backoff;
 use ottla_storage::producer_state::{MarkerAppend, TxnVersion};
 use ottla_storage::{ProducerEpoch, ProducerId};
 use ottla_telemetry::clock;
+use ottla_telemetry::problems::{Code, Problem};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
@@ -72,6 +73,7 @@ pub(super) async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachin
     // A mirrored partition refuses the marker, as it has refused the records.
     let ended = &[ErrorCode::InvalidProducerEpoch, ErrorCode::PolicyViolation];
     let (mut backoff, mut warned) = (BACKOFF, clock::mono());
+    let mut reporter = broker.problem_list().reporter();
     while job.is_wanted() {
         let mut failures = send_all(&broker, &broker.metadata.image(), marker, left, ended).await;
         left = failures.iter().map(|(of, _)| of.clone()).collect();
@@ -82,6 +84,14 @@ pub(super) async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachin
             job.done();
             return true;
         };
+        let message = format!(
+            "a transaction of producer {} cannot complete, because its marker cannot be written to {}-{}: {reason}",
+            job.work.producer.id, of.topic, of.partition
+        );
+        let names = failures
+            .iter()
+            .map(|(of, _)| format!("{}-{}", of.topic, of.partition));
+        reporter.raise(Problem::new(Code::TransactionStuck, message).affecting("partition", names));
         if clock::mono().since(warned) >= WARN_EVERY {
             warned = clock::mono();
             tracing::warn!(

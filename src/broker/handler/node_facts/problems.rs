@@ -1,0 +1,176 @@
+//! Serves the list of problems. A1: a user sees only the problems of resources that it may describe.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_config::describe::ConfigEntry;
+use ottla_metadata::BrokerId;
+use ottla_security::principal;
+use ottla_telemetry::facts::FACTS_RESOURCE;
+use ottla_telemetry::problems::{
+    Code, Listing, NOT_CHECKED_ENTRY, OF_NODE, PROBLEM_ENTRY, Problem,
+};
+use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::frame::encode_request;
+use ottla_wire::header::{RequestHeader, decode_response_header};
+use ottla_wire::messages::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
+};
+use ottla_wire::reader::Reader;
+use ottla_wire::relay::RelayCall;
+use tokio::task::{spawn_blocking, spawn_local};
+use tokio::time::timeout;
+
+use crate::authorize::{Operation, Resource, authorize, permits};
+use crate::context::Context;
+use crate::dispatch::SIZE_BYTES;
+use crate::handler::access_status::entry;
+use crate::members;
+use crate::peers::CLIENT_ID;
+
+// Both are shorter than the time after which `ottla cluster health` calls a broker unreachable.
+const SURVEY_WITHIN: Duration = Duration::from_secs(1);
+const CONTROLLER_WITHIN: Duration = Duration::from_millis(1500);
+
+/// The most problems of one code that a response lists for a node.
+const PER_CODE_MAX: usize = 100;
+
+pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, ErrorCode> {
+    if !authorize(cx, Operation::Describe, Resource::Cluster) {
+        return Err(ErrorCode::ClusterAuthorizationFailed);
+    }
+    let mut listing = match name.strip_prefix(OF_NODE) {
+        Some(id) if id.parse() == Ok(cx.broker.id.get()) => of_node(cx).await,
+        // Another broker advertises an address that leads here.
+        Some(_) => return Err(ErrorCode::BrokerNotAvailable),
+        None => of_controllers(cx).await,
+    };
+    let (mut entries, mut shown, mut left_out) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+    for problem in &listing.problems {
+        let count = shown.entry((problem.node, &problem.code)).or_insert(0);
+        let reason = if !may_see(cx, problem) {
+            "you may not describe the topics, groups or settings that they affect"
+        } else if *count == PER_CODE_MAX {
+            "too many have the same code"
+        } else {
+            *count += 1;
+            entries.push(entry(PROBLEM_ENTRY, problem));
+            continue;
+        };
+        *left_out.entry((problem.node, reason)).or_insert(0) += 1;
+    }
+    for ((node, reason), count) in left_out {
+        listing.skip(
+            node,
+            format!("some problems are not listed ({count}), because {reason}"),
+        );
+    }
+    entries.extend(
+        listing
+            .not_checked
+            .iter()
+            .map(|it| entry(NOT_CHECKED_ENTRY, it)),
+    );
+    Ok(entries)
+}
+
+fn may_see(cx: &Context, problem: &Problem) -> bool {
+    let operation = match problem.known_code() {
+        // These quote the configuration, and so may a problem of a newer controller.
+        None
+        | Some(
+            Code::SettingUnsafe
+            | Code::SettingUnused
+            | Code::CertificateNotLoaded
+            | Code::TokenKeysUnavailable,
+        ) => Operation::DescribeConfigs,
+        Some(_) => Operation::Describe,
+    };
+    let resources = problem
+        .affects
+        .iter()
+        .filter_map(|it| match it.split_once(':')? {
+            ("topic", name) => Some(Resource::Topic(name)),
+            ("partition", name) => Some(Resource::Topic(name.rsplit_once('-')?.0)),
+            ("group", name) => Some(Resource::Group(name)),
+            _ => None,
+        });
+    resources
+        .chain([Resource::Cluster])
+        .all(|it| permits(cx, operation, it))
+}
+
+async fn of_node(cx: &Context) -> Listing {
+    let (broker, id) = (cx.broker.clone(), cx.broker.id.get());
+    if let Ok(Ok(listing)) = timeout(SURVEY_WITHIN, spawn_blocking(move || broker.problems())).await
+    {
+        return listing;
+    }
+    let mut listing = cx.broker.problem_list().list(id);
+    listing.skip(
+        Some(id),
+        "the node could not check its disks in time, so its list may be out of date",
+    );
+    listing
+}
+
+async fn of_controllers(cx: &Context) -> Listing {
+    let (image, quorum) = (cx.broker.metadata.image(), cx.broker.admin.quorum.metrics());
+    let ids = members::all(&quorum).map(|(id, _)| id);
+    let ids = ids.filter(|id| image.node(*id).is_some_and(|node| !node.is_broker));
+    let calls: Vec<_> = ids
+        .map(|id| (id, spawn_local(of_controller(cx.clone(), id))))
+        .collect();
+    let mut all = Listing::default();
+    for (id, call) in calls {
+        match call.await {
+            Ok(Some(listing)) => all.append(listing),
+            _ => all.skip(Some(id.get()), "the controller does not answer, or runs an older release that does not list its problems"),
+        }
+    }
+    all
+}
+
+/// Asks in the node's name. This broker applies the user's permissions, because a controller need not have an authorizer.
+async fn of_controller(cx: Context, id: BrokerId) -> Option<Listing> {
+    let (api, version) = (
+        ApiKey::DescribeConfigs,
+        ApiKey::DescribeConfigs.served().max,
+    );
+    let header = RequestHeader {
+        api,
+        version,
+        correlation_id: 0,
+        client_id: Some(CLIENT_ID.into()),
+    };
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: FACTS_RESOURCE,
+            resource_name: format!("{OF_NODE}{id}").into(),
+            configuration_keys: None,
+        }],
+        ..DescribeConfigsRequest::default()
+    };
+    let frame = encode_request(&header, |writer| request.encode(writer, version));
+    let frame = frame.ok()?.into_bytes()?;
+    let call = RelayCall {
+        listener: (*cx.connection.listener).into(),
+        principal: principal::NODE.into(),
+        client: cx.connection.peer,
+        frame: frame.get(SIZE_BYTES..)?,
+    };
+    let channel = cx.broker.admin.channel();
+    let answer = channel.relay(id, call.encode()?, CONTROLLER_WITHIN).await?;
+    let mut reader = Reader::new(&answer);
+    decode_response_header(&mut reader, api, version).ok()?;
+    let result = DescribeConfigsResponse::decode(&mut reader, version)
+        .ok()?
+        .results
+        .pop()?;
+    let mut listing = Listing::default();
+    for entry in &result.configs {
+        listing.read_entry(&entry.name, entry.value.as_deref()?);
+    }
+    (!result.error_code.is_error()).then_some(listing)
+}

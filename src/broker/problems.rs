@@ -1,0 +1,92 @@
+//! Finds the problems that follow from a node's state. A task that fails reports into the same list by itself.
+//!
+//! A survey runs before each reading of the list, so that a cure shows at once. It also runs at intervals, so that the age of a
+//! problem is known although nobody has asked.
+
+mod cluster;
+mod node;
+pub(crate) mod settings;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ottla_metadata::ImageVersion;
+use ottla_telemetry::problems::{Listing, Problem, Problems, Reporter};
+
+use crate::members::node_id;
+use crate::{Broker, share};
+
+const SURVEY_EVERY: Duration = Duration::from_secs(5);
+
+/// The reporters of the survey.
+#[derive(Debug)]
+pub(crate) struct Survey {
+    of_state: Reporter,
+    /// These findings may need a walk over all partitions or settings, so they are kept until their basis changes.
+    of_metadata: Reporter,
+    /// The version of the metadata, and whether this node was the controller.
+    basis: Option<(ImageVersion, bool)>,
+}
+
+impl Survey {
+    pub(crate) fn new(list: &Problems) -> Mutex<Self> {
+        Mutex::new(Self {
+            of_state: list.reporter(),
+            of_metadata: list.reporter(),
+            basis: None,
+        })
+    }
+}
+
+impl Broker {
+    /// Surveys this node, and returns all of its problems. It may wait for a disk, so it must not run on a data core.
+    pub fn problems(&self) -> Listing {
+        let mut found = node::of_disks(self);
+        let mut survey = lock(&self.survey);
+        let image = self.metadata.image();
+        let is_controller = self.confirmed_quorum_leader() == Some(node_id(self.id));
+        let basis = Some((image.version(), is_controller));
+        if std::mem::replace(&mut survey.basis, basis) != basis {
+            let mut derived = settings::of_node(self, &image);
+            derived.extend(node::of_offline_replicas(self, &image));
+            derived.extend(share::problems::of_settings(self, &image));
+            if is_controller {
+                derived.extend(cluster::of_metadata(&image));
+                derived.extend(settings::of_cluster(&image, |_| true));
+            }
+            survey.of_metadata.replace(derived, Vec::new());
+        }
+        found.extend(node::of_replicas(self));
+        found.extend(node::of_process(self));
+        found.extend(cluster::of_quorum(self, &image));
+        found.extend(share::problems::of_lenders(self, &image));
+        let mut missing = lock(&self.missing_topics);
+        missing.retain(|name, _| image.topics().by_name(name).is_none());
+        found.extend(missing.values().cloned());
+        survey.of_state.replace(found, Vec::new());
+        self.problem_list().list(self.id.get())
+    }
+
+    /// Surveys this node at intervals, until the future is dropped.
+    pub async fn watch_problems(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(SURVEY_EVERY).await;
+            let broker = self.clone();
+            drop(tokio::task::spawn_blocking(move || broker.problems()).await);
+        }
+    }
+
+    /// The list that the components of this node report into.
+    pub fn problem_list(&self) -> &Problems {
+        &self.replicas.counters().problems
+    }
+
+    /// Reports `problem` until the internal topic `name` exists.
+    pub(crate) fn report_missing_topic(&self, name: &'static str, problem: Problem) {
+        lock(&self.missing_topics).insert(name, problem);
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,124 @@
+//! The problems of this node's disks, replicas and process.
+
+use ottla_metadata::MetadataImage;
+use ottla_metadata::ids::Location;
+use ottla_telemetry::clock;
+use ottla_telemetry::facts::{Certificate, descriptor_problem, open_descriptors, space_problem};
+use ottla_telemetry::problems::{Code, Problem};
+use rustix::process::{Resource, getrlimit};
+
+use super::cluster::of_partitions;
+use crate::Broker;
+use crate::repair::Troubled;
+
+/// Restored metadata can stop every replica. Those beyond this number are only reported as offline.
+const BREACHES_MAX: usize = 20;
+
+pub(super) fn of_disks(broker: &Broker) -> Vec<Problem> {
+    let found = broker.replicas.directories().iter().filter_map(|dir| {
+        let path = dir.path().display().to_string();
+        let (code, state) = match dir.failure() {
+            Some(failure) => (Code::DiskFailed, format!("has failed: {}", failure.source)),
+            None if dir.is_disk_full() => (Code::DiskFull, "is full".to_owned()),
+            None if !broker.replicas.answers(dir) => {
+                (Code::DiskStalled, "does not respond".to_owned())
+            }
+            None => {
+                let space = dir.space().ok()?;
+                return space_problem(&path, space.available, space.total);
+            }
+        };
+        Some(
+            Problem::new(code, format!("the disk of {path} {state}"))
+                .affecting("directory", [path]),
+        )
+    });
+    found.collect()
+}
+
+pub(super) fn of_replicas(broker: &Broker) -> Vec<Problem> {
+    let (troubled, mut found) = (broker.troubled_replicas(), Vec::new());
+    for (code, label) in [
+        (
+            Code::ReplicaConflict,
+            "replicas with committed records that their leader lacks",
+        ),
+        (
+            Code::RecordsLost,
+            "partitions with offsets that no replica has",
+        ),
+        (
+            Code::ReplicaDamaged,
+            "damaged replicas that are being repaired",
+        ),
+    ] {
+        let affected = troubled.iter().filter(|it| code_of(it) == code);
+        let count = affected.clone().count();
+        if count > 0 {
+            let names = affected.map(|it| format!("{}-{}", it.topic, it.key.partition));
+            found.push(
+                Problem::new(code, format!("{label}: {count}")).affecting("partition", names),
+            );
+        }
+    }
+    for (replica, breach) in broker
+        .replicas
+        .broken_invariants()
+        .iter()
+        .take(BREACHES_MAX)
+    {
+        let name = format!("{}-{}", replica.topic(), replica.key().partition);
+        let message =
+            format!("a replica of {name} has stopped, because its log breaks invariant {breach}");
+        found.push(Problem::new(Code::InvariantBroken, message).affecting("partition", [name]));
+    }
+    let uncleanable = broker.replicas.counters().cleaner.uncleanable();
+    if uncleanable > 0 {
+        let message =
+            format!("logs that keep growing because they cannot be compacted: {uncleanable}");
+        found.push(Problem::new(Code::CompactionStuck, message));
+    }
+    found
+}
+
+fn code_of(replica: &Troubled) -> Code {
+    match &replica.condition {
+        Some(condition) if condition.conflict.is_some() => Code::ReplicaConflict,
+        _ if replica.lost.is_empty() => Code::ReplicaDamaged,
+        _ => Code::RecordsLost,
+    }
+}
+
+/// The replicas that the controller does not use although this broker runs. Damaged ones have their own codes.
+pub(super) fn of_offline_replicas(broker: &Broker, image: &MetadataImage) -> Option<Problem> {
+    let own = image.brokers().find(broker.id)?;
+    of_partitions(
+        image,
+        Code::ReplicaOffline,
+        "offline replicas",
+        &|partition| {
+            let directory = partition.directory_of(broker.id);
+            directory.is_some_and(|it| !own.is_online(it) && Location::of(it) != Location::Damaged)
+        },
+    )
+}
+
+pub(super) fn of_process(broker: &Broker) -> Vec<Problem> {
+    let (limit, now_ms) = (
+        getrlimit(Resource::Nofile).current,
+        clock::wall().as_millis(),
+    );
+    let descriptors = limit.and_then(|limit| descriptor_problem(open_descriptors(), limit));
+    let expiring = broker.certificates().filter_map(|it| it.problem(now_ms));
+    expiring.chain(descriptors).collect()
+}
+
+impl Broker {
+    pub(crate) fn certificates(&self) -> impl Iterator<Item = Certificate> {
+        let expiries = self.security.certificate_expiries();
+        expiries.map(|(listener, seconds)| Certificate {
+            listener: listener.to_owned(),
+            expires_ms: seconds.saturating_mul(1000),
+        })
+    }
+}

@@ -1,0 +1,113 @@
+//! The settings of a node and of its cluster that do not do what they seem to do. No value that may be a secret is repeated (A3).
+
+use ottla_config::layers::MIN_INSYNC_REPLICAS;
+use ottla_config::{LiveConfig, NodeConfig, Overrides, Tiering, TopicConfig, broker_keys};
+use ottla_metadata::MetadataImage;
+use ottla_security::access::is_enforced;
+use ottla_telemetry::problems::{Code, Problem};
+
+use crate::Broker;
+
+/// Keeps the list short in a cluster whose many topics all have the same unused setting.
+const TOPIC_SETTINGS_MAX: usize = 20;
+
+pub(crate) fn of_node(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
+    let mut found = given_at_start(&broker.config);
+    found.extend(overruled(&broker.config, image));
+    let own = image.broker_overrides(broker.id);
+    found.extend(dynamic(own, &format!(" --id {}", broker.id)));
+    if let Err(error) = LiveConfig::resolve(&broker.config_layers(image, None)).check() {
+        let message = format!("this node does not apply the dynamic settings: {error}");
+        let cure =
+            "correct the setting with `ottla broker config set` or `ottla broker config unset`";
+        found.push(Problem::new(Code::SettingUnsafe, message).with_cure(cure));
+    }
+    found
+}
+
+/// The dynamic defaults of all brokers, and the settings of the topics for which `is_visible` holds.
+pub(crate) fn of_cluster(image: &MetadataImage, is_visible: impl Fn(&str) -> bool) -> Vec<Problem> {
+    let mut found = dynamic(image.cluster_overrides(), "");
+    let topics = image.topics().iter().flat_map(|topic| {
+        let overrides = image.topic_overrides(topic.id()).into_iter();
+        let unused = overrides.flat_map(TopicConfig::unused);
+        unused.map(|key| (topic.name(), key))
+    });
+    let visible = topics.filter(|(topic, _)| is_visible(topic));
+    for (topic, key) in visible.take(TOPIC_SETTINGS_MAX) {
+        let reason = if Tiering::is_limit(key) {
+            "without remote.storage.enable=true"
+        } else {
+            "in ottla"
+        };
+        let message = format!("{key} of topic {topic} has no effect {reason}");
+        let cure = format!("remove it with `ottla topic alter {topic} --delete {key}`");
+        found.push(unused(key, &message, &cure).affecting("topic", [topic]));
+    }
+    found
+}
+
+fn unused(key: &str, message: &str, cure: &str) -> Problem {
+    let problem = Problem::new(Code::SettingUnused, message);
+    problem.with_cure(cure).affecting("setting", [key])
+}
+
+fn given_at_start(config: &NodeConfig) -> Vec<Problem> {
+    let idle = config.values.unused().map(|(key, origin)| {
+        let message = format!("{key} has no effect in ottla");
+        unused(key, &message, &format!("remove it from {origin}"))
+    });
+    let misspelt = config.values.misspelt().map(|(variable, key)| {
+        let message = format!("the variable {variable} names no setting, so it has no effect");
+        let cure = format!("if you meant {key}, correct the variable and restart the node");
+        unused(variable, &message, &cure)
+    });
+    let warnings = config.security_warnings().into_iter();
+    let warnings = warnings.map(|message| Problem::new(Code::SettingUnsafe, message));
+    idle.chain(misspelt).chain(warnings).collect()
+}
+
+/// Settings of the node over which the cluster's metadata takes precedence.
+fn overruled(config: &NodeConfig, image: &MetadataImage) -> Vec<Problem> {
+    let mut found = Vec::new();
+    let mut report = |key: &str, message: &str, cure: &str| {
+        let problem = Problem::new(Code::SettingUnsafe, message);
+        found.push(problem.with_cure(cure).affecting("setting", [key]));
+    };
+    if config.security.authorizer.is_some() && !is_enforced(image) {
+        report(
+            "authorizer.class.name",
+            "authorizer.class.name has no effect at the cluster's feature level, so every user may do everything",
+            "run `ottla cluster upgrade`; its --dry-run lists who would be denied",
+        );
+    }
+    let agreed = image.cluster_overrides();
+    let agreed = agreed.and_then(|all| all.get(MIN_INSYNC_REPLICAS));
+    if let Some(given) = config.values.text(MIN_INSYNC_REPLICAS)
+        && agreed.is_none_or(|agreed| agreed != given)
+    {
+        report(
+            MIN_INSYNC_REPLICAS,
+            &format!(
+                "{MIN_INSYNC_REPLICAS}={given} in the node's configuration has no effect, because it counts only when a cluster is created"
+            ),
+            &format!(
+                "run `ottla broker config set {MIN_INSYNC_REPLICAS}={given}`, or remove it from the node's configuration"
+            ),
+        );
+    }
+    found
+}
+
+/// `flag` selects the owner of the overrides on the command line.
+fn dynamic(overrides: Option<&Overrides>, flag: &str) -> Vec<Problem> {
+    let keys = overrides.into_iter().flat_map(Overrides::keys);
+    let stored =
+        keys.filter(|key| broker_keys::find_given(key).is_some_and(|key| key.is_stored_only()));
+    let idle = stored.map(|key| {
+        let message = format!("the dynamic setting {key} has no effect in ottla");
+        let cure = format!("remove it with `ottla broker config unset {key}{flag}`");
+        unused(key, &message, &cure)
+    });
+    idle.collect()
+}
