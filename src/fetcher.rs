@@ -20,17 +20,17 @@ pub use session::{Ask, Position, Purpose};
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
-use tokio::runtime::Builder;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use crate::config::NodeConfig;
+use crate::jobs::{Needs, Runner};
 use crate::metadata::{BrokerEpoch, BrokerId, Publisher};
 use crate::replica::ReplicaKey;
 use crate::replica::following::{self, FetchOrder, FetchOrders};
 use crate::security::ClientSecurity;
+use crate::telemetry::problems::Problems;
 use crate::throttle::Throttle;
 
 /// What every fetch needs.
@@ -44,6 +44,7 @@ struct Settings {
     metadata: Publisher,
     broker_epoch: Box<dyn Fn() -> Option<BrokerEpoch> + Send + Sync>,
     throttle: Arc<Throttle>,
+    problems: Problems,
     wait_max: Duration,
     request_timeout: Duration,
     bytes_min: i32,
@@ -55,13 +56,7 @@ struct Settings {
 
 /// The running fetchers.
 #[derive(Debug)]
-pub struct Fetchers(Vec<Thread>);
-
-#[derive(Debug)]
-struct Thread {
-    stop: oneshot::Sender<()>,
-    thread: JoinHandle<()>,
-}
+pub struct Fetchers(Runner);
 
 impl Fetchers {
     /// Starts the threads that carry orders out. `broker_epoch` is this broker's registration, once there is one; `throttle`
@@ -79,6 +74,22 @@ impl Fetchers {
         ),
         orders: mpsc::UnboundedReceiver<FetchOrder>,
     ) -> std::io::Result<Self> {
+        let (shared, problems) = ((broker_epoch, throttle), Problems::default());
+        Self::start_reporting(config, security, metadata, shared, orders, &problems)
+    }
+
+    /// Like [`Fetchers::start`], and reports the leaders that cannot be reached into `problems`.
+    pub(crate) fn start_reporting(
+        config: &NodeConfig,
+        security: ClientSecurity,
+        metadata: Publisher,
+        (broker_epoch, throttle): (
+            Box<dyn Fn() -> Option<BrokerEpoch> + Send + Sync>,
+            Arc<Throttle>,
+        ),
+        orders: mpsc::UnboundedReceiver<FetchOrder>,
+        problems: &Problems,
+    ) -> std::io::Result<Self> {
         let wire = |number: u32| i32::try_from(number).unwrap_or(i32::MAX);
         let replica = &config.replica;
         let largest = u64::from(replica.fetch_response_size_max)
@@ -92,6 +103,7 @@ impl Fetchers {
             metadata,
             broker_epoch,
             throttle,
+            problems: problems.clone(),
             wait_max: replica.fetch_wait_max,
             request_timeout: replica.request_timeout,
             bytes_min: wire(replica.fetch_size_min),
@@ -100,47 +112,25 @@ impl Fetchers {
             frame_bytes_max: usize::try_from(largest).unwrap_or(usize::MAX),
         };
         let settings = Arc::new(settings);
-        let (mut threads, mut others) = (Vec::new(), Vec::new());
+        let (mut runner, mut others) = (Runner::new(problems), Vec::new());
+        let mut start = |orders, others: Vec<FetchOrders>| {
+            let settings = settings.clone();
+            runner.start("fetcher", Needs::Sockets, async move || {
+                deal(settings, orders, &others).await;
+            })
+        };
         for _ in 1..replica.fetcher_count {
             let (queue, orders) = following::queue();
             others.push(queue);
-            threads.push(Thread::start(settings.clone(), orders, Vec::new())?);
+            start(orders, Vec::new())?;
         }
-        threads.push(Thread::start(settings, orders, others)?);
-        Ok(Self(threads))
+        start(orders, others)?;
+        Ok(Self(runner))
     }
 
     /// Stops fetching; what was received is with its partitions.
     pub fn stop(self) {
-        for Thread { stop, thread } in self.0 {
-            let _ = stop.send(());
-            if thread.join().is_err() {
-                tracing::error!("a thread that fetches panicked");
-            }
-        }
-    }
-}
-
-impl Thread {
-    fn start(
-        settings: Arc<Settings>,
-        orders: mpsc::UnboundedReceiver<FetchOrder>,
-        others: Vec<FetchOrders>,
-    ) -> std::io::Result<Self> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
-        let (stop, stopped) = oneshot::channel();
-        let run = move || {
-            runtime.block_on(async {
-                tokio::select! {
-                    () = deal(settings, orders, &others) => {}
-                    _ = stopped => {}
-                }
-            });
-        };
-        let thread = std::thread::Builder::new()
-            .name("fetcher".to_owned())
-            .spawn(run)?;
-        Ok(Self { stop, thread })
+        self.0.stop();
     }
 }
 

@@ -13,8 +13,10 @@ mod feed;
 mod freeze;
 mod groups;
 mod lane;
+mod late_writes;
 mod local;
 mod orders;
+mod problems;
 mod progress;
 mod promote;
 mod selection;
@@ -38,6 +40,7 @@ use tokio::time::{sleep, timeout};
 use crate::broker::Broker;
 use crate::broker::mirrors::{Asked, Call};
 use crate::duty::broker_in_charge;
+use crate::findings::FindingsFile;
 use crate::metadata::ImageVersion;
 use crate::metadata::mirror::{Mirror, MirrorState};
 use crate::quorum::{Carriers, Roster};
@@ -95,7 +98,9 @@ impl Mirrors {
     /// Runs until it is dropped; inside a `LocalSet`.
     pub(crate) async fn run(mut self) {
         let mut applied = self.local.broker.applied.subscribe();
+        let mut file = FindingsFile::load(&self.local.broker, late_writes::FILE).await;
         let agent = Rc::new(Agent {
+            late_writes: RefCell::new(file.saved.clone()),
             local: self.local,
             running: RefCell::default(),
             followed: Cell::default(),
@@ -110,6 +115,7 @@ impl Mirrors {
             }
         };
         let follow = async {
+            let mut reporter = agent.local.broker.problem_list().reporter();
             loop {
                 let reports = agent.reports(None, Scope::Broker).await;
                 let pause = if reports.is_empty() {
@@ -117,6 +123,14 @@ impl Mirrors {
                 } else {
                     REPORT_EVERY
                 };
+                let late = late_writes::update(
+                    &agent.late_writes.borrow(),
+                    &agent.local.image(),
+                    &reports,
+                );
+                agent.late_writes.replace(late.clone());
+                file.save(late).await;
+                problems::publish(&reports, &agent.local.image(), &mut reporter);
                 self.reports.store(Arc::new(reports));
                 let _ = timeout(pause, applied.changed()).await;
                 sleep(CHANGES_WITHIN).await;
@@ -132,6 +146,7 @@ struct Agent {
     running: RefCell<BTreeMap<Arc<str>, Running>>,
     /// The version of the metadata that the replicas had when `running` last followed it.
     followed: Cell<ImageVersion>,
+    late_writes: RefCell<late_writes::Ranges>,
 }
 
 /// This broker's work for one mirror.
@@ -178,6 +193,8 @@ impl Agent {
                 .follow(&self.local.broker, &image, name, mirror);
             if running.syncing.is_some() != is_syncing {
                 running.syncing = is_syncing.then(|| {
+                    findings.late_writes =
+                        late_writes::recall(&self.late_writes.borrow(), &image, name);
                     let findings = Rc::new(RefCell::new(findings));
                     let work = sync::run(
                         self.local.clone(),

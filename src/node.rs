@@ -6,7 +6,7 @@
 //!
 //! - Nothing is served before the metadata is what the quorum last committed.
 //! - A node waits for the others of its quorum for as long as it takes, says so, and can be told to end meanwhile.
-//! - Whatever breaks an invariant ends the whole node (decision 0021), with the reason in the log.
+//! - A broken invariant of one log stops that replica. Any other one ends the whole node (decision 0021), with the reason in the log.
 
 use std::io;
 use std::net::SocketAddr;
@@ -34,6 +34,7 @@ use crate::security::access::is_enforced;
 use crate::security::{Security, SetupError};
 use crate::telemetry::counters::Counters;
 
+mod background;
 mod cleaner;
 mod connection_rules;
 mod controller_role;
@@ -45,14 +46,12 @@ mod first_users;
 mod http;
 pub(crate) mod identity;
 mod log_sizes;
-mod marker_sender;
 mod memory;
 mod names;
 mod old_brokers;
 mod probe;
 pub(crate) mod quorum;
 mod systemd;
-mod upkeep;
 
 use data_plane::DataPlane;
 use desk::Desk;
@@ -287,7 +286,7 @@ impl Node {
     ) -> Result<Self, StartError> {
         let config = identity::complete(config, &*disks.storage, &ending)?;
         let (publisher, counters) = (Publisher::default(), Arc::<Counters>::default());
-        let security = Security::start(&config, &publisher)?;
+        let security = Security::start_reporting(&config, &publisher, &counters.problems)?;
         let monitor = Arc::new(Monitor::new(
             config.clone(),
             counters.clone(),
@@ -388,12 +387,13 @@ impl Node {
             let (metadata, registration) = (broker.metadata.clone(), broker.registration.clone());
             let epoch = Box::new(move || *registration.borrow());
             let throttle = broker.follower_throttle.clone();
-            Fetchers::start(
+            Fetchers::start_reporting(
                 &config,
                 security.to_brokers.clone(),
                 metadata,
                 (epoch, throttle),
                 ordered,
+                &counters.problems,
             )
             .map_err(StartError::Thread)?
         };

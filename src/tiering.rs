@@ -3,20 +3,22 @@
 //! - Everything here runs on one thread, which starts when the node has a store or is asked about one. No other thread waits for it,
 //!   except for the requests that need the store.
 //! - Each broker uploads the partitions that it leads (`rounds`), and downloads what its readers want (`downloads`). One broker
-//!   also directs backups and sweeps (`office`).
+//!   also directs backups and sweeps (`scheduler`).
 
 mod agreement;
 mod backup;
 mod connection;
 mod cut;
 mod downloads;
-mod office;
 mod partition;
 mod problems;
 mod rounds;
+mod scheduler;
 mod status;
 mod steps;
+mod sweeps;
 mod transfers;
+mod unreadable;
 
 use std::cell::RefCell;
 use std::io;
@@ -40,6 +42,7 @@ use crate::metadata::{ImageVersion, MetadataImage};
 use crate::monitor::Monitor;
 use crate::quorum::Carriers;
 use crate::relay::Relay;
+use crate::telemetry::problems::Reporter;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::update_remote::UpdateRemoteRequest;
 
@@ -54,6 +57,7 @@ pub(crate) struct Service {
     status: Arc<ArcSwapOption<RemoteStatus>>,
     calls: mpsc::Receiver<Call>,
     first_call: Option<Call>,
+    reporter: Reporter,
 }
 
 /// What the tasks of the thread share.
@@ -64,9 +68,12 @@ struct Agent {
     connection: RefCell<Option<Rc<connection::Connection>>>,
     transfers: transfers::Transfers,
     problems: problems::Problems,
+    unreadable: unreadable::Unreadable,
+    reporter: RefCell<Reporter>,
+    status: Arc<ArcSwapOption<RemoteStatus>>,
     lanes: rounds::Lanes,
     cuts: cut::Cuts,
-    office: office::Office,
+    scheduler: scheduler::Scheduler,
 }
 
 impl Service {
@@ -74,7 +81,10 @@ impl Service {
         let (sender, calls) = mpsc::channel(CALLS_MAX);
         broker.remote.calls.get_or_init(|| sender);
         let carriers = Carriers::of_node(monitor.roster(), &broker.security.to_quorum);
+        let mut reporter = broker.problem_list().reporter();
+        reporter.replace(Vec::new(), unchecked(has_store(broker)));
         Self {
+            reporter,
             broker: broker.clone(),
             carriers,
             status: monitor.remote_status(),
@@ -102,22 +112,24 @@ impl Service {
             connection: RefCell::default(),
             transfers: transfers::Transfers::default(),
             problems: problems::Problems::default(),
+            unreadable: unreadable::Unreadable::default(),
+            reporter: RefCell::new(self.reporter),
+            status: self.status,
             lanes: rounds::Lanes::default(),
             cuts: cut::Cuts::default(),
-            office: office::Office::default(),
+            scheduler: scheduler::Scheduler::default(),
         });
+        spawn(unreadable::load(agent.clone()).await);
         spawn(connection::keep(agent.clone()));
         spawn(rounds::run(agent.clone()));
         spawn(transfers::follow_settings(agent.clone()));
         spawn(downloads::run(agent.clone()));
-        spawn(office::run(agent.clone()));
+        spawn(scheduler::run(agent.clone()));
         let reporter = agent.clone();
         spawn(async move {
             loop {
                 reporter.cuts.forget_abandoned();
-                self.status.store(
-                    has_store(&reporter.broker).then(|| Arc::new(status::of_broker(&reporter))),
-                );
+                reporter.publish();
                 tokio::time::sleep(REPORT_EVERY).await;
             }
         });
@@ -134,6 +146,13 @@ impl Service {
 fn has_store(broker: &Broker) -> bool {
     broker.config.roles.is_broker
         && (broker.config.remote.url.is_some() || broker.metadata.load().remote().store().is_some())
+}
+
+fn unchecked(is_checking: bool) -> Vec<String> {
+    Vec::from_iter(
+        is_checking
+            .then(|| "the object store has not been checked for missing objects yet".to_owned()),
+    )
 }
 
 /// Boxing the task keeps the runtime's generic code from being compiled once for each.
@@ -162,6 +181,16 @@ fn local(reason: impl std::fmt::Display) -> Error {
 impl Agent {
     fn image(&self) -> Arc<MetadataImage> {
         self.broker.metadata.image()
+    }
+
+    /// Updates this broker's metrics and its entries in the list of problems.
+    fn publish(&self) {
+        let status = has_store(&self.broker).then(|| status::of_broker(self));
+        let found = status.iter().flat_map(|it| problems::entries(self, it));
+        self.reporter
+            .borrow_mut()
+            .replace(found.collect(), unchecked(sweeps::is_check_due(self)));
+        self.status.store(status.map(Arc::new));
     }
 
     /// Has the controller record a change, and waits until this node's image has it.
@@ -201,7 +230,9 @@ impl Agent {
     async fn answer(self: Rc<Self>, call: Call) {
         match call {
             Call::Describe(answer) => send(answer, steps::json(&status::of_cluster(&self).await)),
-            Call::Manage(action, answer) => send(answer, office::pass_order(&self, action).await),
+            Call::Manage(action, answer) => {
+                send(answer, scheduler::pass_order(&self, action).await);
+            }
             Call::Coordinate(step, answer) => send(answer, steps::take(&self, &step).await),
             Call::StartAt(key, epoch, offset, answer) => send(
                 answer,

@@ -143,6 +143,9 @@ pub struct PartitionStatus {
     pub state: PartitionState,
     /// Why the partition waits or has stopped.
     pub reason: Option<String>,
+    /// Whether it has waited for longer than a failover takes, so that it probably needs an operator.
+    #[serde(default)]
+    pub stalled: bool,
     /// The local log start.
     pub start_offset: Option<i64>,
     /// The local high watermark, or the end of the mirrored records if the topic is promoted.

@@ -49,6 +49,8 @@ pub struct RemoteStatus {
     pub inherited_bytes: u64,
     /// Whether sweeps wait for an operator, as they do after a recovery of the quorum.
     pub sweeps_held: bool,
+    /// Whether the broker in charge is still looking for missing objects, as it does after a restart or a failover.
+    pub checking: bool,
     pub last_sweep: Option<SweepReport>,
     pub backup: BackupStatus,
     /// The brokers that have answered.
@@ -95,6 +97,17 @@ pub struct BackupStatus {
     pub running: bool,
     /// Why the latest attempt failed, if it did.
     pub error: Option<String>,
+}
+
+impl BackupStatus {
+    /// Whether there is no backup, or the newest one is older than two intervals.
+    pub fn is_overdue(&self, now_ms: i64) -> bool {
+        let due_ms = |it: &BackupInfo| {
+            it.moment_ms
+                .saturating_add_unsigned(self.interval_ms.saturating_mul(2))
+        };
+        self.newest.as_ref().is_none_or(|it| due_ms(it) < now_ms)
+    }
 }
 
 /// One complete backup.

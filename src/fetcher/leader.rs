@@ -20,6 +20,7 @@ use crate::metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionIndex, Topi
 use crate::net::peer::PeerConnection;
 use crate::replica::ReplicaKey;
 use crate::replica::following::{Answer, FetchOrder};
+use crate::telemetry::problems::{Code, Problem, Reporter};
 use crate::wire::api::ApiKey;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::fetch::{FetchResponse, PartitionData};
@@ -41,6 +42,7 @@ struct Leader {
     partitions: Partitions,
     connection: Option<Arc<PeerConnection>>,
     backoff: Backoff,
+    reporter: Reporter,
 }
 
 /// Runs until nobody gives orders any more.
@@ -50,6 +52,7 @@ pub(super) async fn run(
     orders: mpsc::UnboundedReceiver<FetchOrder>,
 ) {
     let mut leader = Leader {
+        reporter: settings.problems.reporter(),
         settings,
         id,
         orders,
@@ -80,6 +83,7 @@ impl Leader {
     async fn round(&mut self) -> Result<(), ExchangeError> {
         self.look();
         if !self.partitions.is_ready() {
+            self.reporter.clear();
             self.wait_for_change(self.partitions.next_look()).await;
             return Ok(());
         }
@@ -197,6 +201,12 @@ impl Leader {
 
     async fn failed(&mut self, error: &ExchangeError) {
         tracing::debug!(leader = %self.id, %error, "could not fetch");
+        let message = format!(
+            "this broker cannot replicate from broker {}: {error}",
+            self.id
+        );
+        let problem = Problem::new(Code::LeaderUnreachable, message);
+        self.reporter.raise(problem.affecting("broker", [self.id]));
         self.disconnect();
         let pause = self.backoff.fail();
         self.rest(pause).await;
@@ -211,6 +221,7 @@ impl Leader {
         was_hurried: bool,
     ) -> Result<(), ExchangeError> {
         self.backoff.reset();
+        self.reporter.clear();
         let mut reader = exchange::fetch_body(&frame)?;
         let response = FetchResponse::decode(&mut reader, ApiKey::Fetch.served().max)?;
         if response.error_code.is_error() {

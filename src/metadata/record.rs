@@ -28,7 +28,7 @@ pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this build works with.
 pub const FEATURE_MIN: u16 = 1;
 /// The highest: the format versions of entries and snapshots are levels of this feature.
-pub const FEATURE_MAX: u16 = 12;
+pub const FEATURE_MAX: u16 = 13;
 /// The level from which on consumer groups can have configs.
 pub const GROUP_CONFIGS_SINCE: u16 = 2;
 /// The first level at which every node can send entries of many MiB when it leads the quorum.
@@ -56,6 +56,8 @@ pub const MIRRORS_SINCE: u16 = 10;
 pub const REMOTE_SINCE: u16 = 11;
 /// The first level at which every broker serves share groups.
 pub const SHARE_GROUPS_SINCE: u16 = 12;
+/// The first level at which brokers store the problems that they could not find again after a restart.
+pub const FINDINGS_SINCE: u16 = 13;
 
 /// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]

@@ -3,9 +3,10 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_client::mirror::{PartitionState, PartitionStatus};
-use ottla_storage::time::WallMillis;
+use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::{LeaderEpoch, Offset};
 
 use super::feed::Feed;
@@ -25,6 +26,8 @@ const UNREPLICATED_BYTES_MAX: usize = 1 << 20;
 const REPLICATION_MS_MAX: i64 = 10_000;
 /// A source answers twice a second. After this long without an answer, a lag of 0 is no longer believed.
 const SILENCE_MS_MAX: u64 = 3000;
+/// A wait that lasts this long is a problem. A failover of Kafka takes about half of it.
+const STALLED_AFTER: Duration = Duration::from_secs(20);
 
 /// Where the partition is fetched.
 #[derive(Clone)]
@@ -54,6 +57,8 @@ pub(super) struct Lane {
     unreplicated_bytes: Cell<usize>,
     appended_at: Cell<WallMillis>,
     began_at: WallMillis,
+    /// Since when every report has found the partition waiting, without an append in between.
+    waiting_since: Cell<Option<MonoMillis>>,
 }
 
 impl Lane {
@@ -74,6 +79,7 @@ impl Lane {
             unreplicated_bytes: Cell::new(0),
             appended_at: Cell::new(now),
             began_at: now,
+            waiting_since: Cell::default(),
         }
     }
 
@@ -244,13 +250,11 @@ impl Lane {
                 };
                 self.unreplicated_bytes.set(before + records.len());
                 self.appended_at.set(clock::wall());
+                self.waiting_since.take();
             }
             (Ok(()), Step::StartAt(start)) if start > log.end && log.end > Offset::ZERO => {
                 self.missed.set(Some((log.end.get(), start.get() - 1)));
                 tracing::warn!(%topic, partition, from = %log.end, before = %start, "the source has deleted records before the mirror could copy them");
-            }
-            (Ok(()), Step::SetAside(from)) if from < log.end => {
-                tracing::warn!(%topic, partition, %from, before = %log.end, "the reversal has set records aside that the new source does not have");
             }
             (Err(NotTaken::Disk(cause)), _) => {
                 self.disk_fault.replace(Some(cause.clone()));
@@ -309,11 +313,15 @@ impl Lane {
             PartitionState::Mirroring
         };
         let (state, reason) = self.rest().unwrap_or((active, wait));
+        let is_waiting = matches!(state, PartitionState::Waiting | PartitionState::Promoting);
+        let since = is_waiting.then(|| self.waiting_since.get().unwrap_or_else(clock::mono));
+        self.waiting_since.set(since);
 
         PartitionStatus {
             partition: self.index(),
             state,
             reason,
+            stalled: since.is_some_and(|it| clock::mono().since(it) >= STALLED_AFTER),
             start_offset: log.map(|it| it.start.get()),
             end_offset: log.map(|it| it.high_watermark.get()),
             source_end_offset: progress.source_end().map(Offset::get),

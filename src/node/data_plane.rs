@@ -13,25 +13,26 @@ use std::time::Duration;
 
 use ottla_storage::compact::CleanerCounters;
 use ottla_storage::fs::Fs;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 
 use super::StartError;
+use super::background::Background;
 use super::cleaner::Cleaner;
 use super::connection_rules;
-use super::marker_sender::MarkerSender;
 use super::memory::usable_bytes;
-use super::upkeep::Upkeep;
 use crate::broker::context::ConnectionContext;
 use crate::broker::core::Core;
 use crate::broker::dispatch::Dispatcher;
 use crate::broker::{Broker, apply};
 use crate::config::{LiveConfig, NetworkConfig, NodeConfig};
+use crate::jobs::{Needs, Runner, until_started};
 use crate::mirror::Mirrors;
 use crate::net::{
     ConnectionCounts, ConnectionLimits, ConnectionQuota, CoreStart, Listener, ListenerConfig,
     Server,
 };
 use crate::security::{Policy, principal};
+use crate::telemetry::problems::Problems;
 
 /// How long requests in flight may take once the node stops.
 const GRACE: Duration = Duration::from_secs(10);
@@ -45,12 +46,10 @@ const MEMORY_PART: u64 = 8;
 pub(super) struct DataPlane {
     broker: Arc<Broker>,
     cleaner: Arc<Cleaner>,
-    markers: MarkerSender,
-    upkeep: Upkeep,
+    background: Background,
     quota: Arc<ConnectionQuota>,
     servers: Vec<Server>,
-    stop_applying: oneshot::Sender<()>,
-    applying: JoinHandle<()>,
+    applying: Runner,
     moving: JoinHandle<()>,
 }
 
@@ -66,8 +65,7 @@ impl DataPlane {
         broker.replicas.recover().map_err(StartError::Thread)?;
         broker.coordinators.start().map_err(StartError::Thread)?;
         broker.transactions.start().map_err(StartError::Thread)?;
-        let markers = MarkerSender::start(broker).map_err(StartError::Thread)?;
-        let upkeep = Upkeep::start(broker, fs, services).map_err(StartError::Thread)?;
+        let background = Background::start(broker, fs, services).map_err(StartError::Thread)?;
         let mut settings = broker.live.subscribe();
         let now = settings.borrow_and_update().clone();
         let cleaner = Cleaner::start(broker, &now, cleaned).map_err(StartError::Thread)?;
@@ -76,13 +74,19 @@ impl DataPlane {
             &now,
             broker.metadata.image().quotas(),
         ));
-        let (stop_applying, stopped) = oneshot::channel();
-        let cleaning = follow_settings((settings, now), cleaner.clone());
-        let connecting = connection_rules::follow(broker.clone(), quota.clone());
-        let live = async move {
-            tokio::join!(cleaning, connecting);
+        let (own, changes) = (broker.clone(), broker.metadata.subscribe());
+        let (cleaning, connections) = (cleaner.clone(), quota.clone());
+        let follow = async move || {
+            tokio::select! {
+                () = apply::run(own.clone(), changes) => {}
+                () = follow_settings((settings, now), cleaning, own.problem_list()) => {}
+                () = connection_rules::follow(own.clone(), connections) => {}
+            }
         };
-        let applying = start_applying(broker.clone(), live, stopped)?;
+        let mut applying = Runner::new(broker.problem_list());
+        applying
+            .start("apply", Needs::Timers, follow)
+            .map_err(StartError::Thread)?;
         let asked = broker.clone();
         let moving = broker
             .replicas
@@ -90,11 +94,9 @@ impl DataPlane {
         Ok(Self {
             broker: broker.clone(),
             cleaner,
-            markers,
-            upkeep,
+            background,
             quota,
             servers: Vec::new(),
-            stop_applying,
             applying,
             moving: moving.map_err(StartError::Thread)?,
         })
@@ -131,15 +133,11 @@ impl DataPlane {
         // Members may wait for minutes; they find the next coordinator.
         self.broker.coordinators.stop();
         self.broker.transactions.stop();
-        self.upkeep.stop();
-        self.markers.stop();
+        self.background.stop();
         Server::stop_all(self.servers);
         // Logs are closed next: a round under way would only be in the way.
         self.cleaner.stop();
-        let _ = self.stop_applying.send(());
-        if self.applying.join().is_err() {
-            tracing::error!("the thread that applies metadata panicked");
-        }
+        self.applying.stop();
         // It gives back the log that it may have.
         self.broker.replicas.directory_moves().stop();
         if self.moving.join().is_err() {
@@ -153,47 +151,22 @@ impl DataPlane {
 async fn follow_settings(
     (mut settings, mut now): (watch::Receiver<LiveConfig>, LiveConfig),
     cleaner: Arc<Cleaner>,
+    problems: &Problems,
 ) {
     while settings.changed().await.is_ok() {
         let new = settings.borrow_and_update().clone();
         let is_same_cleaner = new.cleaner == now.cleaner
             && new.is_cleaner_memory_given == now.is_cleaner_memory_given;
         if !is_same_cleaner {
-            let (cleaner, new) = (cleaner.clone(), new.clone());
-            let restarted = tokio::task::spawn_blocking(move || cleaner.restart(&new)).await;
-            match restarted {
-                Ok(Ok(())) => tracing::info!("the log cleaner has other settings"),
-                Ok(Err(error)) => tracing::error!(%error, "the log cleaner can't be started"),
-                Err(error) => tracing::error!(%error, "the log cleaner can't be restarted"),
-            }
+            // Each attempt takes the latest settings, because an operator may correct them after a failure.
+            let restart = async || {
+                let (cleaner, new) = (cleaner.clone(), settings.borrow().clone());
+                tokio::task::spawn_blocking(move || cleaner.restart(&new).map(|()| new)).await?
+            };
+            now = until_started(problems.reporter(), "log-cleaner", restart).await;
+            tracing::info!("the log cleaner has other settings");
         }
-        now = new;
     }
-}
-
-fn start_applying(
-    broker: Arc<Broker>,
-    live: impl Future<Output = ()> + Send + 'static,
-    stopped: oneshot::Receiver<()>,
-) -> Result<JoinHandle<()>, StartError> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .build();
-    let runtime = runtime.map_err(StartError::Thread)?;
-    let changes = broker.metadata.subscribe();
-    let work = move || {
-        runtime.block_on(async {
-            tokio::select! {
-                () = apply::run(broker, changes) => {}
-                () = live => {}
-                _ = stopped => {}
-            }
-        });
-    };
-    std::thread::Builder::new()
-        .name("apply".to_owned())
-        .spawn(work)
-        .map_err(StartError::Thread)
 }
 
 /// Makes the dispatcher of each connection, on its core.

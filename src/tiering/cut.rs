@@ -30,11 +30,11 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 const PARTITIONS_AT_ONCE: usize = 16;
 
-/// The generation, the newest backup, and [`Anew::all`].
-type Basis = (u64, Option<BackupRef>, Option<i64>);
+/// The generation, the newest backup, and the copies that start anew.
+type Basis = (u64, Option<BackupRef>, Anew);
 
 /// The copies that must not build on those of the last backup.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Anew {
     /// When a full backup was ordered, if this is one. Its attempts still build on each other.
     pub(super) all: Option<i64>,
@@ -77,7 +77,7 @@ pub(super) struct Cuts {
     /// The latest copy of each partition. It outlasts a failed attempt.
     copies: RefCell<BTreeMap<ReplicaKey, Progress>>,
     /// What `copies` is valid for. A sweep deletes the copies that no backup names.
-    basis: Cell<Option<Basis>>,
+    basis: RefCell<Option<Basis>>,
 }
 
 #[derive(Default)]
@@ -285,7 +285,8 @@ async fn prepare(agent: Rc<Agent>, version: u64, generation: u64, anew: Anew) ->
         agent.image().remote().backups().last().copied(),
     );
     agent.confirm(&connection).await?;
-    if agent.cuts.basis.get() != Some((generation, newest, anew.all)) {
+    let basis = Some((generation, newest, anew.clone()));
+    if *agent.cuts.basis.borrow() != basis {
         let mut copies = BTreeMap::new();
         // A history that was lost with the quorum may have swept the objects of the backups before it.
         if let Some(newest) =
@@ -311,7 +312,7 @@ async fn prepare(agent: Rc<Agent>, version: u64, generation: u64, anew: Anew) ->
             }
         }
         agent.cuts.copies.replace(copies);
-        agent.cuts.basis.set(Some((generation, newest, anew.all)));
+        agent.cuts.basis.replace(basis);
     }
     let led = stream::iter(agent.led(&|topic| &**topic.name() != TRANSACTION_TOPIC)).map(Ok);
     led.try_for_each_concurrent(PARTITIONS_AT_ONCE, async |partition| {

@@ -188,11 +188,18 @@ async fn download(agent: Rc<Agent>, place @ (key, ..): Place, chunk: Span, evict
                 agent.name_of(key)
             )
         };
-        agent
-            .problems
-            .note(Subject::Read(key), introduction, &stored);
+        if let Err(error @ (Error::Damaged(_) | Error::Missing(_))) = &stored {
+            agent
+                .unreadable
+                .add(key, &chunk, format!("{}{error}", introduction()));
+        } else {
+            agent
+                .problems
+                .note(Subject::Read(key), introduction, &stored);
+        }
         sleep(RETRY_AFTER).await;
     } else {
+        agent.unreadable.remove(&chunk);
         agent.problems.clear(Subject::Read(key));
     }
     agent

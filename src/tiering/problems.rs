@@ -4,11 +4,14 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_client::remote::RemoteStatus;
 use ottla_remote::{Error, Result};
 use ottla_storage::time::MonoMillis;
 
+use super::Agent;
 use crate::clock;
 use crate::replica::ReplicaKey;
+use crate::telemetry::problems::{Code, Problem};
 
 /// A store that is down fails every partition, so only this many problems are logged and shown.
 const SHOWN_MAX: usize = 10;
@@ -81,4 +84,61 @@ impl Problems {
             .chain(more)
             .collect()
     }
+}
+
+/// This broker's entries in the list of problems. `status` is its own status.
+pub(super) fn entries(agent: &Agent, status: &RemoteStatus) -> Vec<Problem> {
+    let mut found = agent.unreadable.problems(agent);
+    for (subject, (text, _)) in agent.problems.0.borrow().iter().take(SHOWN_MAX) {
+        let (code, key) = match *subject {
+            Subject::Store => (Code::StoreUnavailable, None),
+            Subject::Settings => (Code::BackupSettingsDiffer, None),
+            Subject::Backup => (Code::BackupFailed, None),
+            Subject::Sweep => (Code::SweepFailed, None),
+            Subject::Read(key) | Subject::Upload(key) | Subject::Retention(key) => {
+                (Code::TieringFailed, Some(key))
+            }
+        };
+        found
+            .push(Problem::new(code, text).affecting("partition", key.map(|it| agent.name_of(it))));
+    }
+    if !agent.is_in_charge() {
+        return found;
+    }
+    let of_store =
+        |code, message: &str| Problem::new(code, message).affecting("store", &status.url);
+    if let Some(missing) = agent
+        .scheduler
+        .findings
+        .borrow()
+        .as_ref()
+        .filter(|it| !it.problems.is_empty())
+    {
+        let names = missing.partitions.iter().map(|it| agent.name_of(*it));
+        found.push(
+            of_store(Code::ObjectsMissing, &missing.problems.join("; "))
+                .affecting("partition", names),
+        );
+    }
+    if status.sweeps_held {
+        found.push(of_store(
+            Code::SweepsHeld,
+            "nothing has been deleted from the store since the quorum was recovered",
+        ));
+    }
+    let backup = &status.backup;
+    if backup.enabled && backup.is_overdue(clock::wall().as_millis()) {
+        let message = match backup.newest {
+            Some(_) => "the age of the newest backup is more than twice backup.interval.ms",
+            None => "there is no backup yet",
+        };
+        found.push(of_store(Code::BackupOverdue, message));
+    }
+    if backup.enabled && backup.newest.as_ref().is_some_and(|it| it.lacks_secrets) {
+        found.push(of_store(
+            Code::BackupLacksSecrets,
+            "the newest backup leaves out users and passwords",
+        ));
+    }
+    found
 }

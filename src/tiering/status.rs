@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use ottla_client::remote::{BackupInfo, BackupStatus, BrokerStatus, RemoteStatus};
 
-use super::Agent;
 use super::problems::Subject;
 use super::steps::{Step, parsed};
+use super::{Agent, sweeps};
 use crate::duty::broker_in_charge;
 use crate::metadata::record::REMOTE_SINCE;
 use crate::metadata::remote::BackupRef;
@@ -44,6 +44,9 @@ pub(super) fn of_broker(agent: &Agent) -> RemoteStatus {
         problems: agent.problems.shown(),
         ..BrokerStatus::default()
     };
+    let unreadable = agent.unreadable.problems(agent);
+    own.problems
+        .extend(unreadable.into_iter().map(|it| it.message));
     agent.lanes.report(&mut own);
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let mut status = RemoteStatus {
@@ -58,6 +61,7 @@ pub(super) fn of_broker(agent: &Agent) -> RemoteStatus {
             .filter(|_| remote.inherited_bytes() > 0)
             .map(|it| it.url),
         inherited_bytes: remote.inherited_bytes(),
+        checking: sweeps::is_check_due(agent),
         sweeps_held: store.is_held,
         backup: BackupStatus {
             enabled: config.backup.is_enabled,
@@ -72,7 +76,7 @@ pub(super) fn of_broker(agent: &Agent) -> RemoteStatus {
         brokers: vec![own],
         ..RemoteStatus::default()
     };
-    agent.office.report(&mut status);
+    agent.scheduler.report(&mut status);
     status
 }
 

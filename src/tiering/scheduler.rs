@@ -6,27 +6,22 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::remote::{self as orders, Job, RemoteStatus, SweepReport, Ticket};
-use ottla_remote::name::Directory;
-use ottla_remote::sweep::{Swept, sweep};
-use ottla_remote::{Error, Result};
+use ottla_remote::Result;
+use ottla_storage::pace::Backoff;
 use ottla_storage::time::{MonoMillis, WallMillis};
 use tokio::sync::Notify;
 
 use super::cut::Anew;
 use super::problems::Subject;
 use super::steps::Step;
-use super::{Agent, backup, local, status};
+use super::{Agent, backup, local, status, sweeps};
 use crate::clock;
 use crate::controller::command::RemoteError;
 use crate::duty::broker_in_charge;
-use crate::metadata::MetadataImage;
 use crate::metadata::record::REMOTE_SINCE;
-use crate::metadata::remote::RemoteChange;
-use crate::replica::ReplicaKey;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const CLAIM_WITHIN: Duration = Duration::from_secs(5);
@@ -36,12 +31,11 @@ const RETRY_AFTER: Duration = Duration::from_mins(1);
 
 /// The jobs that may wait, and those whose outcomes are remembered.
 const JOBS_MAX: usize = 16;
-const NAMED_MAX: usize = 20;
 
 const PUT_OFF_INTERVALS: u32 = 24;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Work {
+pub(super) enum Work {
     Backup,
     FullBackup,
     PeriodicSweep,
@@ -50,18 +44,18 @@ enum Work {
 }
 
 #[derive(Default)]
-pub(super) struct Office {
+pub(super) struct Scheduler {
     /// The operators' jobs. The first one may be running.
     waiting: RefCell<VecDeque<(String, Work)>>,
     done: RefCell<VecDeque<Job>>,
     ordered: Notify,
     is_backing_up: Cell<bool>,
-    last_sweep: RefCell<Option<SweepReport>>,
-    /// The partitions whose copies a sweep has found incomplete. The next backup does not build on them.
-    broken: RefCell<Vec<([u8; 16], i32)>>,
+    pub(super) last_sweep: RefCell<Option<SweepReport>>,
+    /// `None` until this broker, while it is in charge, has looked for missing objects.
+    pub(super) findings: RefCell<Option<sweeps::Findings>>,
 }
 
-impl Office {
+impl Scheduler {
     pub(super) fn report(&self, status: &mut RemoteStatus) {
         status.jobs = self.done.borrow().iter().cloned().collect();
         status
@@ -72,6 +66,13 @@ impl Office {
             }));
         status.backup.running = self.is_backing_up.get();
         status.last_sweep.clone_from(&self.last_sweep.borrow());
+        let findings = self.findings.borrow();
+        let found = findings.iter().flat_map(|it| it.problems.clone());
+        match (&mut status.last_sweep, status.brokers.first_mut()) {
+            (Some(sweep), _) => sweep.problems = found.collect(),
+            (None, Some(own)) => own.problems.extend(found),
+            (None, None) => {}
+        }
     }
 }
 
@@ -107,7 +108,7 @@ impl Agent {
             .wait_for(|_| self.broker.config.remote.url.is_none() || self.connection().is_ok());
         drop(tokio::time::timeout(CLAIM_WITHIN, claimed).await);
         self.connection()?;
-        let mut waiting = self.office.waiting.borrow_mut();
+        let mut waiting = self.scheduler.waiting.borrow_mut();
         if waiting.len() >= JOBS_MAX {
             return Err(local(
                 "too many backups and sweeps are waiting already: see `ottla remote status`",
@@ -115,7 +116,7 @@ impl Agent {
         }
         let id = uuid::Uuid::new_v4().to_string();
         waiting.push_back((id.clone(), work));
-        self.office.ordered.notify_one();
+        self.scheduler.ordered.notify_one();
         Ok(Ticket {
             id,
             broker: self.broker.id.get(),
@@ -124,21 +125,29 @@ impl Agent {
 }
 
 pub(super) async fn run(agent: Rc<Agent>) {
-    let (office, config) = (&agent.office, &agent.broker.config.remote);
+    let (scheduler, config) = (&agent.scheduler, &agent.broker.config.remote);
     let mut periodic = [
         (Work::Backup, config.backup.interval, MonoMillis::ZERO),
         (Work::PeriodicSweep, config.sweep_interval, MonoMillis::ZERO),
     ];
+    let (mut backoff, mut check_at) = (Backoff::new(LOOK_EVERY, RETRY_AFTER), MonoMillis::ZERO);
     loop {
-        let next = office.waiting.borrow().front().cloned();
+        if check_at <= clock::mono() && agent.problems.of(Subject::Store).is_none() {
+            if sweeps::check(&agent).await {
+                backoff.reset();
+            } else {
+                check_at = clock::mono().saturating_add(backoff.fail());
+            }
+        }
+        let next = scheduler.waiting.borrow().front().cloned();
         if let Some((id, work)) = next {
             let job = Job {
                 id,
                 ..carry_out(&agent, work).await
             };
-            office.waiting.borrow_mut().pop_front();
-            office.done.borrow_mut().push_front(job);
-            office.done.borrow_mut().truncate(JOBS_MAX);
+            scheduler.waiting.borrow_mut().pop_front();
+            scheduler.done.borrow_mut().push_front(job);
+            scheduler.done.borrow_mut().truncate(JOBS_MAX);
             continue;
         }
         for (work, interval, not_before) in &mut periodic {
@@ -152,9 +161,10 @@ pub(super) async fn run(agent: Rc<Agent>) {
         if !agent.is_in_charge() {
             agent.problems.clear(Subject::Backup);
             agent.problems.clear(Subject::Sweep);
-            office.last_sweep.take();
+            scheduler.last_sweep.take();
+            scheduler.findings.take();
         }
-        let _ = tokio::time::timeout(LOOK_EVERY, office.ordered.notified()).await;
+        let _ = tokio::time::timeout(LOOK_EVERY, scheduler.ordered.notified()).await;
     }
 }
 
@@ -192,15 +202,21 @@ fn is_due(agent: &Agent, work: Work, interval: Duration) -> bool {
 }
 
 async fn carry_out(agent: &Agent, work: Work) -> Job {
-    let office = &agent.office;
+    let scheduler = &agent.scheduler;
     let job = if matches!(work, Work::Backup | Work::FullBackup) {
+        sweeps::check(agent).await;
         let anew = Anew {
             all: (work == Work::FullBackup).then(|| clock::wall().as_millis()),
-            partitions: office.broken.borrow().clone(),
+            partitions: scheduler
+                .findings
+                .borrow()
+                .iter()
+                .flat_map(|it| it.broken.clone())
+                .collect(),
         };
-        office.is_backing_up.set(true);
+        scheduler.is_backing_up.set(true);
         let made = Box::pin(backup::make(agent, &anew)).await.map_err(local);
-        office.is_backing_up.set(false);
+        scheduler.is_backing_up.set(false);
         // Nothing repeats a failed `ottla backup now`, and its operator has seen the error.
         if agent.broker.config.remote.backup.is_enabled {
             agent.problems.note(
@@ -210,14 +226,16 @@ async fn carry_out(agent: &Agent, work: Work) -> Job {
             );
         }
         made.map(|backup| {
-            office.broken.take();
+            if let Some(findings) = &mut *scheduler.findings.borrow_mut() {
+                findings.broken.clear();
+            }
             Job {
                 backup: Some(status::info(&backup)),
                 ..Job::default()
             }
         })
     } else {
-        let swept = Box::pin(run_sweep(agent, work)).await;
+        let swept = Box::pin(sweeps::run(agent, work)).await;
         if work == Work::PeriodicSweep || swept.is_ok() {
             agent.problems.note(
                 Subject::Sweep,
@@ -230,144 +248,9 @@ async fn carry_out(agent: &Agent, work: Work) -> Job {
             ..Job::default()
         })
     };
+    agent.publish();
     job.unwrap_or_else(|error| Job {
         error: Some(error.to_string()),
         ..Job::default()
     })
-}
-
-async fn run_sweep(agent: &Agent, work: Work) -> Result<SweepReport> {
-    let (connection, dry_run) = (agent.connection()?, work == Work::DryRun);
-    agent.confirm(&connection).await?;
-    if !dry_run {
-        let witnesses = connection.cloud.witnesses().await?;
-        let store_of =
-            |image: Arc<MetadataImage>| image.remote().store().cloned().unwrap_or_default();
-        connection
-            .cloud
-            .check_witnesses(
-                &witnesses,
-                &store_of(agent.current_image(&connection).await?),
-            )
-            .await?;
-        let (now, config) = (clock::wall(), &agent.broker.config.remote.backup);
-        let retained_from = config
-            .retention
-            .map_or(0, |it| now.saturating_sub(it).as_millis());
-        let newest = agent
-            .image()
-            .remote()
-            .backups()
-            .last()
-            .map_or(0, |it| it.object.number);
-        agent
-            .record(RemoteChange::BeginSweep {
-                now_ms: now.as_millis(),
-                backups_from_ms: if config.is_enabled {
-                    retained_from.min(newest)
-                } else {
-                    retained_from
-                },
-                is_thorough: work != Work::PeriodicSweep,
-                ends_hold: work == Work::Sweep { ends_hold: true },
-            })
-            .await?;
-        connection
-            .cloud
-            .replace_witnesses(witnesses, &store_of(agent.image()))
-            .await?;
-    }
-    let (image, swept) = loop {
-        let image = agent.image();
-        let swept = sweep(&connection.bucket, &image, dry_run).await?;
-        let gone: Vec<_> = swept
-            .unreadable
-            .iter()
-            .filter(|(_, error)| matches!(error, Error::Missing(_)))
-            .map(|(moment, _)| *moment)
-            .collect();
-        if gone.is_empty() || !matches!(work, Work::Sweep { .. }) {
-            break (image, swept);
-        }
-        for id in gone {
-            agent.record(RemoteChange::DropBackup(id)).await?;
-            tracing::warn!(id, "gave up a backup whose object is gone");
-        }
-    };
-    let report = report(agent, &swept, dry_run);
-    if !dry_run {
-        connection
-            .cloud
-            .remove_unfinished(image.remote().store().map_or(0, |it| it.fence))
-            .await;
-        tracing::info!(
-            objects = swept.deleted.objects,
-            bytes = swept.deleted.bytes,
-            "swept the object store"
-        );
-        for problem in &report.problems {
-            tracing::error!(problem, "the sweep has found a problem in the object store");
-        }
-        let broken = swept
-            .missing
-            .keys()
-            .chain(swept.skipped.keys())
-            .filter_map(|directory| match directory {
-                Directory::Copies(topic, partition) => Some((topic.to_bytes(), partition.get())),
-                Directory::Tier(..) | Directory::Backups => None,
-            });
-        agent.office.broken.replace(broken.collect());
-        agent.office.last_sweep.replace(Some(report.clone()));
-        connection.cloud.remove_probes().await?;
-    }
-    Ok(report)
-}
-
-fn report(agent: &Agent, swept: &Swept, dry_run: bool) -> SweepReport {
-    let owner = |directory: &Directory| match *directory {
-        Directory::Backups => "the backups".to_owned(),
-        Directory::Tier(topic, partition) => format!(
-            "the tiered records of {}",
-            agent.name_of(ReplicaKey { topic, partition })
-        ),
-        Directory::Copies(topic, partition) => format!(
-            "the backups of {}",
-            agent.name_of(ReplicaKey { topic, partition })
-        ),
-    };
-    let missing = swept.missing.iter().map(|(directory, count)| {
-        format!(
-            "{} lack {count} of their objects in {directory}: see \"Lost objects\" in docs/backup.md",
-            owner(directory)
-        )
-    });
-    let skipped = swept
-        .skipped
-        .iter()
-        .map(|(directory, error)| format!("{} were not swept: {error}", owner(directory)));
-    let unreadable = swept.unreadable.iter().map(|(id, error)| format!("nothing was deleted, because backup {id} cannot be read: {error}; once that object is gone, `ottla remote sweep` gives the backup up"));
-    let image = agent.image();
-    SweepReport {
-        finished_at_ms: clock::wall().as_millis(),
-        dry_run,
-        kept_objects: swept.kept.objects,
-        kept_bytes: swept.kept.bytes,
-        deleted_objects: swept.deleted.objects,
-        deleted_bytes: swept.deleted.bytes,
-        abandoned_topics: swept
-            .abandoned
-            .iter()
-            .map(|id| {
-                image
-                    .existing_or_kept(*id)
-                    .map_or_else(|| id.to_string(), |it| it.name().to_string())
-            })
-            .collect(),
-        missing_objects: swept.missing.values().sum::<usize>() as u64,
-        problems: unreadable
-            .chain(missing)
-            .chain(skipped)
-            .take(NAMED_MAX)
-            .collect(),
-    }
 }

@@ -1,0 +1,91 @@
+//! Lists the background jobs that use a node's replicas. They stop before the node finishes its requests and closes its logs.
+
+use std::io;
+use std::sync::Arc;
+
+use ottla_storage::fs::Fs;
+
+use crate::broker::{
+    Broker, compaction_floor, kept_topics, repair, scrub, transactions, unclean_recovery,
+};
+use crate::jobs::{Needs, Runner};
+use crate::mirror::Mirrors;
+use crate::net::peers::PeerPool;
+use crate::tiering;
+
+/// The lowest CPU priority. Linux derives the thread's I/O priority from it too.
+const SCRUBBER_NICENESS: i32 = 19;
+
+#[derive(Debug)]
+pub(super) struct Background {
+    awaited: Runner,
+    /// These jobs may be in the middle of a slow call to a disk or a store, so a stop does not wait for them.
+    unawaited: Runner,
+}
+
+impl Background {
+    pub(super) fn start(
+        broker: &Arc<Broker>,
+        fs: &Arc<dyn Fs>,
+        services: (Mirrors, tiering::Service),
+    ) -> io::Result<Self> {
+        let problems = broker.problem_list();
+        let (mut awaited, mut unawaited) = (Runner::new(problems), Runner::new(problems));
+
+        // This thread also holds the connections to other brokers.
+        let own = broker.clone();
+        let runtime = awaited.start("markers", Needs::Sockets, || {
+            transactions::send_markers(own)
+        })?;
+        let security = broker.security.to_brokers.clone();
+        broker
+            .peers
+            .get_or_init(|| Box::new(PeerPool::new(runtime, security)));
+
+        let own = broker.clone();
+        awaited.start("repair", Needs::Timers, || keep_logs_intact(own))?;
+        let (own, fs) = (broker.clone(), fs.clone());
+        unawaited.start("scrubber", Needs::Timers, async || {
+            if let Err(error) = rustix::process::nice(SCRUBBER_NICENESS) {
+                tracing::debug!(%error, "could not lower the scrubber's priority");
+            }
+            scrub::run(own, fs).await;
+        })?;
+        let own = broker.clone();
+        unawaited.start("supervisor", Needs::Timers, || supervise(own, services))?;
+        Ok(Self { awaited, unawaited })
+    }
+
+    /// Markers that are not written yet are left to the next coordinator.
+    pub(super) fn stop(self) {
+        drop(self.unawaited);
+        self.awaited.stop();
+    }
+}
+
+async fn keep_logs_intact(broker: Arc<Broker>) {
+    tokio::join!(
+        repair::run(broker.clone()),
+        unclean_recovery::run(broker.clone()),
+        kept_topics::run(broker.clone()),
+        compaction_floor::run(broker),
+    );
+}
+
+/// Looks for problems, and starts the jobs that most nodes never need.
+async fn supervise(broker: Arc<Broker>, (mut mirrors, mut tiering): (Mirrors, tiering::Service)) {
+    let runner = || Runner::new(broker.problem_list());
+    let run_mirrors = async {
+        mirrors.needed().await;
+        runner()
+            .run("mirror", Needs::Sockets, || mirrors.run())
+            .await;
+    };
+    let run_tiering = async {
+        tiering.needed().await;
+        runner()
+            .run("tiering", Needs::Sockets, || tiering.run())
+            .await;
+    };
+    tokio::join!(broker.clone().watch_problems(), run_mirrors, run_tiering);
+}
