@@ -38,6 +38,7 @@ struct Assessed {
     #[serde(flatten)]
     status: BackupStatus,
     age_ms: Option<u64>,
+    checking: bool,
     healthy: bool,
     problems: Vec<String>,
 }
@@ -67,10 +68,11 @@ async fn now(options: Options) -> Result<()> {
 }
 
 async fn status(reporting: Reporting) -> Result<()> {
-    let all = calls::status(&mut reporting.connect.client()?).await?;
+    let all = calls::checked_status(&mut reporting.connect.client()?).await?;
     let problems = [problems::of_backups(&all), problems::failures(&all)].concat();
     let report = Assessed {
         url: all.url,
+        checking: all.checking,
         age_ms: all.backup.newest.as_ref().map(|it| age_ms(it.moment_ms)),
         status: all.backup,
         healthy: problems.is_empty(),

@@ -16,6 +16,7 @@ use self::health::Options as HealthOptions;
 pub(super) use self::health::Unhealthy;
 use self::status::Options as StatusOptions;
 use self::upgrade::Options as UpgradeOptions;
+use crate::problems::Reported;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
@@ -30,8 +31,12 @@ pub(super) enum Command {
 }
 
 /// The problems that `ottla cluster health` would list.
-pub(super) async fn missing(client: &mut Client) -> Result<Vec<String>> {
-    Ok(view::View::ask(client).await?.missing(None))
+pub(super) async fn problems(client: &mut Client) -> Result<Reported> {
+    let view = view::View::ask(client).await?;
+    Ok(Reported {
+        listing: view.verdict(None).listing,
+        ..view.reported
+    })
 }
 
 pub(super) async fn run(command: Command) -> Result<()> {

@@ -1,5 +1,6 @@
 //! `ottla doctor`: looks for mistakes in the setup of a cluster, and says how to correct each one.
 //!
+//! It begins with the list of problems, and adds the checks that need a client or a probe.
 //! This file and `visit` ask the brokers. `machine` and `replication` judge the answers, and `report` collects the verdicts.
 
 mod machine;
@@ -15,6 +16,7 @@ use self::report::{Check, Diagnosis, Notes};
 use self::visit::Visit;
 use crate::cluster::{self, Unhealthy};
 use crate::output::{named, print};
+use crate::problems::Reported;
 use crate::remote::{calls, problems};
 use crate::topic::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
 use crate::{Reporting, message, reassign};
@@ -97,6 +99,15 @@ async fn examine(client: &Client, entrance: Entrance, notes: &mut Notes) {
             return notes.skip(Check::all_except(Check::Connection), reason);
         }
     };
+    let Reported {
+        listing, brokers, ..
+    } = cluster::problems(&mut client)
+        .await
+        .unwrap_or_else(|error| {
+            notes.skip([Check::Health], &reason(&error));
+            Reported::default()
+        });
+    notes.list(listing);
     let mut visits = JoinSet::new();
     for (id, broker) in &metadata.brokers {
         let visit = Visit {
@@ -105,6 +116,7 @@ async fn examine(client: &Client, entrance: Entrance, notes: &mut Notes) {
             cluster_id: cluster.id.clone(),
             broker_count: cluster.brokers.len(),
             is_remote,
+            has_listed: brokers.contains(id),
         };
         visits.spawn(visit.make(client.only(broker.address.clone())));
     }
@@ -117,15 +129,16 @@ async fn examine(client: &Client, entrance: Entrance, notes: &mut Notes) {
         notes.append(own);
     }
 
-    let outcomes = [
+    let mut outcomes = vec![
         (
             Check::Replication,
             replicas(&mut client, &cluster, &metadata, notes).await,
         ),
         (Check::Replication, throttles(&mut client, notes).await),
-        (Check::Health, health(&mut client, notes).await),
-        (Check::Health, object_store(&mut client, notes).await),
     ];
+    if metadata.brokers.keys().any(|id| !brokers.contains(id)) {
+        outcomes.push((Check::Health, object_store(&mut client, notes).await));
+    }
     for (check, outcome) in outcomes {
         if let Err(error) = outcome {
             notes.skip([check], &reason(&error));
@@ -165,15 +178,7 @@ async fn throttles(client: &mut Client, notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-async fn health(client: &mut Client, notes: &mut Notes) -> Result<()> {
-    for problem in cluster::missing(client).await? {
-        let cure = "`ottla cluster status` shows the brokers and partitions concerned; start the nodes that are down, and read the \
-                    logs of the others";
-        notes.find(Check::Health, problem, cure);
-    }
-    Ok(())
-}
-
+/// An older broker reports the problems of the store only in its status.
 async fn object_store(client: &mut Client, notes: &mut Notes) -> Result<()> {
     let status = match calls::status(client).await {
         Ok(status) if problems::is_configured(&status) => status,

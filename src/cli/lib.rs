@@ -34,6 +34,7 @@ mod mirror;
 mod node;
 mod output;
 mod partition;
+mod problems;
 mod produce;
 mod producer;
 mod profile;

@@ -189,6 +189,10 @@ impl Quorum {
         live
     }
 
+    pub(super) fn has_separate_controllers(&self) -> bool {
+        self.members.iter().any(Member::is_only_controller)
+    }
+
     /// The voters that are not brokers and are down or far behind. Nothing else shows that, because only brokers are fenced.
     pub(super) fn absent_controllers(&self) -> Vec<i32> {
         let leader = self.members.iter().find(|one| one.role == LEADER);
@@ -197,7 +201,7 @@ impl Quorum {
             .map(|now| now - SILENT_AFTER_MS);
         let silent = self.members.iter().filter(|one| {
             one.role == VOTER
-                && one.process_roles.as_deref() == Some(&[CONTROLLER])
+                && one.is_only_controller()
                 && (one.last_fetch_ms < limit || one.lag.is_none_or(|lag| lag > LAG_MAX))
         });
         silent.map(|one| one.id).collect()
@@ -263,6 +267,10 @@ impl Quorum {
 }
 
 impl Member {
+    fn is_only_controller(&self) -> bool {
+        self.process_roles.as_deref() == Some(&[CONTROLLER])
+    }
+
     fn of(
         state: &ReplicaState,
         role: &'static str,

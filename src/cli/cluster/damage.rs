@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use ottla_client::{Client, Metadata};
+use ottla_telemetry::problems::{Code, Problem};
 use serde::Serialize;
 
 use crate::output::{Table, joined, named, optional};
@@ -53,8 +54,8 @@ impl Damage {
         }
     }
 
-    /// One line for each kind of trouble, with the command that deals with it.
-    pub(super) fn missing(&self) -> Vec<String> {
+    /// One problem for each kind of trouble, with the command that deals with it.
+    pub(super) fn problems(&self) -> Vec<Problem> {
         let placed = |states: &[State]| {
             let replicas = self.damaged_replicas.iter();
             let replicas = replicas.filter(|one| states.contains(&one.state));
@@ -74,29 +75,37 @@ impl Damage {
         });
         let kinds = [
             (
+                Code::RecordsLost,
                 "records are lost in",
                 lost.collect(),
                 "no replica has them, so consumers stop there and writes may be refused until you skip them with `ottla log repair --skip-lost`",
             ),
             (
+                Code::ReplicaConflict,
                 "conflict in",
                 placed(&[State::Conflict]),
                 "the replica has committed records that the leader lacks, so choose one of the two with `ottla partition elect`",
             ),
             (
+                Code::ReplicaDamaged,
                 "damage is being repaired in",
                 placed(&[State::Checking, State::Repairing]),
                 "`ottla log repair` shows the progress",
             ),
             (
+                Code::ReplicaOffline,
                 "offline on a running broker:",
                 self.offline.clone(),
                 "the broker's log says why",
             ),
         ];
-        let found = kinds.into_iter().filter(|(_, names, _)| !names.is_empty());
+        let found = kinds
+            .into_iter()
+            .filter(|(_, _, names, _)| !names.is_empty());
         found
-            .map(|(what, names, advice)| format!("{what} {}: {advice}", named(&names)))
+            .map(|(code, what, names, advice)| {
+                Problem::new(code, format!("{what} {}: {advice}", named(&names)))
+            })
             .collect()
     }
 
@@ -178,10 +187,10 @@ mod tests {
             ],
             ..Damage::default()
         };
-        let lines = damage.missing();
+        let lines = damage.problems();
         let starts: Vec<_> = lines
             .iter()
-            .map(|line| line.split(':').next().unwrap())
+            .map(|line| line.message.split(':').next().unwrap())
             .collect();
         let expected = [
             "records are lost in t-0 (offsets 10-19)",

@@ -1,9 +1,9 @@
 //! Data directories that take no writes. No metadata tell of a full disk: each live broker is asked for its own.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use ottla_client::Client;
+use ottla_telemetry::problems::{Code, Problem};
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
@@ -56,22 +56,24 @@ fn bad(dir: LogDir) -> Option<BadDirectory> {
     })
 }
 
-impl fmt::Display for BadDirectory {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            broker,
-            path,
-            state,
-        } = self;
-        match state {
-            State::Full => write!(
-                f,
-                "the disk of {path} on broker {broker} is full: free some room, or shorten what topics keep"
+impl BadDirectory {
+    pub(super) fn problem(&self) -> Problem {
+        let Self { broker, path, .. } = self;
+        let mut problem = match self.state {
+            State::Full => Problem::new(
+                Code::DiskFull,
+                format!(
+                    "the disk of {path} on broker {broker} is full: free some room, or shorten what topics keep"
+                ),
             ),
-            State::Failed => write!(
-                f,
-                "{path} on broker {broker} has failed: replace the disk and restart the broker"
+            State::Failed => Problem::new(
+                Code::DiskFailed,
+                format!(
+                    "{path} on broker {broker} has failed: replace the disk and restart the broker"
+                ),
             ),
-        }
+        };
+        problem.node = Some(*broker);
+        problem.affecting("directory", [path])
     }
 }

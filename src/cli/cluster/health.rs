@@ -1,7 +1,7 @@
 //! `ottla cluster health`: one answer, as an exit code and a line that says what is missing.
 //!
-//! - Healthy: the brokers that are to be live are, the metadata quorum has a leader that a majority confirms, every
-//!   partition has a leader and its whole ISR, and no replica is damaged.
+//! - The cluster is healthy if no problem is an error. Scripts read the standard output, so the problems' details and all warnings go
+//!   to the standard error.
 //! - A cluster that can't be asked is not healthy; with `--wait` it is asked again. So is one that refuses the login: the first
 //!   administrator appears a moment after the last node has started.
 
@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use anyhow::Result;
 use ottla_client::{Client, ClientError, HostPort, Security, if_denied};
+use ottla_telemetry::problems::{Code, Problem};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::view::View;
+use super::view::{Verdict, View};
 use crate::credentials::Credentials;
 use crate::output::{OutputFormat, Report, print, printable};
-use crate::{message, say, value};
+use crate::{message, problems, say, value};
 
 /// Between two looks of one that waits.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -69,22 +70,23 @@ pub(crate) struct Options {
 #[derive(Debug, Serialize)]
 struct Health {
     healthy: bool,
-    missing: Vec<String>,
+    #[serde(flatten)]
+    verdict: Verdict,
 }
 
 pub(super) async fn run(mut options: Options) -> Result<()> {
     let security = options.credentials.security()?;
     let deadline = Instant::now() + options.timeout;
     let mut last = String::new();
-    let missing = loop {
-        let (missing, is_login_refused) = look(&mut options, &security).await;
-        if missing.is_empty() || !options.wait || Instant::now() + PAUSE >= deadline {
-            break missing;
+    let verdict = loop {
+        let (verdict, is_login_refused) = look(&mut options, &security).await;
+        if verdict.missing.is_empty() || !options.wait || Instant::now() + PAUSE >= deadline {
+            break verdict;
         }
         let line = if is_login_refused {
             AWAITING_LOGIN.to_owned()
         } else {
-            missing.join("; ")
+            verdict.missing.join("; ")
         };
         if line != last {
             say(&format!("waiting: {line}"));
@@ -93,8 +95,8 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
         sleep(PAUSE).await;
     };
     let health = Health {
-        healthy: missing.is_empty(),
-        missing,
+        healthy: verdict.missing.is_empty(),
+        verdict,
     };
     let format = if options.json {
         OutputFormat::Json
@@ -102,6 +104,16 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
         options.output
     };
     print(&health, format)?;
+    if format == OutputFormat::Table {
+        // The verdict already says everything about a cluster that could not be asked.
+        let mut listing = health.verdict.listing;
+        listing
+            .problems
+            .retain(|it| it.known_code() != Some(Code::ClusterUnreachable));
+        for line in problems::lines(&listing) {
+            say(&line);
+        }
+    }
     if health.healthy {
         Ok(())
     } else {
@@ -110,16 +122,18 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
 }
 
 /// What is missing now, and whether that is a refused login. A node that waits for its cluster accepts and does not answer: the next one is asked then.
-async fn look(options: &mut Options, security: &Arc<Security>) -> (Vec<String>, bool) {
+async fn look(options: &mut Options, security: &Arc<Security>) -> (Verdict, bool) {
     let mut unreachable = None;
     for _ in 0..options.bootstrap.len() {
         let within = ANSWER_WITHIN.min(options.timeout);
         let mut client = Client::new(options.bootstrap.clone(), within, Arc::clone(security));
         match View::ask(&mut client).await {
             Ok(view) => {
-                let mut missing = view.missing(options.brokers);
-                missing.extend(other_clusters(&view, &options.bootstrap, security).await);
-                return (missing, false);
+                let mut verdict = view.verdict(options.brokers);
+                for problem in other_clusters(&view, &options.bootstrap, security).await {
+                    verdict.add_error(problem);
+                }
+                return (verdict, false);
             }
             Err(error) => unreachable.get_or_insert(error),
         };
@@ -127,11 +141,14 @@ async fn look(options: &mut Options, security: &Arc<Security>) -> (Vec<String>, 
     }
     let cause = unreachable.as_ref().and_then(anyhow::Error::downcast_ref);
     let is_login_refused = matches!(cause, Some(ClientError::Login { .. }));
-    let missing = vec![unreachable.map_or_else(String::new, |error| {
-        let message = message(&error);
-        format!("{message}{}", if_denied(&message))
-    })];
-    (missing, is_login_refused)
+    let message = unreachable.as_ref().map(message).unwrap_or_default();
+    let problem = Problem::new(
+        Code::ClusterUnreachable,
+        format!("{message}{}", if_denied(&message)),
+    );
+    let mut verdict = Verdict::default();
+    verdict.add_error(problem.affecting("address", &options.bootstrap));
+    (verdict, is_login_refused)
 }
 
 /// Names the bootstrap addresses at which another cluster answers, because the verdict could then be about the wrong cluster.
@@ -139,7 +156,7 @@ async fn other_clusters(
     view: &View,
     bootstrap: &[HostPort],
     security: &Arc<Security>,
-) -> Vec<String> {
+) -> Vec<Problem> {
     let mut found = Vec::new();
     for address in bootstrap
         .iter()
@@ -150,7 +167,10 @@ async fn other_clusters(
             && other.id != view.cluster_id
         {
             let (theirs, ours) = (printable(&other.id), printable(&view.cluster_id));
-            found.push(format!("{address} belongs to cluster {theirs}, but another bootstrap address belongs to cluster {ours}"));
+            let message = format!(
+                "{address} belongs to cluster {theirs}, but another bootstrap address belongs to cluster {ours}"
+            );
+            found.push(Problem::new(Code::ClustersMixed, message).affecting("address", [address]));
         }
     }
     found
@@ -161,7 +181,7 @@ impl Report for Health {
         if self.healthy {
             writeln!(out, "healthy")
         } else {
-            writeln!(out, "unhealthy: {}", self.missing.join("; "))
+            writeln!(out, "unhealthy: {}", self.verdict.missing.join("; "))
         }
     }
 }

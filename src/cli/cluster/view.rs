@@ -2,19 +2,22 @@
 //!
 //! - A quorum that can't be asked is one without a leader: the rest is shown all the same. Being denied the
 //!   question is an error.
-//! - The rules of what is missing are here and nowhere else.
+//! - The command also derives the errors from Kafka's own requests, so that it can judge older nodes, and a cluster without a controller.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use anyhow::Result;
 use ottla_client::{Client, ClientError, Cluster, Metadata, Topics};
+use ottla_telemetry::problems::{Code, Listing, Problem, Severity};
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use super::damage::Damage;
 use super::disks::{self, BadDirectory};
 use crate::leaderless::{self, Leaderless};
-use crate::output::{Report, Table, joined, optional};
+use crate::output::{Report, Table, joined, optional, printable};
+use crate::problems::{self, Reported};
 use crate::quorum::{self, NoLeader, Quorum};
 use crate::reassign;
 use crate::topic::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
@@ -33,12 +36,31 @@ pub(super) struct View {
     #[serde(flatten)]
     damage: Damage,
     /// What `ottla cluster health` would say.
-    missing: Vec<String>,
+    #[serde(flatten)]
+    verdict: Verdict,
+    #[serde(skip)]
+    pub(super) reported: Reported,
     #[serde(skip)]
     leaderless: Vec<Leaderless>,
     /// Which voters are missing, if a former leader of the quorum has said so.
     #[serde(skip)]
     lost_majority: Option<String>,
+}
+
+/// The problems of a cluster. It is healthy if nothing is `missing`.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Verdict {
+    /// The errors as lines of text.
+    pub(super) missing: Vec<String>,
+    #[serde(flatten)]
+    pub(super) listing: Listing,
+}
+
+impl Verdict {
+    pub(super) fn add_error(&mut self, problem: Problem) {
+        self.missing.push(problem.message.clone());
+        self.listing.problems.insert(0, problem);
+    }
 }
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
@@ -51,7 +73,7 @@ struct Counts {
     offline_replicas: usize,
     /// The partitions to which a move is adding replicas.
     #[serde(skip)]
-    growing_partitions: usize,
+    growing_partitions: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -96,24 +118,34 @@ impl View {
         }
         let mut counts = Counts::of(&metadata);
         counts.under_min_isr_partitions = under_min_isr(client, &metadata).await?;
-        let live: Vec<i32> = cluster
+        let mut live: Vec<i32> = cluster
             .brokers
             .iter()
             .filter(|broker| !broker.is_fenced)
             .map(|broker| broker.id)
             .collect();
-        // A broker that hangs delays both questions, so they are asked at the same time.
+        let has_controllers = quorum
+            .as_ref()
+            .is_some_and(Quorum::has_separate_controllers);
+        let leaderless = leaderless::ask(client, &metadata).await?;
+        let reported = Reported::ask(client, &live, has_controllers).await;
+        // A broker that hangs would delay each further question too.
+        live.retain(|id| !reported.unreachable.contains(id));
+        metadata
+            .brokers
+            .retain(|id, _| !reported.unreachable.contains(id));
         let (bad_directories, damage) =
             tokio::join!(disks::ask(client, &live), Damage::ask(client, &metadata));
         let view = Self {
             bad_directories,
             damage,
-            leaderless: leaderless::ask(client, &metadata).await?,
+            reported,
+            leaderless,
             lost_majority,
             ..Self::of(cluster, quorum, counts)
         };
         Ok(Self {
-            missing: view.missing(None),
+            verdict: view.verdict(None),
             ..view
         })
     }
@@ -140,75 +172,97 @@ impl View {
             brokers,
             bad_directories: Vec::new(),
             damage: Damage::default(),
-            missing: Vec::new(),
+            verdict: Verdict::default(),
+            reported: Reported::default(),
             leaderless: Vec::new(),
             lost_majority: None,
         }
     }
 
-    /// What a healthy cluster has and this one lacks. `brokers` is how many must be live; without it,
-    /// all that are registered.
-    pub(super) fn missing(&self, brokers: Option<usize>) -> Vec<String> {
-        let mut missing = Vec::new();
+    /// `brokers` is how many brokers must be live. Without it, all that are registered must be.
+    pub(super) fn verdict(&self, brokers: Option<usize>) -> Verdict {
+        let seen = self.seen(brokers);
+        let (seen_count, mut listing) = (seen.len(), self.reported.merged_with(seen));
+        let (mut missing, has_enough) = (
+            Vec::new(),
+            brokers.is_some_and(|it| self.live_brokers >= it),
+        );
+        for (position, problem) in listing.problems.iter_mut().enumerate() {
+            if has_enough && problem.known_code() == Some(Code::BrokerDown) {
+                problem.severity = Severity::Warning;
+            } else if position < seen_count {
+                missing.push(problem.message.clone());
+            } else if problem.severity == Severity::Error {
+                let reporter = optional(problem.node.map(|id| format!(" (reported by node {id})")));
+                missing.push(printable(&problem.message) + &reporter);
+            }
+            if problem.known_code() == Some(Code::PartitionLeaderless)
+                && !self.leaderless.is_empty()
+            {
+                let advice = leaderless::advice(&self.leaderless);
+                problem.cure = advice.join("; ");
+                missing.extend(advice);
+            }
+        }
+        Verdict { missing, listing }
+    }
+
+    /// The errors that this command can see without the nodes' lists.
+    fn seen(&self, brokers: Option<usize>) -> Vec<Problem> {
+        let of_ids = |code, label: &str, kind, ids: &[i32]| {
+            let message = format!("{label} {}", joined(ids));
+            (!ids.is_empty()).then(|| Problem::new(code, message).affecting(kind, ids))
+        };
         let fenced = self.ids(|broker| broker.fenced);
-        match brokers {
+        let mut seen = Vec::from_iter(match brokers {
             Some(wanted) if self.live_brokers < wanted => {
-                missing.push(format!(
-                    "{} of {wanted} brokers are live",
-                    self.live_brokers
-                ));
+                let message = format!("{} of {wanted} brokers are live", self.live_brokers);
+                Some(Problem::new(Code::BrokerDown, message).affecting("broker", &fenced))
             }
-            None if !fenced.is_empty() => {
-                missing.push(format!("fenced: broker {}", joined(&fenced)));
-            }
-            _ => {}
+            _ => of_ids(Code::BrokerDown, "fenced: broker", "broker", &fenced),
+        });
+        if let Some(quorum) = self.quorum.as_ref().filter(|it| it.leader().is_some()) {
+            // Stopping another voter now could cost the majority.
+            let waiting = quorum.awaited_voters(self.ids(|broker| !broker.fenced));
+            let label = "without a vote in the metadata quorum yet: node";
+            seen.extend(of_ids(Code::VoterAwaited, label, "node", &waiting));
+            let label = "down or behind in the metadata quorum: controller";
+            seen.extend(of_ids(
+                Code::ControllerDown,
+                label,
+                "node",
+                &quorum.absent_controllers(),
+            ));
+        } else {
+            let reason = optional(self.lost_majority.as_ref().map(|it| format!(": {it}")));
+            seen.push(Problem::new(
+                Code::QuorumNoLeader,
+                format!("the metadata quorum has no leader{reason}"),
+            ));
         }
-        match self
-            .quorum
-            .as_ref()
-            .filter(|quorum| quorum.leader().is_some())
-        {
-            Some(quorum) => {
-                // Who stops another voter now may take the majority with it.
-                let waiting = quorum.awaited_voters(self.ids(|broker| !broker.fenced));
-                if !waiting.is_empty() {
-                    let waiting = joined(&waiting);
-                    missing.push(format!(
-                        "without a vote in the metadata quorum yet: node {waiting}"
-                    ));
-                }
-                let absent = quorum.absent_controllers();
-                if !absent.is_empty() {
-                    missing.push(format!(
-                        "down or behind in the metadata quorum: controller {}",
-                        joined(&absent)
-                    ));
-                }
-            }
-            None => missing.push(match &self.lost_majority {
-                Some(reason) => format!("the metadata quorum has no leader: {reason}"),
-                None => "the metadata quorum has no leader".to_owned(),
-            }),
+        let counts = &self.counts;
+        for (code, label, count) in [
+            (
+                Code::PartitionLeaderless,
+                "partitions without a leader",
+                counts.leaderless_partitions,
+            ),
+            (
+                Code::PartitionUnderReplicated,
+                "under-replicated partitions",
+                counts.under_replicated_partitions,
+            ),
+        ] {
+            seen.extend((count > 0).then(|| Problem::new(code, format!("{label}: {count}"))));
         }
-        let Counts {
-            leaderless_partitions: leaderless,
-            under_replicated_partitions: under_replicated,
-            growing_partitions: growing,
-            ..
-        } = self.counts;
-        if leaderless > 0 {
-            missing.push(format!("partitions without a leader: {leaderless}"));
+        if !counts.growing_partitions.is_empty() {
+            let names = &counts.growing_partitions;
+            let message = format!("partitions with an unfinished move: {}", names.len());
+            seen.push(Problem::new(Code::MoveUnfinished, message).affecting("partition", names));
         }
-        missing.extend(leaderless::advice(&self.leaderless));
-        if under_replicated > 0 {
-            missing.push(format!("under-replicated partitions: {under_replicated}"));
-        }
-        if growing > 0 {
-            missing.push(format!("partitions with an unfinished move: {growing}"));
-        }
-        missing.extend(self.bad_directories.iter().map(ToString::to_string));
-        missing.extend(self.damage.missing());
-        missing
+        seen.extend(self.bad_directories.iter().map(BadDirectory::problem));
+        seen.extend(self.damage.problems());
+        seen
     }
 
     /// One line of what a watcher wants to hear of; lags and offsets, which always change, are not in it.
@@ -235,10 +289,18 @@ impl View {
         let absent = self.quorum.as_ref().map(Quorum::absent_controllers);
         let absent = absent.filter(|ids| !ids.is_empty());
         let absent = optional(absent.map(|ids| format!(" absent-controllers={}", joined(&ids))));
+        let problems = self.verdict.listing.problems.iter();
+        let codes: BTreeSet<_> = problems
+            .filter(|it| it.severity != Severity::Notice)
+            .map(|it| printable(&it.code))
+            .collect();
+        let codes = optional(
+            (!codes.is_empty()).then(|| format!(" problems={}", joined(&Vec::from_iter(codes)))),
+        );
         format!(
             "live={} fenced={} controller={} quorum-leader={} voters={} topics={topics} partitions={partitions} \
              under-replicated={under_replicated_partitions} under-min-isr={under_min_isr_partitions} \
-             leaderless={leaderless_partitions} offline={offline_replicas} bad-directories={} damaged={}{absent}",
+             leaderless={leaderless_partitions} offline={offline_replicas} bad-directories={} damaged={}{absent}{codes}",
             ids(false),
             ids(true),
             or_none(optional(self.controller)),
@@ -258,6 +320,13 @@ impl View {
 impl Counts {
     fn of(metadata: &Metadata) -> Self {
         let partitions = || metadata.partitions();
+        let growing = metadata.topics.iter().flat_map(|(name, topic)| {
+            let growing = topic
+                .partitions
+                .iter()
+                .filter(|(_, it)| !it.adding.is_empty());
+            growing.map(move |(index, _)| format!("{name}-{index}"))
+        });
         Self {
             topics: metadata.topics.len(),
             partitions: partitions().count(),
@@ -267,7 +336,7 @@ impl Counts {
             under_min_isr_partitions: 0,
             leaderless_partitions: partitions().filter(|one| one.leader.is_none()).count(),
             offline_replicas: partitions().map(|one| one.offline.len()).sum(),
-            growing_partitions: partitions().filter(|one| !one.adding.is_empty()).count(),
+            growing_partitions: growing.collect(),
         }
     }
 }
@@ -337,6 +406,10 @@ impl Report for View {
             ]);
         }
         brokers.write(out)?;
+        let problems = problems::lines(&self.verdict.listing);
+        if !problems.is_empty() {
+            writeln!(out, "\n{}", problems.join("\n"))?;
+        }
         self.damage.write_table(out)?;
         if self.bad_directories.is_empty() {
             return Ok(());
@@ -379,12 +452,14 @@ mod tests {
     fn a_healthy_cluster_lacks_nothing() {
         assert!(
             view(false, Some(1), Counts::default())
-                .missing(None)
+                .verdict(None)
+                .missing
                 .is_empty()
         );
         assert!(
             view(false, Some(1), Counts::default())
-                .missing(Some(2))
+                .verdict(Some(2))
+                .missing
                 .is_empty()
         );
     }
@@ -396,7 +471,7 @@ mod tests {
             under_replicated_partitions: 4,
             ..Counts::default()
         };
-        let missing = view(true, None, counts).missing(None).join("; ");
+        let missing = view(true, None, counts).verdict(None).missing.join("; ");
         assert_eq!(
             missing,
             "fenced: broker 2; the metadata quorum has no leader; partitions without a leader: 3; \
@@ -413,7 +488,7 @@ mod tests {
             path: "/data".to_owned(),
             state: disks::State::Full,
         }];
-        assert!(view.missing(None)[0].starts_with("the disk of /data on broker 2 is full"));
+        assert!(view.verdict(None).missing[0].starts_with("the disk of /data on broker 2 is full"));
     }
 
     /// Health said "healthy" when a replaced node served, and before it had its vote: who replaced the next one then lost the
@@ -423,7 +498,7 @@ mod tests {
         let mut view = view(false, Some(1), Counts::default());
         view.brokers[1].id = 3;
         assert_eq!(
-            view.missing(None),
+            view.verdict(None).missing,
             ["without a vote in the metadata quorum yet: node 3"]
         );
     }
@@ -431,7 +506,7 @@ mod tests {
     #[test]
     fn a_number_of_brokers_stands_in_for_all_of_them() {
         let view = view(true, Some(1), Counts::default());
-        assert!(view.missing(Some(1)).is_empty());
-        assert_eq!(view.missing(Some(3)), ["1 of 3 brokers are live"]);
+        assert!(view.verdict(Some(1)).missing.is_empty());
+        assert_eq!(view.verdict(Some(3)).missing, ["1 of 3 brokers are live"]);
     }
 }

@@ -1,24 +1,15 @@
 //! Judges what a broker reports about its machine: clock, names, disks, limits, certificates and settings.
 
-use ottla_telemetry::facts::{Certificate, Disk, Machine, Unresolved};
+use ottla_telemetry::facts::{Disk, Machine, Unresolved, descriptor_problem, space_problem};
+use ottla_telemetry::problems::{Code, Problem};
 
 use super::report::{Check, Notes};
 use crate::log_dirs::LogDir;
-use crate::value::{bytes, rfc3339};
 
 /// Clocks that NTP keeps differ by milliseconds.
 const SKEW_MS_MAX: i64 = 2000;
 /// A spinning disk takes about a tenth of this.
 const FSYNC_MS_MAX: u64 = 100;
-/// Each connection needs a descriptor, and segment files may take up to three quarters of them.
-const OPEN_FILES_MIN: u64 = 4096;
-/// As in the alert `OttlaCertificateExpiring`.
-const RENEW_WITHIN_MS: i64 = 14 * 86_400_000;
-/// A disk is short of space if it has less than this, and less than a tenth of its size.
-const FREE_BYTES_MIN: u64 = 1 << 30;
-
-pub(super) const RENEW: &str =
-    "replace the certificate in the node's key store; the node reloads the file without a restart";
 
 /// A broker's clock between two readings of ours, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug)]
@@ -67,10 +58,12 @@ pub(super) fn judge(machine: Machine, now_ms: i64, notes: &mut Notes) {
     }
     open_files(machine.open_files, machine.open_files_max, notes);
     for one in &machine.certificates {
-        certificate(one, now_ms, notes);
+        notes.derive(one.problem(now_ms));
     }
     for setting in machine.idle_settings {
-        notes.find(Check::Settings, setting.problem, setting.cure);
+        notes.derive(Some(
+            Problem::new(Code::SettingUnused, setting.problem).with_cure(setting.cure),
+        ));
     }
 }
 
@@ -87,29 +80,11 @@ fn fsync(Disk { path, fsync_ms }: &Disk, notes: &mut Notes) {
 }
 
 fn open_files(open: Option<u64>, limit: Option<u64>, notes: &mut Notes) {
-    let problem = match (open, limit) {
-        (_, Some(limit)) if limit < OPEN_FILES_MIN => {
-            format!("the node may open only {limit} files and connections")
+    match limit.map(|limit| descriptor_problem(open, limit)) {
+        Some(None) if open.is_none() => {
+            notes.skip([Check::Limits], "the node cannot count its open files");
         }
-        (Some(open), Some(limit)) if open > limit / 5 * 4 => {
-            format!("the node uses {open} of its {limit} file descriptors")
-        }
-        (None, Some(_)) => {
-            return notes.skip([Check::Limits], "the node cannot count its open files");
-        }
-        _ => return,
-    };
-    let cure = "raise the hard limit and restart the node: LimitNOFILE=1048576 under systemd, --ulimit nofile=1048576 in Docker";
-    notes.find(Check::Limits, problem, cure);
-}
-
-fn certificate(certificate: &Certificate, now_ms: i64, notes: &mut Notes) {
-    let left_ms = certificate.expires_ms.saturating_sub(now_ms);
-    if left_ms < RENEW_WITHIN_MS {
-        let verb = if left_ms < 0 { "expired" } else { "expires" };
-        let (listener, time) = (&certificate.listener, rfc3339(certificate.expires_ms));
-        let problem = format!("the certificate of the listener {listener} {verb} at {time}");
-        notes.find(Check::Certificates, problem, RENEW);
+        problem => notes.derive(problem.flatten()),
     }
 }
 
@@ -121,12 +96,7 @@ pub(super) fn space(dirs: &[LogDir], notes: &mut Notes) {
     for dir in dirs {
         let path = &dir.path;
         match dir.free_bytes.zip(dir.total_bytes) {
-            Some((free, total)) if free < FREE_BYTES_MIN.min(total / 10) => notes.find(
-                Check::Limits,
-                format!("the disk of {path} has only {} free", bytes(free)),
-                "enlarge the disk, or lower retention.ms or retention.bytes of the largest topics",
-            ),
-            Some(_) => {}
+            Some((free, total)) => notes.derive(space_problem(path, free, total)),
             None => notes.skip(
                 [Check::Limits],
                 &format!("the free space of {path} is not known"),
@@ -137,6 +107,8 @@ pub(super) fn space(dirs: &[LogDir], notes: &mut Notes) {
 
 #[cfg(test)]
 mod tests {
+    use ottla_telemetry::facts::Certificate;
+
     use super::super::report::verdict;
     use super::*;
 
@@ -174,7 +146,7 @@ mod tests {
                 listener: "SSL".to_owned(),
                 expires_ms: days * 86_400_000,
             };
-            verdict(|notes| certificate(&one, 86_400_000, notes))
+            verdict(|notes| notes.derive(one.problem(86_400_000)))
         };
         assert_eq!(of(16), "");
         assert!(of(14).contains("SSL expires at 1970-01-15"));

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, Write};
 
+use ottla_telemetry::problems::{Code, Listing, Problem};
 use serde::{Serialize, Serializer};
 
 use crate::output::{Report, joined, printable};
+use crate::value::rfc3339;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Check {
@@ -48,6 +50,15 @@ impl Check {
         Self::Settings,
     ];
 
+    fn of(problem: &Problem) -> Self {
+        match problem.known_code() {
+            Some(Code::DiskLow | Code::DescriptorsLow) => Self::Limits,
+            Some(Code::CertificateExpiring | Code::CertificateNotLoaded) => Self::Certificates,
+            Some(Code::SettingUnsafe | Code::SettingUnused) => Self::Settings,
+            _ => Self::Health,
+        }
+    }
+
     pub(super) fn all_except(other: Self) -> impl Iterator<Item = Self> {
         Self::ALL.into_iter().filter(move |check| *check != other)
     }
@@ -81,6 +92,10 @@ impl Serialize for Check {
 pub(super) struct Notes {
     /// The broker that new notes are about.
     broker: Option<i32>,
+    /// Whether that broker has sent its list of problems.
+    pub(super) has_listed: bool,
+    /// The list of problems.
+    problems: Vec<Problem>,
     /// The brokers concerned, by check, problem and cure.
     found: BTreeMap<(Check, String, String), BTreeSet<i32>>,
     /// The brokers concerned, by reason and checks.
@@ -98,6 +113,31 @@ impl Notes {
     pub(super) fn find(&mut self, check: Check, problem: String, cure: impl Into<String>) {
         let brokers = self.found.entry((check, problem, cure.into()));
         brokers.or_default().extend(self.broker);
+    }
+
+    /// Notes the cluster's list of problems.
+    pub(super) fn list(&mut self, listing: Listing) {
+        for one in &listing.problems {
+            // The visit to such a broker gives a more exact finding.
+            if one.known_code() == Some(Code::BrokerUnreachable) {
+                self.skip([Check::Health], &one.message);
+                continue;
+            }
+            let key = (Check::of(one), one.message.clone(), one.cure.clone());
+            self.found.entry(key).or_default().extend(one.node);
+        }
+        for one in listing.not_checked {
+            let key = (one.reason, vec![Check::Health]);
+            self.skipped.entry(key).or_default().extend(one.node);
+        }
+        self.problems = listing.problems;
+    }
+
+    /// Notes a problem that follows from the broker's facts, unless the broker lists such problems itself.
+    pub(super) fn derive(&mut self, problem: Option<Problem>) {
+        if let Some(problem) = problem.filter(|_| !self.has_listed) {
+            self.find(Check::of(&problem), problem.message, problem.cure);
+        }
     }
 
     pub(super) fn skip(&mut self, checks: impl IntoIterator<Item = Check>, reason: &str) {
@@ -120,6 +160,7 @@ pub(super) struct Diagnosis {
     findings: Vec<Finding>,
     not_checked: Vec<Skipped>,
     passed: Vec<Check>,
+    problems: Vec<Problem>,
 }
 
 #[derive(Debug, Serialize)]
@@ -162,6 +203,7 @@ impl Diagnosis {
             passed: passed.collect(),
             findings,
             not_checked,
+            problems: notes.problems,
         }
     }
 
@@ -187,7 +229,12 @@ impl Report for Diagnosis {
         for one in &self.findings {
             let (check, place) = (one.check, on(&one.brokers));
             writeln!(out, "problem ({check}){place}: {}", printable(&one.problem))?;
-            writeln!(out, "  cure: {}\n", printable(&one.cure))?;
+            writeln!(out, "  cure: {}", printable(&one.cure))?;
+            if let Some(listed) = self.problems.iter().find(|it| it.message == one.problem) {
+                let (code, since) = (printable(&listed.code), rfc3339(listed.since_ms));
+                writeln!(out, "  code: {code}, since {since}")?;
+            }
+            writeln!(out)?;
         }
         for one in &self.not_checked {
             let (checks, place) = (listed(&one.checks), on(&one.brokers));

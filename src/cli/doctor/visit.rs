@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use ottla_client::{Client, ClientError, HostPort, Topics, tls_way_out, told};
 use ottla_telemetry::clock;
-use ottla_telemetry::facts::{FACTS_RESOURCE, IDENTITY, Identity, MACHINE, Machine};
+use ottla_telemetry::facts::{IDENTITY, Identity, MACHINE, Machine};
+use ottla_telemetry::problems::Code;
 use ottla_wire::error_code::ErrorCode;
-use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use serde::de::DeserializeOwned;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
@@ -17,6 +17,7 @@ use super::report::{Check, Notes};
 use super::{reason, replication};
 use crate::configs::{self, Kind};
 use crate::log_dirs;
+use crate::problems::facts_request;
 
 /// A name that takes longer to resolve counts as unknown.
 const RESOLVE_WITHIN: Duration = Duration::from_secs(5);
@@ -40,12 +41,15 @@ pub(super) struct Visit {
     pub(super) broker_count: usize,
     /// Whether this command reached the cluster at an address other than loopback.
     pub(super) is_remote: bool,
+    /// Whether the broker has sent its list of problems.
+    pub(super) has_listed: bool,
 }
 
 impl Visit {
     /// `client` asks the advertised address only.
     pub(super) async fn make(self, mut client: Client) -> Notes {
         let mut notes = Notes::about(self.id);
+        notes.has_listed = self.has_listed;
         if !self.arrives(&mut client, &mut notes).await {
             let reason = "the broker was not reached at its advertised address";
             notes.skip(Check::OF_A_BROKER, reason);
@@ -130,7 +134,7 @@ pub(super) async fn note_failure(
             Check::Certificates,
             format!("the TLS handshake with {subject} fails: {reason}"),
             if reason.contains("expired") {
-                machine::RENEW
+                Code::CertificateExpiring.cure()
             } else {
                 tls_way_out(reason)
             },
@@ -173,15 +177,7 @@ async fn read_clock(client: &mut Client) -> Result<(i32, Reading)> {
 }
 
 async fn ask<T: DeserializeOwned>(client: &mut Client, name: &'static str) -> Result<T> {
-    let request = DescribeConfigsRequest {
-        resources: vec![DescribeConfigsResource {
-            resource_type: FACTS_RESOURCE,
-            resource_name: name.into(),
-            configuration_keys: None,
-        }],
-        ..DescribeConfigsRequest::default()
-    };
-    let answer = client.call_any(&request).await?;
+    let answer = client.call_any(&facts_request(name)).await?;
     let result = answer.decode()?.results.pop().unwrap_or_default();
     if result.error_code != ErrorCode::InvalidRequest {
         told(result.error_code, result.error_message.as_deref())?;

@@ -59,9 +59,11 @@ pub(super) fn stopped(mirror: &MirrorStatus) -> usize {
 /// Why the mirror needs an operator, if it does.
 pub(super) fn trouble(mirror: &MirrorStatus) -> Option<String> {
     let late = mirror.topics.iter().filter(|it| !it.late_writes.is_empty());
+    let stalled = partitions(mirror).filter(|it| it.stalled);
     let counts = [
         (mirror.sync.problems.len(), "problem", ""),
         (stopped(mirror), "stopped partition", ""),
+        (stalled.count(), "stalled partition", ""),
         (late.count(), "topic", " with late writes at the source"),
     ];
     let found = counts.into_iter().filter(|(count, ..)| *count > 0);

@@ -4,12 +4,17 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use ottla_client::remote::{Job, RemoteStatus, Ticket};
-use ottla_client::{Client, ClientError, told};
+use ottla_client::{Client, ClientError, RETRY_BACKOFF, told};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_remote::DescribeRemoteRequest;
 use ottla_wire::messages::manage_remote::ManageRemoteRequest;
+use tokio::time::{Instant, sleep};
 
+use super::problems::failures;
+use crate::say;
 use crate::waiting::Waiting;
+
+const CHECK_WITHIN: Duration = Duration::from_secs(5);
 
 const UNREADABLE: &str = "the broker's answer about the object store cannot be read";
 
@@ -25,6 +30,24 @@ pub(crate) async fn status(client: &mut Client) -> Result<RemoteStatus> {
     let response = answer.decode()?;
     told(response.error_code, response.error_message.as_deref()).map_err(explain)?;
     serde_json::from_slice(&response.status).context(UNREADABLE)
+}
+
+/// Like [`status`], but gives a broker that has just taken charge a moment to look for missing objects.
+pub(crate) async fn checked_status(client: &mut Client) -> Result<RemoteStatus> {
+    let deadline = Instant::now() + CHECK_WITHIN.min(client.timeout());
+    loop {
+        let status = status(client).await?;
+        if !status.checking || !failures(&status).is_empty() {
+            return Ok(status);
+        }
+        if Instant::now() >= deadline {
+            say(
+                "not checked: the cluster is still looking for missing objects after a restart or a failover",
+            );
+            return Ok(status);
+        }
+        sleep(RETRY_BACKOFF).await;
+    }
 }
 
 /// Starts a job and waits until it has succeeded. `noun` names the job in messages.

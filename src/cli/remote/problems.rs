@@ -2,6 +2,7 @@
 
 use anyhow::{Result, bail};
 use ottla_client::remote::RemoteStatus;
+use ottla_telemetry::clock;
 
 use crate::embedded;
 use crate::value::{age_ms, span};
@@ -64,7 +65,7 @@ pub(crate) fn of_backups(status: &RemoteStatus) -> Vec<String> {
         return vec![format!("there is no backup yet; {advice}")];
     };
     let (mut found, age) = (Vec::new(), age_ms(newest.moment_ms));
-    if age > backup.interval_ms.saturating_mul(2) {
+    if backup.is_overdue(clock::wall().as_millis()) {
         found.push(format!(
             "the newest backup is {} old, which is more than twice backup.interval.ms; {advice}",
             span(age)
@@ -85,7 +86,6 @@ pub(crate) fn fail_on(problems: &[String]) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use ottla_client::remote::BackupInfo;
-    use ottla_telemetry::clock;
 
     use super::*;
 

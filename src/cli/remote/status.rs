@@ -20,7 +20,7 @@ struct Assessed {
 }
 
 pub(super) async fn run(reporting: Reporting) -> Result<()> {
-    let status = calls::status(&mut reporting.connect.client()?).await?;
+    let status = calls::checked_status(&mut reporting.connect.client()?).await?;
     let problems = problems::of_store(&status);
     let report = Assessed {
         status,

@@ -23,6 +23,7 @@ export interface Broker { id: number; rack: string | null; host: string; port: n
 export interface Directory { path: string; error: string | null; cordoned: boolean; log_bytes: number; free_bytes: number | null; total_bytes: number | null }
 export interface Offsets { start_offset: number; end_offset: number }
 export interface DamagedReplica { topic: string; partition: number; broker: number; state: string; missing: Offsets[]; lost: Offsets[] }
+export interface Problem { code: string; severity: string; node: number | null; affects: string[]; since_ms: number; message: string; cure: string }
 export interface Voter { id: number; role: string; process_roles: string[] | null; lag: number | null; address: string | null }
 export interface Move { topic: string; partition: number; adding: number[]; removing: number[]; copied_bytes: number; total_bytes: number; waits_for: number[] }
 export interface DirectoryMove { topic: string; partition: number; broker: number; to: string; copied_bytes: number; total_bytes: number }
@@ -59,7 +60,7 @@ export interface Message {
 
 export interface Reports {
   "cluster status": {
-    cluster_id: string; controller: number | null; topics: number; partitions: number; missing: string[];
+    cluster_id: string; controller: number | null; topics: number; partitions: number; problems: Problem[]; not_checked: { node: number | null; reason: string }[];
     leaderless_partitions: number; under_min_isr_partitions: number; under_replicated_partitions: number;
     brokers: { id: number; host: string; port: number; fenced: boolean }[]; quorum: { members: Voter[] } | null;
     damaged_replicas: DamagedReplica[]; repairs: { broker: number; repaired_bytes: number; last_scrub_ms: number | null }[];

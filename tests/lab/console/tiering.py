@@ -20,5 +20,6 @@ def storage(tab: Tab, lab: Lab) -> None:
         lab.ottla("produce archive", "waits")
         tab.says(f"broker {lab.leader('archive').number}: ", "[role=alert]")
         tab.open("overview")
-        tab.says("Problems with tiered storage or backups")
+        tab.says("Healthy, with warnings.")
+        tab.says("store-unavailable")
     lab.ottla("topic delete archive --yes")

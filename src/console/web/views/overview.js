@@ -1,22 +1,54 @@
 // What is wrong, then how busy the cluster is.
 
-import { poll, run, user } from "../api.js";
+import { run, user } from "../api.js";
 import { facts, fill, h, link, panel, sentence, stack } from "../dom.js";
-import { bytes, count, duration } from "../format.js";
+import { bytes, count, duration, time } from "../format.js";
 import { table } from "../table.js";
 import { BEHIND, PARTITION, TOPIC, TRAFFIC, brokerLink, partitionKey } from "./columns.js";
 import { PROBLEMS } from "./problems.js";
-import { storeStatus } from "./storage.js";
 
 /** @import { Place } from "../dom.js" */
-/** @import { DamagedReplica, Group, Log, Offsets, Reports } from "../reports" */
+/** @import { DamagedReplica, Group, Log, Offsets, Problem, Reports } from "../reports" */
+
+/** The view that shows each kind of affected resource. */
+const VIEWS = new Map([["mirror", "mirrors"], ["group", "groups"], ["topic", "topics"], ["broker", "brokers"]]);
+
+const capitalized = (/** @type {string} */ text) => sentence(text.charAt(0).toUpperCase() + text.slice(1));
+const onNode = (/** @type {number | null} */ node) => (node === null ? "" : ` on node ${node}`);
+
+/** @param {Problem} problem */
+function details({ code, node, affects, since_ms: since, cure }) {
+  const [, kind = "", name = ""] = /^(.*?):(.*)$/s.exec(affects[0] ?? "") ?? [];
+  const view = VIEWS.get(kind);
+  const label = /^(store|tiering|objects?|sweeps?|backup)-/.test(code) ? link(code, "storage") : view ? link(code, view, name) : code;
+  return h("div", { class: "dim" }, capitalized(cure), " (", label, `${onNode(node)}, since ${time(since)})`);
+}
+
+const described = (/** @type {Problem} */ problem) => h("li", {}, capitalized(problem.message), details(problem));
 
 /** @param {Reports["cluster status"]} status */
 function troubles(status) {
-  const gone = status.brokers.filter(({ fenced }) => fenced).map(({ id, host, port }) => [link(`Broker ${id}`, "brokers", id), ` is missing (${host}:${port})`]);
-  const counted = PROBLEMS.filter(({ figure }) => status[figure] > 0).map(({ name, figure, title }) => [link(`${title}: ${count(status[figure])}`, "overview", name)]);
-  const others = status.missing.filter((line) => !/^(fenced|partitions without a leader|under-replicated partitions):/.test(line));
-  return [...gone, ...counted, ...others.map((line) => sentence(line.charAt(0).toUpperCase() + line.slice(1)))];
+  const errors = status.problems.filter(({ severity }) => severity === "error");
+  /** @type {Set<Problem | undefined>} */
+  const linked = new Set();
+  /** A line with a link stands for the error of that code. */
+  const item = (/** @type {string} */ code, /** @type {(Node | string)[]} */ ...line) => {
+    const error = errors.find((one) => one.code === code);
+    linked.add(error);
+    return h("li", {}, line, error && details(error));
+  };
+  const gone = status.brokers.filter(({ fenced }) => fenced).map(({ id, host, port }) => item("broker-down", link(`Broker ${id}`, "brokers", id), ` is missing (${host}:${port})`));
+  const counted = PROBLEMS.filter(({ figure }) => status[figure] > 0).map(({ name, code, figure, title }) => item(code, link(`${title}: ${count(status[figure])}`, "overview", name)));
+  return [...gone, ...counted, ...errors.filter((one) => !linked.has(one)).map(described)];
+}
+
+/**
+ * The problems that leave the cluster healthy, and what could not be checked.
+ * @param {Reports["cluster status"]} status
+ */
+function cautions({ problems, not_checked: skipped }) {
+  const unknown = skipped.map(({ node, reason }) => h("li", {}, `Not checked${onNode(node)}: `, sentence(reason)));
+  return [...problems.filter(({ severity }) => severity === "warning").map(described), ...unknown];
 }
 
 /** @param {Offsets[]} ranges */
@@ -45,7 +77,6 @@ function lastScrub(repairs) {
 /** @param {Place} place */
 export function overview(place) {
   const health = h("div", { class: "notice dim", role: "status" }, "Asking the cluster\u2026");
-  const store = h("div", { class: "notice warn" });
   const [cluster, traffic] = [facts(), facts()];
   const damaged = damagedReplicas();
   const damage = h("div", {}, damaged.node);
@@ -60,10 +91,13 @@ export function overview(place) {
       fill(health, h("strong", {}, "The cluster's health is not known."));
       throw error;
     });
-    const wrong = troubles(status);
-    health.className = `notice ${wrong.length > 0 ? "bad" : "good"}`;
-    if (wrong.length > 0) fill(health, h("strong", {}, "The cluster needs attention"), h("ul", {}, wrong.map((line) => h("li", {}, line))));
-    else fill(health, h("strong", {}, "Healthy."), " Every broker is live, and every partition has all its replicas.");
+    const [wrong, doubtful] = [troubles(status), cautions(status)];
+    const notices = status.problems.filter(({ severity }) => severity === "notice").length;
+    health.className = `notice ${wrong.length > 0 ? "bad" : doubtful.length > 0 ? "warn" : "good"}`;
+    const verdict = wrong.length > 0
+      ? [h("strong", {}, "The cluster needs attention"), h("ul", {}, wrong)]
+      : [h("strong", {}, doubtful.length > 0 ? "Healthy, with warnings." : "Healthy."), " Every broker is live, and every partition has all its replicas."];
+    fill(health, verdict, doubtful.length > 0 && h("ul", {}, doubtful), notices > 0 && h("div", { class: "dim" }, sentence(`Notices that \`ottla doctor\` lists: ${count(notices)}`)));
     const isSeparate = status.controller !== null && !status.brokers.some(({ id }) => id === status.controller);
     cluster.set({
       Brokers: link(`${status.brokers.filter(({ fenced }) => !fenced).length} of ${status.brokers.length}`, "brokers"),
@@ -97,16 +131,9 @@ export function overview(place) {
     return warnings;
   }
 
-  void poll(place.signal, 10000, async () => {
-    // The panel of the cluster already shows why a node cannot be asked.
-    const { problems } = await storeStatus().catch(() => ({ problems: [] }));
-    fill(store, problems.length > 0 && link(`Problems with tiered storage or backups: ${count(problems.length)}`, "storage"));
-  });
-
   return stack(
     h("h1", {}, "Overview"),
     health,
-    store,
     panel(place, { command: "ottla cluster status", pause: 500 }, lookAtCluster, cluster.node, damage, about),
     panel(place, { title: "Consumer lag", command: "ottla top groups --sort lag" }, lookAtGroups, behind.node),
     panel(place, { title: "Traffic", command: "ottla top topics" }, lookAtTopics, traffic.node, busiest.node),

@@ -16,15 +16,15 @@ const PARTITIONS_ENOUGH = 500;
 /** The names are flags of `ottla topic describe`. */
 export const PROBLEMS = /** @type {const} */ ([
   {
-    name: "unavailable", figure: "leaderless_partitions", title: "Partitions without a leader",
+    name: "unavailable", code: "partition-leaderless", figure: "leaderless_partitions", title: "Partitions without a leader",
     meaning: "Clients can neither read nor write these partitions until one of their replicas is elected.",
   },
   {
-    name: "under-min-isr", figure: "under_min_isr_partitions", title: "Partitions that refuse writes with acks=all",
+    name: "under-min-isr", code: "", figure: "under_min_isr_partitions", title: "Partitions that refuse writes with acks=all",
     meaning: "These partitions have no leader, or fewer in-sync replicas than min.insync.replicas requires.",
   },
   {
-    name: "under-replicated", figure: "under_replicated_partitions", title: "Under-replicated partitions",
+    name: "under-replicated", code: "partition-under-replicated", figure: "under_replicated_partitions", title: "Under-replicated partitions",
     meaning: "Some replicas of these partitions are offline or behind their leader.",
   },
 ]);

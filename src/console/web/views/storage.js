@@ -18,7 +18,7 @@ const ago = (/** @type {number | undefined} */ ms) => (ms === undefined ? "none"
 const listed = (lines) => lines.length > 0 && h("ul", {}, lines.slice(0, PROBLEMS_MAX).map((line) => h("li", {}, sentence(clip(line, 2000)))));
 
 /** The state of the store and of its backups. It is no problem that a cluster uses neither. */
-export async function storeStatus() {
+async function storeStatus() {
   const status = await run("remote status");
   const isUsed = status.url !== null || status.brokers.some((one) => one.problems.length > 0);
   const ofBackups = isUsed && status.backup.enabled ? (await run("backup status")).problems : [];

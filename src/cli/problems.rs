@@ -1,0 +1,157 @@
+//! Collects the nodes' lists of problems, and prints them.
+
+use std::collections::BTreeSet;
+
+use ottla_client::{Client, ClientError, Link, Said};
+use ottla_telemetry::facts::FACTS_RESOURCE;
+use ottla_telemetry::problems::{Code, Listing, OF_CONTROLLERS, OF_NODE, Problem, Severity};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+
+use crate::output::printable;
+use crate::value::rfc3339;
+
+const TOO_OLD: &str =
+    "the broker does not list its problems; it is Apache Kafka or an older release of ottla";
+
+/// What the nodes have reported.
+#[derive(Debug, Default)]
+pub(crate) struct Reported {
+    pub(crate) listing: Listing,
+    /// The brokers that have sent their lists.
+    pub(crate) brokers: BTreeSet<i32>,
+    pub(crate) unreachable: BTreeSet<i32>,
+}
+
+impl Reported {
+    /// Asks these live brokers, and then has one of them ask the separate controllers.
+    pub(crate) async fn ask(client: &Client, brokers: &[i32], has_controllers: bool) -> Self {
+        let calls = brokers.iter().map(|id| {
+            let (link, resource) = (client.broker(*id), format!("{OF_NODE}{id}"));
+            (
+                *id,
+                tokio::spawn(async move { ask(&*link?, &resource).await }),
+            )
+        });
+        let mut all = Self::default();
+        for (id, call) in calls.collect::<Vec<_>>() {
+            match call
+                .await
+                .unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+            {
+                Ok(Ok(listing)) => {
+                    all.brokers.insert(id);
+                    all.listing.append(listing);
+                }
+                Ok(Err(reason)) => all.listing.skip(Some(id), reason),
+                Err(error) => {
+                    all.unreachable.insert(id);
+                    all.listing.problems.push(unreachable(id, &error));
+                }
+            }
+        }
+        if has_controllers {
+            let link = all.brokers.first().and_then(|id| client.broker(*id).ok());
+            let relayed = async { ask(&*link?, OF_CONTROLLERS).await.ok()?.ok() };
+            match relayed.await {
+                Some(listing) => all.listing.append(listing),
+                None => all
+                    .listing
+                    .skip(None, "no broker could ask the separate controllers"),
+            }
+        }
+        all
+    }
+
+    /// Joins the reports with the problems that this command has `seen` itself, so that each problem is listed once.
+    pub(crate) fn merged_with(&self, mut seen: Vec<Problem>) -> Listing {
+        let mut listing = self.listing.clone();
+        listing
+            .problems
+            .retain(|reported| !seen.iter_mut().any(|it| it.absorb(reported)));
+        listing.problems.splice(..0, seen);
+        listing.problems.sort_by_key(|it| it.severity);
+        listing
+    }
+}
+
+/// The request for one resource of a node's facts.
+pub(crate) fn facts_request(name: &str) -> DescribeConfigsRequest<'_> {
+    DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: FACTS_RESOURCE,
+            resource_name: name.into(),
+            configuration_keys: None,
+        }],
+        ..DescribeConfigsRequest::default()
+    }
+}
+
+/// The inner error says why a broker that answers has sent no list.
+async fn ask(link: &Link, resource: &str) -> Result<Result<Listing, String>, ClientError> {
+    let answer = match link.call(&facts_request(resource)).await {
+        Err(ClientError::NoCommonVersion { .. }) => return Ok(Err(TOO_OLD.to_owned())),
+        answer => answer?,
+    };
+    let (result, mut listing) = (answer.decode()?.results.pop(), Listing::default());
+    for entry in result.iter().flat_map(|it| &it.configs) {
+        listing.read_entry(&entry.name, entry.value.as_deref().unwrap_or_default());
+    }
+    Ok(match result.map(|it| it.error_code) {
+        Some(ErrorCode::None) => Ok(listing),
+        None | Some(ErrorCode::InvalidRequest) => Err(TOO_OLD.to_owned()),
+        Some(code @ ErrorCode::BrokerNotAvailable) => {
+            let message = format!("{} leads to another broker", link.address());
+            return Err(ClientError::Told { code, message });
+        }
+        Some(code) => Err(format!(
+            "the broker refuses to list its problems: {}",
+            Said(code)
+        )),
+    })
+}
+
+fn unreachable(broker: i32, error: &ClientError) -> Problem {
+    // The usual texts of these errors give advice about the bootstrap address and --timeout.
+    let reason = match error {
+        ClientError::Connect { address, cause } => {
+            format!("{address} accepts no connection: {cause}")
+        }
+        ClientError::Timeout { address, after, .. } => {
+            format!("{address} was silent for {} ms", after.as_millis())
+        }
+        error => error.to_string(),
+    };
+    let message = format!("broker {broker} is live but does not answer ({reason})");
+    Problem::new(Code::BrokerUnreachable, message).affecting("broker", [broker])
+}
+
+/// ` on node N`, or nothing.
+fn on_node(node: Option<i32>) -> String {
+    node.map(|id| format!(" on node {id}")).unwrap_or_default()
+}
+
+/// The errors, the warnings and the skipped checks for a terminal. `ottla doctor` shows the notices too.
+pub(crate) fn lines(listing: &Listing) -> Vec<String> {
+    let mut lines = Vec::new();
+    for one in listing
+        .problems
+        .iter()
+        .filter(|it| it.severity != Severity::Notice)
+    {
+        let (severity, place, since) = (
+            one.severity.name(),
+            on_node(one.node),
+            rfc3339(one.since_ms),
+        );
+        lines.push(format!(
+            "{severity} ({}){place} since {since}: {}",
+            one.code, one.message
+        ));
+        lines.push(format!("  cure: {}", one.cure));
+    }
+    for one in &listing.not_checked {
+        lines.push(format!("not checked{}: {}", on_node(one.node), one.reason));
+    }
+    lines.iter().map(|line| printable(line)).collect()
+}
