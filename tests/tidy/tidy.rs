@@ -11,6 +11,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
+mod problems;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -208,15 +210,20 @@ fn unwrapped(text: &str) -> String {
 const IMPORTS: &[(&str, &str)] = &[
     ("ottla_cli", ""),
     ("duty", ""),
-    ("fetcher", ""),
+    ("findings", ""),
+    ("jobs", ""),
+    ("fetcher", "jobs"),
     ("quorum", ""),
     ("relay", "quorum"),
-    ("mirror", "duty fetcher quorum relay"),
+    ("mirror", "duty findings fetcher quorum relay"),
     ("monitor", "duty quorum mirror"),
-    ("tiering", "duty quorum relay monitor"),
+    ("tiering", "duty findings quorum relay monitor"),
     ("console", "ottla_cli quorum relay monitor"),
     ("http", "monitor console"),
-    ("node", "fetcher quorum monitor mirror tiering console http"),
+    (
+        "node",
+        "jobs fetcher quorum monitor mirror tiering console http",
+    ),
     ("offline", "quorum node"),
     ("testing", "node"),
     ("cli", "ottla_cli monitor node offline"),

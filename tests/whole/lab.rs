@@ -8,6 +8,7 @@ pub(crate) mod keys;
 pub(crate) mod member;
 mod openssl;
 mod own_process;
+pub(crate) mod problems;
 pub(crate) mod records;
 pub(crate) mod run;
 pub(crate) mod secured;

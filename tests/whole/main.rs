@@ -24,6 +24,7 @@ mod cluster;
 mod import;
 mod mirror;
 mod node;
+mod problems;
 mod quorum;
 mod repair;
 mod restore;

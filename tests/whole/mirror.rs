@@ -1,6 +1,7 @@
 //! Mirrors between two ottla clusters. The proofs in `tests/proofs/migration` have Kafka as the source.
 
 mod copying;
+mod problems;
 mod promotion;
 mod stops;
 

@@ -12,6 +12,7 @@ use ottla_storage::batch::{BatchBuilder, NewRecord, ProducerStamp};
 use ottla_storage::time::WallMillis;
 use ottla_storage::{ProducerEpoch, ProducerId, Sequence};
 
+use crate::lab::problems::Health as _;
 use crate::lab::records::produce;
 use crate::lab::{Lab, assert_says, copy_directory, until, until_answer};
 use crate::repair::{all_but, consumed, create, damage, fill, until_in_sync};
@@ -23,7 +24,7 @@ pub(crate) const SETTINGS: [&str; 2] = [
 ];
 
 /// A topic that keeps nothing on the local disk.
-const ALL_REMOTE: [(&str, &str); 2] = [
+pub(crate) const ALL_REMOTE: [(&str, &str); 2] = [
     ("remote.storage.enable", "true"),
     ("local.retention.bytes", "0"),
 ];
@@ -57,7 +58,7 @@ pub(crate) fn until_local_start(lab: &Lab, node: i32, start: i64) {
     until_answer(|| offset(lab, node, EARLIEST_LOCAL), |it| *it == start);
 }
 
-fn chunks(lab: &Lab) -> Vec<PathBuf> {
+pub(crate) fn chunks(lab: &Lab) -> Vec<PathBuf> {
     files(&lab.path("store"))
         .into_keys()
         .filter(|it| it.extension().is_some_and(|it| it == "chunk"))
@@ -189,6 +190,7 @@ fn t2_a_damaged_object_is_reported_and_never_served() {
         consumer.wait_with_output().unwrap().stdout.trim_ascii(),
         b"0"
     );
+    lab.until_cured("object-unreadable");
 }
 
 #[test]
@@ -322,7 +324,10 @@ fn recover_with_stale(part: &str) {
             .stderr()
             .contains("add --yes")
     );
+    lab.until_problem("sweeps-held", "store:");
+    lab.until_cured("objects-missing");
     lab.run("remote sweep --yes", "");
+    lab.until_cured("sweeps-held");
     assert_eq!(
         (
             chunks(&lab).len(),
@@ -425,11 +430,16 @@ fn a_broker_with_another_passphrase_says_so() {
     let mut lab = Lab::three();
     lab.listen("PLAINTEXT", &SETTINGS);
     lab.stop(2);
-    lab.commands[1] = lab.commands[1]
+    let usual = lab.commands[1].clone();
+    lab.commands[1] = usual
         .clone()
         .arguments(["--config", "backup.passphrase=sesame"]);
     lab.start_all();
     until_status_says(&lab, "broker 1 differ in backup.passphrase:");
+    lab.until_problem("backup-settings-differ", "node:2");
+    lab.commands[1] = usual;
+    lab.stop_and_restart(2);
+    lab.until_cured("backup-settings-differ");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::lab::http::{http_address, shows};
+use crate::lab::problems::Health as _;
 use crate::lab::run::Done;
 use crate::lab::{Lab, until_answer};
 use crate::repair::{all_but, consumed, damage, fill, until_in_sync};
@@ -122,6 +123,7 @@ fn lost_offsets_are_named_everywhere_until_they_are_skipped() {
     );
     shows(&http, "/readyz", &["200 OK", "\"damaged_replicas\":1"]);
 
+    lab.until_problem("records-lost", "partition:t-0");
     let unconfirmed = lab.try_run("log repair t -p 0 --skip-lost", "");
     assert_eq!(unconfirmed.code(), 1);
     let said = unconfirmed.stderr();
@@ -134,6 +136,7 @@ fn lost_offsets_are_named_everywhere_until_they_are_skipped() {
         lost
     );
     lab.run("cluster health --wait", "");
+    lab.until_cured("records-lost");
     assert_eq!(consumed(&lab), all_but(&[20, 21, 90]));
     shows(
         &http,
@@ -177,8 +180,10 @@ fn a_repair_that_waits_for_a_replica_is_shown_until_the_replica_returns() {
     assert!(said.contains("being repaired in t-0 on broker 1"), "{said}");
     lab.try_run("log repair --skip-lost --yes", "")
         .assert_failed(&["broker 2", "--force"]);
+    lab.until_problem("replica-damaged", "partition:t-0");
 
     lab.start_all();
+    lab.until_cured("replica-damaged");
     lab.run("cluster health --wait", "");
     assert!(lab.json("cluster status")["repairs"][0]["repaired_bytes"].as_u64() > Some(0));
     assert_eq!(consumed(&lab), all_but(&[]));

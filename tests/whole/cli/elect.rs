@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::numbers;
 use crate::lab::http::{http_address, shows};
+use crate::lab::problems::Health as _;
 use crate::lab::records::{batch, produce};
 use crate::lab::run::signal;
 use crate::lab::{IDS, Lab, OTTLA, at, free_address, until, until_answer};
@@ -131,7 +132,9 @@ fn a_conflict_lasts_until_an_operator_chooses_a_log() {
     let said = lab.try_run("partition elect t --replica 1", "").stderr();
     assert!(said.contains("broker 2 discards offsets 50-99"), "{said}");
 
+    lab.until_problem("replica-conflict", "partition:t-0");
     lab.run("partition elect t --replica 2 --yes", "");
+    lab.until_cured("replica-conflict");
     lab.run("cluster health --wait", "");
     assert_eq!(
         lab.run("consume t --from-beginning --exit", ""),

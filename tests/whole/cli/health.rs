@@ -3,6 +3,7 @@
 use rustix::process::Signal;
 
 use crate::lab::http::{http_address, shows};
+use crate::lab::problems::Health as _;
 use crate::lab::run::{run_against, signal};
 use crate::lab::secured::ADMINISTRATOR;
 use crate::lab::{IDS, Lab, assert_says, until_answer};
@@ -56,7 +57,9 @@ fn a_leader_that_has_lost_its_majority_says_so_everywhere() {
         &["WARN", "the quorum has no leader", &missing],
     );
 
+    lab.until_problem("quorum-no-leader", &format!("node:{leader}"));
     lab.start_all();
+    lab.until_cured("quorum-no-leader");
     lab.run("cluster health --wait --brokers 3", "");
     shows(&http, "/readyz", &["200 OK"]);
 }

@@ -6,6 +6,7 @@ use ottla_jepsen::launch::NodeCommand;
 use serde_json::{Value, json};
 
 use crate::lab::http::{http_address, shows};
+use crate::lab::problems::{Health as _, report};
 use crate::lab::run::{Done, run_against};
 use crate::lab::{IDS, Lab, OTTLA, at, named, until};
 
@@ -168,6 +169,28 @@ fn health_and_doctor_name_a_controller_that_is_down() {
     }
     lab.json_through(1, "quorum remove 3");
     lab.json_through(1, "cluster health");
+}
+
+/// Clients cannot reach a separate controller, so a broker asks it.
+#[test]
+fn the_problems_of_a_separate_controller_are_listed_or_not_checked() {
+    let mut lab = Lab::three();
+    lab.commands[at(3)] = command(&lab, 3, 3, "controller").arguments(["-c", "num.io.threads=8"]);
+    lab.start_all();
+    lab.json_through(1, "quorum transfer 1");
+    let broker = lab.address(1).to_string();
+    let cluster = || report(&run_against(&broker, "cluster health --json", ""));
+    assert_eq!(
+        cluster.until_problem("setting-unused", "setting:num.io.threads")["node"],
+        3
+    );
+    lab.kill(3);
+    cluster.until_problem("controller-down", "node:3");
+    assert_eq!(cluster.health()["not_checked"][0]["node"], 3);
+    let series = r#"ottla_problems{code="controller-down",severity="error"} 1"#;
+    shows(&http_address(lab.node(1), "http://"), "/metrics", &[series]);
+    lab.start_all();
+    cluster.until_cured("controller-down");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use rustix::process::Signal;
 
 use super::{await_partition, await_records, mirror_of, node, read, source};
+use crate::lab::problems::Health as _;
 use crate::lab::run::signal;
 use crate::lab::{Lab, copy_directory, until};
 
@@ -67,6 +68,8 @@ fn compaction_past_a_paused_mirror_stops_it() {
     target.run("mirror resume m", "");
     assert_stops(&target, "delete.retention.ms");
     assert_eq!(read(&target), "old\n");
+    target.until_problem("mirror-stopped", "partition:t-0");
     target.run("mirror alter m --allow-missed-deletes", "");
+    target.until_cured("mirror-stopped");
     await_partition(&target, "lag", 0);
 }

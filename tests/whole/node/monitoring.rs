@@ -191,6 +191,7 @@ fn a_bundle_has_the_state_and_no_secret() {
         r#""topic":"orders","partition":6,"leader":1"#,
         "ottla_leaders 7",
         "voters",
+        r#""not_checked": []"#,
     ] {
         assert!(all.contains(part), "{part}");
     }

@@ -6,6 +6,7 @@ use ottla::wire::error_code::ErrorCode;
 use ottla_storage::batch::Batches;
 
 use super::{consumed, create, segments, stored, until_in_sync};
+use crate::lab::problems::Health as _;
 use crate::lab::records::{batch, produce};
 use crate::lab::{Lab, assert_says, until};
 
@@ -51,12 +52,17 @@ fn r5_a_broken_leader_is_replaced_and_keeps_its_files_until_it_is_moved() {
     lab.stop_and_restart(1);
     assert_says(lab.node(1), &breach);
     assert_eq!(stored(&lab, 1), broken);
+    assert_eq!(
+        lab.until_problem("invariant-broken", "partition:t-0")["node"],
+        1
+    );
 
     for (to, replicas) in [("2,3", [2, 3]), ("1,2", [1, 2])] {
         lab.run(&format!("reassign plan t --to {to} --out to-{to}.json"), "");
         lab.run(&format!("reassign apply to-{to}.json --wait"), "");
         until_in_sync(&lab, &replicas);
     }
+    lab.until_cured("invariant-broken");
     assert_says(
         lab.node(1),
         &["deleting a log", "start=0 end=1", "moved to another broker"],

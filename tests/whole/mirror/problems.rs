@@ -1,0 +1,87 @@
+//! A mirror reports into the list of problems.
+
+use super::{create, mirror_of, node, source};
+use crate::lab::http::{http_address, shows};
+use crate::lab::problems::Health as _;
+use crate::repair::{damage, fill};
+
+/// Neither health nor `doctor` mentioned a mirror that had lost its source.
+#[test]
+fn a_broken_mirror_shows_everywhere_and_blocks_no_restart() {
+    let mut source = source();
+    let target = mirror_of(&source);
+    source.stop(1);
+    target.until_problem("mirror-sync-failed", "mirror:m");
+    let health = target.try_run("cluster health", "");
+    assert_eq!(health.succeeded(), "healthy\n");
+    assert!(
+        health.stderr().contains("warning (mirror-sync-failed)"),
+        "{}",
+        health.stderr()
+    );
+    assert!(
+        target
+            .run("cluster status", "")
+            .contains("mirror-sync-failed")
+    );
+    let doctor = target.try_run("doctor", "");
+    assert_eq!(doctor.code(), 10);
+    assert!(
+        doctor.stdout().contains("code: mirror-sync-failed"),
+        "{}",
+        doctor.stdout()
+    );
+    let http = http_address(target.node(1), "http://");
+    shows(&http, "/readyz", &["200 OK"]);
+    shows(&http, "/debug/problems.json", &["mirror-sync-failed"]);
+    shows(
+        &http,
+        "/metrics",
+        &[r#"ottla_problems{code="mirror-sync-failed",severity="warning"} 1"#],
+    );
+
+    source.start_all();
+    target.until_cured("mirror-sync-failed");
+}
+
+/// A partition that waited for ever never counted as trouble.
+#[test]
+fn a_mirror_that_waits_at_a_lost_batch_is_stalled() {
+    let (mut source, target) = (node(&[]), node(&[]));
+    fill(&source, &[1]);
+    source.stop(1);
+    damage(&source, 1, &[60]);
+    source.start_all();
+    target.run(&create(&source, ""), "");
+    target.until_problem("mirror-stalled", "partition:t-0");
+    target
+        .try_run("mirror status m", "")
+        .assert_failed(&["1 stalled partition"]);
+    source.run("log repair --skip-lost --yes", "");
+    target.until_cured("mirror-stalled");
+    target.run("mirror status m --wait --within 1m", "");
+}
+
+/// A restart forgot the late writes once the source was shut down.
+#[test]
+fn late_writes_are_remembered_without_the_source() {
+    let mut source = source();
+    let mut target = mirror_of(&source);
+    target.run("mirror promote m --force --yes", "");
+    source.run("produce t", "late\n");
+    target.until_problem("mirror-late-writes", "topic:t");
+    let stored = std::fs::read_to_string(target.data(1).join("late-writes.json")).unwrap();
+    assert!(
+        stored.starts_with(r#"{"version":1,"findings":{""#),
+        "{stored}"
+    );
+    assert!(
+        stored.ends_with(r#":[{"partition":0,"start":2,"end":3}]}}"#),
+        "{stored}"
+    );
+    source.stop(1);
+    target.crash_and_restart(1);
+    target.until_problem("mirror-late-writes", "topic:t");
+    target.run("mirror delete m --yes", "");
+    target.until_cured("mirror-late-writes");
+}

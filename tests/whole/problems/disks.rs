@@ -1,0 +1,90 @@
+//! Problems of disks. The node runs inside the test, on disks whose faults the test controls.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use ottla::config::{NodeConfig, Sources};
+use ottla::node::{Disks, Node};
+use ottla_jepsen::disk::SimDisk;
+
+use crate::lab::problems::Health as _;
+use crate::lab::records::{batch, produce};
+use crate::lab::{Lab, in_own_process};
+
+fn start(address: SocketAddr, data: &SimDisk, quorum: &SimDisk) -> Node {
+    let flags = [
+        ("listeners", &*format!("PLAINTEXT://{address}")),
+        ("log.dirs", "/a,/b"),
+        ("cordoned.log.dirs", "/a"),
+        ("http.listener", "off"),
+        ("flush.on.ack", "true"),
+    ]
+    .map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let sources = Sources {
+        flags: flags.into(),
+        ..Sources::default()
+    };
+    let disks = Disks {
+        storage: Arc::new(data.mount()),
+        raft: Arc::new(quorum.mount()),
+    };
+    Node::start(NodeConfig::load(&sources).unwrap(), &disks).unwrap()
+}
+
+#[test]
+fn a_disk_that_fills_up_hangs_or_fails_is_reported_until_it_works_again() {
+    in_own_process(|address| {
+        let (data, quorum, lab) = (SimDisk::new(), SimDisk::new(), Lab::alone_at(address));
+        let node = start(address, &data, &quorum);
+        lab.run("produce t", "first\n");
+        let write = || {
+            let mut client = lab.connect(1);
+            std::thread::spawn(move || produce(&mut client, "t", -1, &batch(&["more"])));
+        };
+
+        data.limit_space(Some(500 << 20));
+        lab.until_problem("disk-low", "directory:/b");
+        data.limit_space(Some(0));
+        write();
+        lab.until_problem("disk-full", "directory:/b");
+        data.limit_space(None);
+        lab.until_cured("disk-full");
+        lab.until_cured("disk-low");
+
+        let (release, released) = std::sync::mpsc::sync_channel::<()>(0);
+        data.during_next_sync(move || {
+            let _ = released.recv();
+        });
+        write();
+        lab.until_problem("disk-stalled", "directory:/");
+        drop(release);
+        lab.until_cured("disk-stalled");
+        lab.run("cluster health --wait", "");
+        lab.run("produce t", "again\n");
+
+        data.fail_next_syncs(1);
+        write();
+        lab.until_problem("disk-failed", "directory:/b");
+        lab.until_problem("replica-offline", "partition:t-0");
+        node.stop();
+        data.kill();
+        let node = start(address, &data, &quorum);
+        lab.until_cured("disk-failed");
+        lab.until_cured("replica-offline");
+        node.stop();
+    });
+}
+
+#[test]
+fn a_quorum_log_without_space_is_reported() {
+    in_own_process(|address| {
+        let (data, quorum, lab) = (SimDisk::new(), SimDisk::new(), Lab::alone_at(address));
+        let node = start(address, &data, &quorum);
+        quorum.refuse_writes(true);
+        lab.try_run("topic create t --timeout 1s", "");
+        lab.until_problem("quorum-disk-full", "node:1");
+        quorum.refuse_writes(false);
+        lab.until_cured("quorum-disk-full");
+        node.stop();
+    });
+}

@@ -1,0 +1,143 @@
+//! Problems of one node's process, certificates and settings.
+
+use std::cell::RefCell;
+use std::fs;
+
+use ottla::clock::wall;
+use ottla::telemetry::facts::FACTS_RESOURCE;
+use ottla::telemetry::problems::{Listing, OF_NODE};
+use ottla::wire::error_code::ErrorCode;
+use ottla::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla::wire::messages::describe_mirrors::DescribeMirrorsRequest;
+use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+use serde_json::{Value, json};
+
+use crate::lab::Lab;
+use crate::lab::client::Client;
+use crate::lab::keys::{Signer, parameters};
+use crate::lab::problems::{Health as _, report};
+use crate::lab::records::{batch, produce};
+use crate::lab::secured::ADMINISTRATOR;
+
+/// The node's list, over a connection that is already open.
+fn listed(client: &mut Client) -> Value {
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: FACTS_RESOURCE,
+            resource_name: format!("{OF_NODE}1").into(),
+            configuration_keys: None,
+        }],
+        ..DescribeConfigsRequest::default()
+    };
+    client.call(4, &request, |response| {
+        let mut listing = Listing::default();
+        for entry in &response.results[0].configs {
+            listing.read_entry(&entry.name, entry.value.as_deref().unwrap());
+        }
+        json!(listing)
+    })
+}
+
+/// A thread that could not be started was logged once, and the node did none of its work until a restart.
+#[test]
+fn a_job_that_lacks_descriptors_is_reported_and_starts_once_it_has_them() {
+    let lab = Lab::start();
+    let (watcher, mut asker) = (RefCell::new(lab.connect(1)), lab.connect(1));
+    listed(&mut asker);
+    let pid = Pid::from_raw(lab.node(1).id().cast_signed());
+    let none = Rlimit {
+        current: Some(1),
+        ..getrlimit(Resource::Nofile)
+    };
+    let usual = prlimit(pid, Resource::Nofile, none).unwrap();
+    asker.send_request(0, &DescribeMirrorsRequest::default());
+    let node = || listed(&mut watcher.borrow_mut());
+    node.until_problem("job-failed", "job:mirror");
+    node.until_problem("descriptors-low", "node:1");
+
+    prlimit(pid, Resource::Nofile, usual).unwrap();
+    lab.until_cured("descriptors-low");
+    lab.until_cured("job-failed");
+    lab.run("mirror list", "");
+}
+
+#[test]
+fn settings_without_an_effect_are_reported_until_they_are_corrected() {
+    let mut lab = Lab::with(&["super.users=User:alice"]);
+    lab.run("topic create t -c local.retention.ms=1000", "");
+    assert_eq!(
+        lab.until_problem("setting-unused", "topic:t")["severity"],
+        "notice"
+    );
+    lab.until_problem("setting-unsafe", "node:1");
+    lab.run("topic alter t --delete local.retention.ms", "");
+    lab.listen("PLAINTEXT", &[]);
+    lab.until_cured("setting-unused");
+    lab.until_cured("setting-unsafe");
+}
+
+#[test]
+fn certificates_token_keys_and_the_audit_log_are_watched() {
+    let mut lab = Lab::alone().with_keys();
+    lab.write("keys.json", Signer(1).key_set());
+    lab.listen(
+        "SASL_SSL",
+        &[
+            ADMINISTRATOR,
+            "audit.log={}/audit.log",
+            "sasl.enabled.mechanisms=SCRAM-SHA-512,OAUTHBEARER",
+            "sasl.oauthbearer.jwks.endpoint.url=file://{}/keys.json",
+            "sasl.oauthbearer.expected.audience=ottla",
+            "sasl.oauthbearer.expected.issuer=tests",
+        ],
+    );
+    lab.admin("cluster health --wait");
+    let node = || report(&lab.try_admin("cluster health --json", ""));
+
+    lab.write("keys.json", "no keys");
+    node.until_problem("token-keys-unavailable", "node:1");
+    lab.write("keys.json", Signer(1).key_set());
+
+    lab.write("node.pem", "no certificate");
+    node.until_problem("certificate-not-loaded", "listener:SASL_SSL");
+    let (mut brief, now) = (parameters("node"), wall().as_millis().unsigned_abs());
+    brief.not_after = rcgen::date_time_ymd(1970, 1, 4) + std::time::Duration::from_millis(now);
+    lab.write("node.pem", lab.authority().sign(&brief).pem());
+    node.until_cured("certificate-not-loaded");
+    node.until_problem("certificate-expiring", "listener:SASL_SSL");
+    lab.write("node.pem", lab.authority().issue("node").pem());
+    node.until_cured("certificate-expiring");
+
+    fs::remove_file(lab.path("audit.log")).unwrap();
+    fs::create_dir(lab.path("audit.log")).unwrap();
+    lab.admin("topic create first");
+    node.until_problem("audit-log-failed", "node:1");
+    fs::remove_dir(lab.path("audit.log")).unwrap();
+    lab.admin("topic create second");
+    node.until_cured("audit-log-failed");
+    node.until_cured("token-keys-unavailable");
+}
+
+#[test]
+fn a_log_that_cannot_be_compacted_is_reported_until_its_batch_is_deleted() {
+    let mut lab = Lab::with(&["log.cleaner.backoff.ms=50"]);
+    lab.run(
+        "topic create t -c validate.records=header -c segment.ms=1",
+        "",
+    );
+    // The batch claims to be compressed with gzip, and has a valid checksum.
+    let mut bytes = batch(&["this is not gzip"]);
+    bytes[22] |= 1;
+    let checksum = crc32c::crc32c(&bytes[21..]);
+    bytes[17..21].copy_from_slice(&checksum.to_be_bytes());
+    assert_eq!(
+        produce(&mut lab.connect(1), "t", -1, &bytes).0,
+        ErrorCode::None
+    );
+    lab.run("topic alter t --set cleanup.policy=compact,delete", "");
+    lab.run("produce t -K :", "key:value\n");
+    lab.until_problem("compaction-stuck", "node:1");
+    lab.run("topic trim t --to-offset 1 --yes", "");
+    lab.stop_and_restart(1);
+    lab.until_cured("compaction-stuck");
+}
