@@ -79,7 +79,10 @@ impl Unreadable {
         let mut all = self.0.borrow_mut();
         all.retain(|_, it| it.is_retained(agent));
         let problems = all.values().map(|it| {
-            let mut problem = Problem::new(Code::ObjectUnreadable, &it.message);
+            let cure = format!(
+"put an intact copy of the object back; otherwise save the partition's earlier records, delete them together with the lost ones by running `ottla topic trim TOPIC -p {} --to-offset {}`, and run `ottla backup now`",
+it.partition, it.last_offset + 1);
+let mut problem = Problem::new(Code::ObjectUnreadable, &it.message).with_cure(cure);
             problem.since_ms = it.since_ms;
             problem.affecting("partition", it.key().map(|key| agent.name_of(key)))
         });

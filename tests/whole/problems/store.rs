@@ -65,7 +65,11 @@ fn a_damaged_object_is_remembered_until_its_offsets_are_deleted() {
         lab.until_problem("object-unreadable", "partition:t-0"),
         before
     );
-    lab.run("topic trim t --to-offset 1 --yes", "");
+    assert!(
+        before["cure"].to_string().contains("-p 0 --to-offset 1`"),
+        "{before}"
+    );
+    lab.run("topic trim t -p 0 --to-offset 1 --yes", "");
     lab.until_cured("object-unreadable");
 }
 
