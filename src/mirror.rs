@@ -33,9 +33,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use arc_swap::ArcSwap;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::broker::Broker;
 use crate::broker::mirrors::{Asked, Call};
@@ -104,6 +104,7 @@ impl Mirrors {
             local: self.local,
             running: RefCell::default(),
             followed: Cell::default(),
+            described: Notify::new(),
         });
         let serve = async {
             let mut next = self.first_call;
@@ -132,8 +133,11 @@ impl Mirrors {
                 file.save(late).await;
                 problems::publish(&reports, &agent.local.image(), &mut reporter);
                 self.reports.store(Arc::new(reports));
-                let _ = timeout(pause, applied.changed()).await;
-                sleep(CHANGES_WITHIN).await;
+                tokio::select! {
+                    _ = applied.changed() => sleep(CHANGES_WITHIN).await,
+                    () = agent.described.notified() => {}
+                    () = sleep(pause) => {}
+                }
             }
         };
         tokio::join!(serve, follow);
@@ -146,6 +150,8 @@ struct Agent {
     running: RefCell<BTreeMap<Arc<str>, Running>>,
     /// The version of the metadata that the replicas had when `running` last followed it.
     followed: Cell<ImageVersion>,
+    /// Notified when this broker is asked about its mirrors, so that its list of problems does not lag behind `mirror status`.
+    described: Notify,
     late_writes: RefCell<late_writes::Ranges>,
 }
 
@@ -259,6 +265,7 @@ impl Agent {
                 serde_json::to_vec(&receipt.await?)?
             }
             Asked::Describe { name, scope } => {
+                self.described.notify_one();
                 match Scope::from_code(scope).context("the scope is unknown")? {
                     Scope::Cluster => serde_json::to_vec(
                         &status::of_cluster(&self.local, name.as_deref()).await?,
