@@ -4,12 +4,13 @@
 //! same split their votes again and again; and it knows a voter by its id alone, so a node whose disk was replaced would
 //! count itself among the voters of the oldest entries that it reads, and lead them.
 //!
-//! - A node stands after a silence whose length is drawn anew each time.
+//! - A node stands after a silence whose length is drawn anew each time, and only if a majority grants its pre-vote.
 //! - It stands, and votes, only if the newest membership that it holds, committed or not, names it *with its directory*. The
 //!   first voters of a new cluster hold none yet, and vote.
 //! - A leader that others should replace, because its disk is full or it leaves the quorum, stops its heartbeats, so that one
 //!   of them takes over.
 
+mod pre_vote;
 mod silence;
 mod standing;
 mod unfit_leader;
@@ -20,11 +21,13 @@ use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::error::Fatal;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use crate::config::Timing;
 use crate::engine::Engine;
 use crate::log::LogStore;
+use crate::network::Network;
 use crate::types::{DirectoryId, NodeId};
 
 pub(crate) use silence::{Hearing, Silence};
@@ -36,6 +39,14 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// What a voter that should not lead waits longer than others. Also longer than a leader like it steps aside, which is no
 /// better and no worse.
 const UNFIT_WAIT: Duration = unfit_leader::ASIDE.saturating_mul(2);
+
+/// A candidate writes its vote, its victory and its first entry, one after the other.
+const WRITES_PER_ELECTION: u32 = 3;
+
+/// How long the voters must be without a leader before a process stands that no member has called.
+const UNREACHED_WAIT: Duration = Duration::from_secs(2);
+/// The pre-votes of one node that may wait for answers at once.
+const ATTEMPTS_MAX: usize = 12;
 
 /// Who this node is, how it keeps time, and what it watches.
 #[derive(Clone)]
@@ -80,7 +91,9 @@ impl Elections {
     }
 
     /// Stands for election whenever it is time, until the engine stops.
-    pub(crate) async fn run(self, engine: Engine) {
+    pub(crate) async fn run(self, engine: Engine, network: Network) {
+        // A voter that does not answer must not delay the next attempt, and a slow one must still count. So attempts overlap.
+        let mut attempts = JoinSet::new();
         let mut unfit = UnfitLeader::default();
         let mut was_busy = false;
         // The engine's end is the only error.
@@ -97,7 +110,9 @@ impl Elections {
                     Duration::ZERO
                 }
             };
-            self.silence.too_long(&self.timing, longer).await;
+            self.silence
+                .too_long(&self.timing, longer, || self.log.writes().last())
+                .await;
             let asked = Instant::now();
             let Ok((state, standing)) = self.look(&engine).await else {
                 return;
@@ -114,10 +129,41 @@ impl Elections {
                 self.silence.begin_anew();
             } else if state != ServerState::Leader {
                 was_busy = false;
-                self.silence.stood();
-                // Its end is seen above.
-                drop(engine.trigger().elect().await);
+                self.silence.canvasses();
+                while attempts.try_join_next().is_some() {}
+                if attempts.len() < ATTEMPTS_MAX {
+                    attempts.spawn(self.clone().stand(engine.clone(), network.clone()));
+                }
             }
+        }
+    }
+
+    /// Stands for election if a majority agrees, unless another election or a leader has come first.
+    async fn stand(self, engine: Engine, network: Network) {
+        let before = self.silence.events();
+        // No call ever reaches a clone of a running node, so such a process lets the others go first. A new quorum has no callers yet.
+        let has_had_leader = engine
+            .data_metrics()
+            .borrow()
+            .last_log
+            .is_some_and(|it| it.index > 0);
+        if has_had_leader
+            && !self.silence.is_reached()
+            && self
+                .look(&engine)
+                .await
+                .is_ok_and(|(_, it)| it != Standing::Alone)
+        {
+            if !pre_vote::canvass(self.node, &engine, &network).await {
+                return;
+            }
+            tokio::time::sleep(UNREACHED_WAIT).await;
+        }
+        if pre_vote::canvass(self.node, &engine, &network).await && self.silence.events() == before
+        {
+            self.silence.stood();
+            // This fails only if the engine has stopped.
+            drop(engine.trigger().elect().await);
         }
     }
 
@@ -125,7 +171,7 @@ impl Elections {
     async fn lead(&self, engine: &Engine, unfit: &mut UnfitLeader, standing: Standing) {
         let is_unfit = self.is_unfit() && standing != Standing::Alone;
         self.set_aside(engine, unfit.steps_aside(Instant::now(), is_unfit));
-        self.silence.begin_anew();
+        self.silence.has_leader();
         let mut metrics = engine.server_metrics();
         metrics.mark_unchanged();
         drop(timeout(LOOK_EVERY, metrics.changed()).await);

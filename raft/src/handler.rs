@@ -68,6 +68,7 @@ impl Inner {
         if to != local {
             return Err(Refusal::NotAddressed);
         }
+        self.elections.silence.note_reached();
         // openraft would take the call and answer once there is space.
         if *self.log.blocked().borrow() {
             return Err(Refusal::DiskFull);
@@ -114,7 +115,7 @@ impl Inner {
                 unless_of_a_namesake(answer, &vote, from)
             }
             Call::Vote { vote, last } => {
-                if !self.standing().may_vote() {
+                if !self.standing().may_vote() || self.leads_a_majority() {
                     return Ok(self.refuse_vote());
                 }
                 let rpc = VoteRequest::new(vote.into(), last.map(Into::into));
@@ -136,6 +137,9 @@ impl Inner {
                 };
                 unless_of_a_namesake(answer, &vote, from)
             }
+            Call::PreVote { last, .. } => Ok(Answer::PreVote {
+                is_granted: self.would_vote(last.map(Into::into)).await,
+            }),
             Call::Stand { vote } => Ok(Answer::Stand {
                 is_standing: self.stand_for(vote),
             }),

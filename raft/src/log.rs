@@ -17,6 +17,7 @@ mod salvage;
 mod segment;
 mod store;
 mod writer;
+mod writes;
 
 #[cfg(test)]
 mod model_tests;

@@ -21,7 +21,7 @@ use crate::metrics::Metrics;
 use crate::types::{Member, NodeId};
 
 pub use orders::{Order, OrderError};
-pub use seats::{Seating, Step};
+pub use seats::{Seating, Step, are_voters_chosen};
 
 /// A member that has not answered for this long does not count as healthy.
 const HEALTHY: Duration = Duration::from_secs(1);

@@ -46,7 +46,9 @@ const KIB_BACKOFF: Duration = Duration::from_micros(30);
 const OBSERVER_HEARTBEAT: Duration = Duration::from_millis(500);
 /// After a call that did not reach an observer.
 const OBSERVER_BACKOFF: Duration = Duration::from_millis(100);
-/// For an answer to a vote or an empty append. A connection that is lost is noticed by the transport.
+/// For an answer to a vote or a pre-vote. It may wait for a slow disk, and unlike an append it is not repeated.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
+/// For an answer to an empty append. A connection that is lost is noticed by the transport.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// For an answer to a piece of a snapshot: the last one's installs the whole of it.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -58,7 +60,7 @@ const PROBE_PAUSE: Duration = Duration::from_millis(1);
 /// Heartbeats to one peer that wait for their answers at most.
 const HEARTBEATS_MAX: usize = 8;
 /// How long heartbeats go on while the leader's disk syncs: a slow sync should not cost an election, a disk that hangs should.
-const SYNC_MAX: Duration = Duration::from_secs(1);
+pub(crate) const SYNC_MAX: Duration = Duration::from_secs(1);
 /// How much longer they go on for each KiB that is being written: the disk may be as slow as 4 MiB a second.
 const KIB_SYNC_MAX: Duration = Duration::from_micros(250);
 
@@ -186,6 +188,20 @@ impl Network {
         matches!(answer, Ok(Answer::Stand { is_standing: true }))
     }
 
+    /// Asks a voter whether it would grant `vote` to a candidate whose log ends with `last`.
+    pub(crate) async fn pre_vote(
+        &self,
+        target: NodeId,
+        node: &Member,
+        vote: &Vote,
+        last: Option<LogId>,
+    ) -> bool {
+        let (vote, last) = (vote.into(), last.map(Into::into));
+        let (line, call) = (self.line(target, node), Call::PreVote { vote, last });
+        let answer = line.call::<Infallible>(CallClass::Consensus, call).await;
+        matches!(answer, Ok(Answer::PreVote { is_granted: true }))
+    }
+
     fn line(&self, target: NodeId, node: &Member) -> Line {
         Line {
             transport: Arc::clone(&self.transport),
@@ -297,12 +313,15 @@ impl Line {
         call: Call,
     ) -> Result<Answer, CallError<E>> {
         let sent = call.vote();
+        let is_pre_vote = matches!(call, Call::PreVote { .. });
+        let is_vote = is_pre_vote || matches!(call, Call::Vote { .. });
         let request = crate::rpc::encode_request(&Request {
             address: self.address,
             call,
         });
         let kib = u32::try_from(request.len() >> 10).unwrap_or(u32::MAX);
         let answer = match class {
+            CallClass::Consensus if is_vote => VOTE_TIMEOUT,
             CallClass::Consensus => ANSWER_TIMEOUT,
             CallClass::Snapshot => SNAPSHOT_TIMEOUT,
         };
@@ -315,7 +334,13 @@ impl Line {
             TransportError::Unreachable(_) => RPCError::Unreachable(Unreachable::new(&error)),
             TransportError::Broken(_) => RPCError::Network(NetworkError::new(&error)),
         })?;
-        let answer = self.check(&bytes, sent);
+        let answer = match self.check(&bytes, sent) {
+            // An earlier release cannot read the question, and decides in the election itself.
+            Err(AnswerError::Refused(Refusal::Malformed)) if is_pre_vote => {
+                Ok(Answer::PreVote { is_granted: true })
+            }
+            answer => answer,
+        };
         // A refusal lasts: calling again at once would only keep both sides busy.
         answer.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }

@@ -193,10 +193,10 @@ impl Raft {
         };
         let stood = elections.stand_if_alone(&engine).await;
         stood.map_err(|error| StartError::Engine(fatal(error)))?;
-        tokio::spawn(elections.clone().run(engine.clone()));
+        tokio::spawn(elections.clone().run(engine.clone(), network.clone()));
         tokio::spawn(stand_still_while_blocked(engine.clone(), log.blocked()));
         tokio::spawn(snapshot_when_due(engine.clone(), snapshot_due));
-        let (leadership, fatal) = watch_engine(&engine, &log);
+        let (leadership, fatal) = watch_engine(&engine, &log, elections.silence.leader_lost());
         let progress = Progress::start(&engine);
         let inner = Inner {
             config,
@@ -373,6 +373,26 @@ impl Raft {
     /// The time since a leader last called this process, if one has.
     pub fn since_leader(&self) -> Option<Duration> {
         self.inner.elections.silence.heard().map(|at| at.elapsed())
+    }
+
+    /// Notes that a member has reached this process in some other way, which shows that it is not a clone.
+    pub fn note_reached(&self) {
+        self.inner.elections.silence.note_reached();
+    }
+
+    /// How long the write to the log that is under way has taken so far.
+    pub fn write_age(&self) -> Duration {
+        self.inner.log.writes().age()
+    }
+
+    /// Whether this node refuses the leader's entries, because they contradict what is committed here.
+    pub fn is_forked(&self) -> bool {
+        self.inner.fork.is_reported()
+    }
+
+    /// How long the writes to the log have lately taken at least.
+    pub fn write_time(&self) -> Duration {
+        self.inner.log.writes().usual()
     }
 
     /// Waits until the membership is no longer that of the entry `at`. Returns `false` if the node has stopped.
@@ -615,7 +635,9 @@ impl Inner {
         let is_blocked = *self.log.blocked().borrow();
         let metrics = self.engine.server_metrics();
         let metrics = metrics.borrow();
-        let leader = metrics.current_leader.filter(|_| !is_blocked);
+        let is_lost = *self.elections.silence.leader_lost().borrow();
+        let leader =
+            known_leader(metrics.id, metrics.current_leader, is_lost).filter(|_| !is_blocked);
         (Term(metrics.vote.leader_id.term), leader)
     }
 
@@ -634,6 +656,11 @@ impl Inner {
             _ = blocked.wait_for(|is_blocked| *is_blocked) => {}
         }
     }
+}
+
+/// The leader that the engine names, unless that is another node and has been silent for too long.
+fn known_leader(me: NodeId, named: Option<NodeId>, is_lost: bool) -> Option<NodeId> {
+    named.filter(|leader| *leader == me || !is_lost)
 }
 
 fn fatal(error: openraft::error::Fatal<NodeId>) -> Fatal {
@@ -686,6 +713,7 @@ async fn stand_still_while_blocked(engine: Engine, mut blocked: watch::Receiver<
 fn watch_engine(
     engine: &Engine,
     log: &LogStore,
+    mut leader_lost: watch::Receiver<bool>,
 ) -> (watch::Receiver<Leadership>, watch::Receiver<Option<Fatal>>) {
     let (leadership, leadership_watch) = watch::channel(Leadership::default());
     let (fatal_sender, fatal_watch) = watch::channel(None);
@@ -696,6 +724,7 @@ fn watch_engine(
         loop {
             // The engine stands still, and the others elect a leader of which it does not hear.
             let is_blocked = *blocked.borrow_and_update();
+            let is_lost = *leader_lost.borrow_and_update();
             let now = {
                 let metrics = metrics.borrow_and_update();
                 let term = Term(metrics.current_term);
@@ -703,7 +732,8 @@ fn watch_engine(
                 (
                     Leadership {
                         term,
-                        leader: metrics.current_leader.filter(|_| !is_blocked),
+                        leader: known_leader(metrics.id, metrics.current_leader, is_lost)
+                            .filter(|_| !is_blocked),
                     },
                     stopped,
                 )
@@ -725,6 +755,7 @@ fn watch_engine(
                 changed = metrics.changed() => if changed.is_err() { return },
                 changed = log_failure.changed() => if changed.is_err() { return },
                 changed = blocked.changed() => if changed.is_err() { return },
+                changed = leader_lost.changed() => if changed.is_err() { return },
             }
         }
     });

@@ -55,6 +55,11 @@ pub(crate) enum Call {
     },
     /// The leader that has this vote asks the addressee to stand for election. Earlier releases refuse it as malformed.
     Stand { vote: VoteRecord },
+    /// Asks whether the addressee would grant this vote, and changes nothing. Earlier releases refuse it as malformed.
+    PreVote {
+        vote: VoteRecord,
+        last: Option<LogIdRecord>,
+    },
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
@@ -84,6 +89,9 @@ pub(crate) enum Answer {
     Stand {
         is_standing: bool,
     },
+    PreVote {
+        is_granted: bool,
+    },
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
@@ -99,6 +107,7 @@ impl Call {
         match *self {
             Self::Append { vote, .. }
             | Self::Vote { vote, .. }
+            | Self::PreVote { vote, .. }
             | Self::Snapshot { vote, .. }
             | Self::Stand { vote } => vote,
         }

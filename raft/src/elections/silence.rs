@@ -1,17 +1,24 @@
 //! How long no leader was heard of, and how long that may last.
 
 use std::cmp::Ordering;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
+use super::WRITES_PER_ELECTION;
 use crate::config::Timing;
 use crate::engine;
+use crate::network::SYNC_MAX;
 
 /// Doublings of the pause between elections that nobody won.
 const DOUBLINGS_MAX: u32 = 3;
+
+/// Split votes explain this many elections without a leader. After more, some voter is probably slow, and every wait grows.
+const ORDINARY_ELECTIONS: u32 = 3;
+const SLACK_MAX: Duration = Duration::from_secs(10);
 
 /// What the silence follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +27,7 @@ enum Last {
     Leader,
     /// This node's vote for another. It may win, and its first call takes as long again.
     Vote,
-    /// So many elections in a row that this node stood for and did not win.
+    /// So many attempts in a row, including pre-votes, in which this node was not elected.
     Candidacy(u32),
     /// The refusal of a voter with a longer log, which this node can't win against and would only disturb.
     LongerLog,
@@ -54,6 +61,20 @@ impl Lasting {
     }
 }
 
+impl Last {
+    /// The additional wait of a node whose last write took `write`, after so many `elections` that brought no leader.
+    fn slack(self, timing: &Timing, write: Duration, elections: u32) -> Duration {
+        let for_disks = match self {
+            // A leader's heartbeats cover a shorter write.
+            Self::Leader => (write * 2).saturating_sub(SYNC_MAX),
+            _ => write * WRITES_PER_ELECTION,
+        };
+        let doublings = elections.checked_sub(ORDINARY_ELECTIONS + 1);
+        let grown = doublings.map_or(Duration::ZERO, |it| timing.spread * (1 << it.min(8)));
+        (for_disks + grown).min(SLACK_MAX)
+    }
+}
+
 /// The time since a leader was heard. Clones are the same node's.
 #[derive(Clone, Debug)]
 pub(crate) struct Silence(Arc<Shared>);
@@ -65,6 +86,11 @@ struct Shared {
     calls: AtomicUsize,
     /// When a leader last called.
     heard: Mutex<Option<Instant>>,
+    /// The elections in which this node has stood or voted since it last had a leader.
+    elections: AtomicU32,
+    /// Whether any member has called this process.
+    is_reached: AtomicBool,
+    is_leader_lost: watch::Sender<bool>,
 }
 
 /// A leader's call that is being answered.
@@ -86,20 +112,48 @@ impl Silence {
             lasting: Mutex::new(lasting),
             calls: AtomicUsize::new(0),
             heard: Mutex::default(),
+            elections: AtomicU32::new(0),
+            is_reached: AtomicBool::new(false),
+            is_leader_lost: watch::Sender::new(false),
         }))
     }
 
     /// A leader of this node's term, or a later one, calls.
     pub(crate) fn hear_leader(&self) -> Hearing {
         self.0.calls.fetch_add(1, Relaxed);
-        self.begin_anew();
+        self.has_leader();
         *self.heard() = Some(Instant::now());
         Hearing(self.clone())
+    }
+
+    /// This node leads, or hears its leader.
+    pub(super) fn has_leader(&self) {
+        self.begin_anew();
+        self.0.elections.store(0, Relaxed);
+        self.0.is_leader_lost.send_if_modified(std::mem::take);
+    }
+
+    /// Whether the leader has been silent for too long. The engine still names it, because a pre-vote does not change the term.
+    pub(crate) fn leader_lost(&self) -> watch::Receiver<bool> {
+        self.0.is_leader_lost.subscribe()
+    }
+
+    /// A value that changes when a leader calls, and when this node stands or votes.
+    pub(super) fn events(&self) -> (Option<Instant>, u32) {
+        (*self.heard(), self.0.elections.load(Relaxed))
     }
 
     /// When a leader last called this process.
     pub(crate) fn heard(&self) -> MutexGuard<'_, Option<Instant>> {
         self.0.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn note_reached(&self) {
+        self.0.is_reached.store(true, Relaxed);
+    }
+
+    pub(super) fn is_reached(&self) -> bool {
+        self.0.is_reached.load(Relaxed)
     }
 
     /// As if a leader had just been heard.
@@ -109,6 +163,7 @@ impl Silence {
 
     /// This node voted for another one, or will once its lease has ended.
     pub(crate) fn voted(&self) {
+        self.0.elections.fetch_add(1, Relaxed);
         self.note(Last::Vote);
     }
 
@@ -123,6 +178,13 @@ impl Silence {
 
     /// This node stands for election.
     pub(super) fn stood(&self) {
+        self.0.elections.fetch_add(1, Relaxed);
+        self.lasting().since = Instant::now();
+    }
+
+    /// This node asks for pre-votes.
+    pub(super) fn canvasses(&self) {
+        self.0.is_leader_lost.send_replace(true);
         let count = match self.lasting().last {
             Last::Candidacy(count) => count,
             Last::Leader | Last::Vote | Last::LongerLog | Last::ShorterLog => 0,
@@ -146,7 +208,13 @@ impl Silence {
     }
 
     /// Returns once it has lasted too long. The first time it may last longer by what `more` says then.
-    pub(super) async fn too_long(&self, timing: &Timing, more: impl Fn() -> Duration) {
+    /// `write` tells how long the last write to the log took.
+    pub(super) async fn too_long(
+        &self,
+        timing: &Timing,
+        more: impl Fn() -> Duration,
+        write: impl Fn() -> Duration,
+    ) {
         let mut was_late = false;
         loop {
             let lasting = *self.lasting();
@@ -154,9 +222,16 @@ impl Silence {
             // What came while this task slept may have ended a while ago: that is not late.
             let mut due = (lasting.since + limit).max(Instant::now());
             sleep_until(due).await;
-            let more = more();
-            if !more.is_zero() && lasting.is_before_elections() {
-                due += more;
+            let mut longer = lasting
+                .last
+                .slack(timing, write(), self.0.elections.load(Relaxed));
+            if lasting.is_before_elections() {
+                longer += more();
+            }
+            let end = due + longer;
+            // In steps, so that a long wait does not outlast the leader that ends it.
+            while due < end && self.lasting().since == lasting.since {
+                due = end.min(due + timing.lease);
                 sleep_until(due).await;
             }
             if self.lasting().since != lasting.since {
@@ -202,11 +277,11 @@ mod tests {
         let more = Duration::from_secs(4);
         let wait = async || {
             let begin = Instant::now();
-            silence.too_long(&timing, || more).await;
+            silence.too_long(&timing, || more, Duration::default).await;
             begin.elapsed()
         };
         assert!(wait().await > more);
-        silence.stood();
+        silence.canvasses();
         assert!(wait().await < more);
         silence.refused(Ordering::Less);
         assert!(wait().await < timing.lease);
@@ -218,8 +293,12 @@ mod tests {
     async fn there_is_no_silence_while_a_leaders_call_is_worked_on() {
         let (silence, timing) = (Silence::new(), Timing::default());
         let call = silence.hear_leader();
-        let waited =
-            |within| tokio::time::timeout(within, silence.too_long(&timing, || Duration::ZERO));
+        let waited = |within| {
+            tokio::time::timeout(
+                within,
+                silence.too_long(&timing, Duration::default, Duration::default),
+            )
+        };
         assert!(waited(Duration::from_mins(1)).await.is_err());
         drop(call);
         assert!(waited(Duration::from_secs(1)).await.is_ok());

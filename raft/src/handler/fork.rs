@@ -12,25 +12,30 @@ use tokio::time::Instant;
 const REPORT_AFTER: Duration = Duration::from_secs(2);
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 
-/// When the next report is due, while calls are being refused.
+/// When the next report is due while calls are being refused, and whether one was made.
 #[derive(Debug, Default)]
-pub(crate) struct Fork(Mutex<Option<Instant>>);
+pub(crate) struct Fork(Mutex<Option<(Instant, bool)>>);
 
 impl Fork {
     /// This node has refused the entries of `leader`.
     pub(super) fn refused(&self, leader: u64) {
         let now = Instant::now();
         let mut due = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if now < *due.get_or_insert(now + REPORT_AFTER) {
+        if now < due.get_or_insert((now + REPORT_AFTER, false)).0 {
             return;
         }
-        *due = Some(now + REPORT_EVERY);
+        *due = Some((now + REPORT_EVERY, true));
         tracing::error!(
             "this node holds committed metadata that the quorum's leader, node {leader}, lacks, so it does not follow that \
              leader: a data directory was restored from a backup. To keep this node's metadata, stop all nodes and replace \
              the directory `raft` of the others with a copy of this node's. To keep the leader's, stop this node and remove its \
              directory `raft`"
         );
+    }
+
+    pub(crate) fn is_reported(&self) -> bool {
+        let due = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        matches!(*due, Some((_, true)))
     }
 
     /// This node's log agrees with a leader's.

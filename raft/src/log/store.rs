@@ -19,6 +19,7 @@ use super::recovery;
 use super::room::{Claim, Next, Room};
 use super::segment;
 use super::writer::{Done, Job, Op, Writer};
+use super::writes::Writes;
 use crate::archive::{self, EntryRecord, LogIdRecord, VoteRecord};
 use crate::config::RaftConfig;
 use crate::convert;
@@ -56,6 +57,7 @@ pub(crate) struct LogStore {
 pub(super) struct Shared {
     state: Mutex<State>,
     pub(super) room: Room,
+    pub(super) writes: Writes,
     failure: watch::Sender<Option<Fatal>>,
     /// Changes with each append and each commit.
     growth: watch::Sender<()>,
@@ -183,6 +185,10 @@ impl LogStore {
         Ok(!segment::numbers(&list_if_there(fs, dir)?).is_empty())
     }
 
+    pub(crate) fn writes(&self) -> &Writes {
+        &self.shared.writes
+    }
+
     /// Opens the log in `dir` and starts its writer. Only this call reads the disk inline.
     pub(crate) fn open(
         fs: &Arc<dyn Fs>,
@@ -204,6 +210,7 @@ impl LogStore {
         let shared = Arc::new(Shared {
             state: Mutex::default(),
             room: Room::new(left, next),
+            writes: Writes::default(),
             failure: watch::Sender::new(None),
             growth: watch::Sender::new(()),
             is_closing: AtomicBool::new(false),

@@ -197,6 +197,7 @@ impl Writer {
         self.keep_house();
         let mut jobs = Vec::new();
         while queue.blocking_recv_many(&mut jobs, GROUP_MAX) > 0 {
+            self.shared.writes.begin();
             let mut group = Group::of(&mut jobs);
             while !self.run_group(&mut group) {
                 #[expect(
@@ -213,6 +214,7 @@ impl Writer {
         self.keep_house();
         let mut jobs = Vec::new();
         while queue.recv_many(&mut jobs, GROUP_MAX).await > 0 {
+            self.shared.writes.begin();
             let delay = Duration::from_micros(engine::random_up_to(delay_us_max));
             tokio::time::sleep(delay).await;
             let mut group = Group::of(&mut jobs);
@@ -226,6 +228,7 @@ impl Writer {
     /// Writes the group and tells who waits; `false` if it has to be run again because the disk is full.
     fn run_group(&mut self, group: &mut Group) -> bool {
         let result = self.write(&mut group.ops);
+        self.shared.writes.end();
         if result.as_ref().is_err_and(is_full) && self.shared.waits_for_space() {
             return false;
         }
@@ -262,11 +265,23 @@ impl Writer {
             ops.pop_front();
         }
         self.flush()?;
+        self.check_files()?;
         // A shutdown waits for this group, and the directory may be opened again right after it.
         if self.shared.is_closing() {
             self.durable.sync();
             self.keep_house();
             self.settle_spare()?;
+        }
+        Ok(())
+    }
+
+    /// Q4: a write to a file that was removed succeeds, but the next start would not find it.
+    fn check_files(&self) -> io::Result<()> {
+        if matches!(super::LogStore::is_begun(&*self.fs, &self.dir), Ok(false)) {
+            return Err(io::Error::other(format!(
+                "the quorum's log in {} was removed while the node was running: start the node again, and it copies the log from the other voters",
+                self.dir.display()
+            )));
         }
         Ok(())
     }

@@ -63,9 +63,7 @@ impl Seating {
         let own = (metrics.voter_sets.len() == 1).then(own).flatten();
         own.or_else(|| {
             let mut leaving = self.leaving.clone();
-            // Filling up to an odd number would get between an operator's addition and removal.
-            let is_chosen = metrics.voters.len() >= VOTERS_MIN
-                && metrics.voters.keys().any(|it| self.joined.contains(it));
+            let is_chosen = are_voters_chosen(metrics, |node| self.joined.contains(&node));
             let is_held_back = |node: &&NodeId| {
                 is_chosen
                     || self.joined.contains(node)
@@ -196,6 +194,12 @@ impl Seating {
             self.successor(metrics).map(Step::Transfer)
         }
     }
+}
+
+/// Whether the nodes of `--peers` stay observers, because a node that has joined is among the voters. Filling up to an odd number
+/// would get between an operator's addition and removal.
+pub fn are_voters_chosen(metrics: &Metrics, has_joined: impl Fn(NodeId) -> bool) -> bool {
+    metrics.voters.len() >= VOTERS_MIN && metrics.voters.keys().copied().any(has_joined)
 }
 
 pub(super) fn voters(metrics: &Metrics) -> BTreeSet<NodeId> {

@@ -14,6 +14,7 @@
 )]
 
 mod clients;
+mod faulty;
 mod history;
 mod network;
 mod operated;
@@ -130,4 +131,18 @@ fn an_operated_quorum_has_one_history_in_each_incarnation() {
     let sum = |(at, name): (usize, _)| (name, all.iter().map(|it| it[at]).sum());
     let sums: Vec<(&str, u64)> = EVENTS.into_iter().enumerate().map(sum).collect();
     report(all.len(), &sums);
+}
+
+/// A follower whose port was closed used to win the election, and two voters with slow disks elected nobody.
+#[test]
+fn one_faulty_node_neither_stops_nor_disturbs_the_quorum() {
+    let all = each_seed(90, |seed| {
+        let fault = usize::try_from(seed).unwrap() % faulty::FAULTS.len();
+        play(seed, |world| faulty::live(world, fault));
+        faulty::FAULTS[fault]
+    });
+    report(
+        all.len(),
+        &faulty::FAULTS.map(|name| (name, all.iter().filter(|it| **it == name).count() as u64)),
+    );
 }

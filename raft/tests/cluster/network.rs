@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ottla_raft::{CallClass, CallFuture, NodeId, Peer, Raft, Transport, TransportError};
 use ottla_sim_disk::rng::Rng;
+use tokio::time::Instant;
 
 use crate::history::History;
 
@@ -22,6 +23,10 @@ struct Wires {
     namesakes: BTreeSet<u64>,
     /// Pairs (from, to) through which nothing passes.
     cut: BTreeSet<(NodeId, NodeId)>,
+    /// Whether a firewall refuses or drops the calls, by the node and by whether they are incoming. Answers pass.
+    closed: BTreeMap<(NodeId, bool), bool>,
+    /// The node that sends and receives only in the first tenth of each half second since then.
+    limping: Option<(NodeId, Instant)>,
     drop_percent: u64,
     delay_us_max: u64,
     /// What a message takes at least: how far the nodes are apart.
@@ -39,6 +44,8 @@ impl Network {
             nodes: BTreeMap::new(),
             namesakes: BTreeSet::new(),
             cut: BTreeSet::new(),
+            closed: BTreeMap::new(),
+            limping: None,
             drop_percent: 0,
             delay_us_max: 1000,
             distance: Duration::ZERO,
@@ -82,7 +89,28 @@ impl Network {
     }
 
     pub(crate) fn heal(&self) {
-        self.lock().cut.clear();
+        let mut wires = self.lock();
+        wires.cut.clear();
+        wires.closed.clear();
+        wires.limping = None;
+    }
+
+    pub(crate) fn close(&self, node: NodeId, is_incoming: bool, refuses: bool) {
+        self.lock().closed.insert((node, is_incoming), refuses);
+    }
+
+    pub(crate) fn limp(&self, node: NodeId) {
+        self.lock().limping = Some((node, Instant::now()));
+    }
+
+    /// Whether a firewall refuses the call, if one stops it.
+    fn firewall(&self, from: NodeId, to: NodeId) -> Option<bool> {
+        let wires = self.lock();
+        wires
+            .closed
+            .get(&(from, false))
+            .or_else(|| wires.closed.get(&(to, true)))
+            .copied()
     }
 
     /// How long a message takes from one node to another; `None` if it is lost.
@@ -95,7 +123,14 @@ impl Network {
             return None;
         }
         let delay_us_max = wires.delay_us_max;
-        Some(wires.distance + Duration::from_micros(wires.rng.below(delay_us_max)))
+        let limping = wires.limping.filter(|(node, _)| [from, to].contains(node));
+        let phase = limping.map_or(0, |(_, since)| since.elapsed().subsec_millis() % 500);
+        let stopped = Duration::from_millis(if phase < 50 {
+            0
+        } else {
+            500 - u64::from(phase)
+        });
+        Some(stopped + wires.distance + Duration::from_micros(wires.rng.below(delay_us_max)))
     }
 
     fn reach(&self, node: NodeId) -> Option<(u64, Raft)> {
@@ -112,6 +147,9 @@ pub(crate) struct Endpoint {
 
 impl Endpoint {
     async fn deliver(&self, to: NodeId, request: Vec<u8>) -> Option<Vec<u8>> {
+        if self.network.firewall(self.node, to).is_some() {
+            return None;
+        }
         tokio::time::sleep(self.network.pass(self.node, to)?).await;
         let (incarnation, raft) = self.network.reach(to)?;
         let answer = raft.handle(&request).await;
@@ -146,7 +184,10 @@ impl Transport for Endpoint {
         timeout: Duration,
     ) -> CallFuture<'a> {
         Box::pin(async move {
-            if !self.is_alive() || self.network.reach(peer.id).is_none() {
+            if !self.is_alive()
+                || self.network.reach(peer.id).is_none()
+                || self.network.firewall(self.node, peer.id) == Some(true)
+            {
                 return Err(TransportError::Unreachable("nobody is there".into()));
             }
             let Some(answer) = self.deliver(peer.id, request).await else {

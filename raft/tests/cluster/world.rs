@@ -103,9 +103,13 @@ impl World {
 
     /// Begins a cluster of all nodes, or of one that grows, at some distance from each other.
     pub(crate) async fn begin(self: &Rc<Self>) {
+        self.begin_as(true).await;
+    }
+
+    pub(crate) async fn begin_as(self: &Rc<Self>, may_grow: bool) {
         let distance = DISTANCES_MS[self.rng(|rng| rng.index(DISTANCES_MS.len()))];
         self.network.set_distance(Duration::from_millis(distance));
-        let grows = self.rng(|rng| rng.chance(40));
+        let grows = may_grow && self.rng(|rng| rng.chance(40));
         self.history.count(|counts| {
             counts.far_apart += u64::from(distance > 20);
             counts.grown += u64::from(grows);
@@ -137,20 +141,67 @@ impl World {
     }
 
     pub(crate) async fn start(self: &Rc<Self>, node: NodeId) {
-        let incarnation = self.incarnations.get() + 1;
-        self.incarnations.set(incarnation);
-        let Disk { disk, directory } = self.disk(node);
+        self.start_with(node, None).await;
+    }
+
+    /// Restarts a node with a disk whose writes take up to `delay`.
+    pub(crate) async fn restart_with_delay(self: &Rc<Self>, node: NodeId, delay: Duration) {
+        self.stop(node, false);
+        self.start_with(node, Some(delay)).await;
+    }
+
+    /// Starts a second process on a copy of a node's disk. It can call the others, but their calls reach the original.
+    pub(crate) async fn start_clone(&self, node: NodeId) {
+        let (Disk { disk, directory }, incarnation) = (self.disk(node), u64::MAX);
+        let mut config = self.config(node, directory);
+        config.io = IoMode::Task {
+            delay_max: Duration::from_millis(1),
+        };
+        config.seed = Some(self.rng(Rng::next_u64));
+        let (machine, state) = Digest::new(node, self.history.clone());
+        let transport = Arc::new(Endpoint {
+            node,
+            incarnation,
+            network: self.network.clone(),
+        });
+        self.network.let_namesake_speak(incarnation);
+        let raft = Raft::start(
+            config,
+            Arc::new(disk.fork().mount()),
+            "/q".into(),
+            transport,
+            machine,
+        )
+        .await
+        .unwrap();
+        self.namesakes.borrow_mut().push(Running {
+            incarnation,
+            raft,
+            state,
+            crashes: 0,
+        });
+    }
+
+    fn config(&self, node: NodeId, directory: DirectoryId) -> RaftConfig {
         let mut config = RaftConfig::new(ClusterId([9; 16]), node, directory);
         config.command_size_max = 1 << 10;
         config.segment_size = 68 << 10;
         config.snapshot_every = self.snapshot_every;
         config.entries_kept = 5;
+        config
+    }
+
+    async fn start_with(self: &Rc<Self>, node: NodeId, delay: Option<Duration>) {
+        let incarnation = self.incarnations.get() + 1;
+        self.incarnations.set(incarnation);
+        let Disk { disk, directory } = self.disk(node);
+        let mut config = self.config(node, directory);
         let is_slow = self.rng(|rng| rng.chance(8));
         let delay_us = self.rng(|rng| rng.below(if is_slow { 250_000 } else { 4000 }));
         self.history
             .count(|counts| counts.slow_disks += u64::from(is_slow));
         config.io = IoMode::Task {
-            delay_max: Duration::from_micros(delay_us),
+            delay_max: delay.unwrap_or_else(|| Duration::from_micros(delay_us)),
         };
         config.seed = Some(self.rng(Rng::next_u64));
         if self.rng(|rng| rng.chance(20)) {

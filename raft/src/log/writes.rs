@@ -1,0 +1,60 @@
+//! Times the log's writes, so that elections can wait for a slow disk and the node can report it.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// An idle log makes no new measurement, so an older one says too little about the disk.
+const COUNTS_FOR: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Default)]
+pub(crate) struct Writes(Mutex<Times>);
+
+#[derive(Debug, Default)]
+struct Times {
+    begun: Option<Instant>,
+    ended: Option<Instant>,
+    /// The newest comes first.
+    durations: [Duration; 3],
+}
+
+impl Writes {
+    pub(super) fn begin(&self) {
+        self.times().begun = Some(Instant::now());
+    }
+
+    /// The write has succeeded or failed. The time that it then waits for space does not count.
+    pub(super) fn end(&self) {
+        let mut times = self.times();
+        if let Some(begun) = times.begun.take() {
+            times.durations.rotate_right(1);
+            (times.durations[0], times.ended) = (begun.elapsed(), Some(Instant::now()));
+        }
+    }
+
+    /// How long the write that is under way has taken so far.
+    pub(crate) fn age(&self) -> Duration {
+        self.times().begun.map_or(Duration::ZERO, |at| at.elapsed())
+    }
+
+    /// How long the last write took, or the current one if that is longer.
+    pub(crate) fn last(&self) -> Duration {
+        self.recent()[0].max(self.age())
+    }
+
+    /// The shortest of the last writes, which one slow sync does not change.
+    pub(crate) fn usual(&self) -> Duration {
+        self.recent().into_iter().min().unwrap_or_default()
+    }
+
+    fn recent(&self) -> [Duration; 3] {
+        let times = self.times();
+        let ended = times.ended.filter(|at| at.elapsed() < COUNTS_FOR);
+        ended.map(|_| times.durations).unwrap_or_default()
+    }
+
+    fn times(&self) -> MutexGuard<'_, Times> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

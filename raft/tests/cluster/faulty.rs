@@ -1,0 +1,110 @@
+//! Histories with one node that stays alive and is wrong. Commits must go on while its fault lasts.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use ottla_raft::{NodeId, Term};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::world::{NODES, World};
+
+pub(crate) const FAULTS: [&str; 9] = [
+    "incoming calls refused",
+    "incoming calls dropped",
+    "outgoing calls refused",
+    "outgoing calls dropped",
+    "pairs cut",
+    "limping processes",
+    "clones",
+    "slow disks",
+    "elections with only slow disks",
+];
+/// The longest write to a slow disk. The mean is half of it.
+const SLOW_WRITE: Duration = Duration::from_millis(1400);
+
+/// Plays the fault with this index.
+pub(crate) async fn live(world: Rc<World>, fault: usize) {
+    world.begin_as(false).await;
+    // This network loses the heartbeats that their sender no longer awaits, which over longer distances looks like a lost leader.
+    world.network.set_distance(Duration::from_millis(
+        world.rng(|rng| [0, 5, 27][rng.index(3)]),
+    ));
+    sleep(Duration::from_secs(5)).await;
+    let before = commit(&world, "before", Duration::from_secs(15)).await;
+    let at = world.rng(|rng| rng.index(NODES.len()));
+    let (node, network) = (NODES[at], &world.network);
+    let (mut within, mut keeps_leader) = (Duration::from_secs(15), node != before.0);
+    match FAULTS[fault] {
+        name if name.contains("calls") => network.close(
+            node,
+            name.starts_with("incoming"),
+            name.ends_with("refused"),
+        ),
+        "pairs cut" => {
+            let other = NODES[(at + 1) % NODES.len()];
+            network.cut(node, other);
+            network.cut(other, node);
+        }
+        "limping processes" => network.limp(node),
+        "clones" => {
+            world.start_clone(node).await;
+            if node != before.0 {
+                sleep(Duration::from_secs(1)).await;
+                world.stop(before.0, false);
+                keeps_leader = false;
+            }
+        }
+        "slow disks" => world.restart_with_delay(node, SLOW_WRITE).await,
+        _ => {
+            (within, keeps_leader) = (Duration::from_secs(50), false);
+            for node in NODES {
+                world.restart_with_delay(node, SLOW_WRITE).await;
+            }
+            world.stop(node, false);
+        }
+    }
+    sleep(Duration::from_secs(3)).await;
+    let after = commit(&world, "during", within).await;
+    assert!(
+        !keeps_leader || after == before,
+        "{}: follower {node} has replaced the leader {before:?} by {after:?}",
+        FAULTS[fault]
+    );
+    if FAULTS[fault].contains("slow") {
+        for node in NODES {
+            world
+                .restart_with_delay(node, Duration::from_millis(1))
+                .await;
+        }
+    }
+    if world.node(before.0).is_none() {
+        world.start(before.0).await;
+    }
+    world.settle().await;
+    world.check().await;
+}
+
+/// Returns the leader that has committed a command, and its term.
+async fn commit(world: &World, name: &str, within: Duration) -> (NodeId, Term) {
+    let (began, mut attempt) = (Instant::now(), 0);
+    loop {
+        for running in NODES.into_iter().filter_map(|node| world.node(node)) {
+            attempt += 1;
+            let command = format!("{name}:{attempt}").into_bytes();
+            if let Ok(Ok(applied)) =
+                timeout(within / 3, running.raft.propose(command.clone())).await
+            {
+                world.history.note_acknowledged(applied.index, command);
+                return (running.raft.node(), running.raft.metrics().term);
+            }
+        }
+        assert!(
+            began.elapsed() < within,
+            "liveness: no commit {name} the fault; leaders and terms: {:?}",
+            NODES.map(|it| world
+                .node(it)
+                .map(|it| (it.raft.leader(), it.raft.metrics().term)))
+        );
+        sleep(Duration::from_millis(100)).await;
+    }
+}
