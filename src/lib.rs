@@ -3,6 +3,7 @@
 //! This crate builds a [`node`] out of the crates that it re-exports, and [`cli::run`] is the binary's entry point. ARCHITECTURE.md
 //! describes each crate. [`testing`] runs a cluster inside your own tests. The other public items exist for ottla's own parts and tests.
 
+mod checkup;
 pub mod cli;
 pub mod console;
 mod duty;

@@ -284,6 +284,7 @@ impl Node {
         disks: &Disks,
         (ending, endings): (Endings, Receiver<Ending>),
     ) -> Result<Self, StartError> {
+        clock::distrust();
         let config = identity::complete(config, &*disks.storage, &ending)?;
         let (publisher, counters) = (Publisher::default(), Arc::<Counters>::default());
         let security = Security::start_reporting(&config, &publisher, &counters.problems)?;
@@ -359,7 +360,8 @@ impl Node {
             security.clone(),
         ));
         monitor.joined(broker.clone());
-        quorum.serve(Desk::new(side.service, broker.clone()));
+        let checkups = quorum.start_checkups(broker.clone(), registration.command.incarnation);
+        quorum.serve(Desk::new(side.service, broker.clone()).with_checkups(checkups));
         let lifecycle = take_role(&broker, &quorum, (registration, proposed), ending);
         let session = config.controller.session_timeout;
         let replaced = quorum

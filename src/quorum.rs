@@ -60,6 +60,8 @@ pub(crate) use transport::host_port;
 
 /// Between two rounds of questions.
 const ASK_EVERY: Duration = Duration::from_millis(50);
+/// The members of an existing cluster call at least twice in this time, so empty nodes wait that long before they create another.
+const LISTEN_BEFORE_FOUNDING: Duration = Duration::from_millis(600);
 /// How often a node that waits says again what for.
 const SAY_EVERY: Duration = Duration::from_secs(10);
 /// How long calls may take to finish once the node stops.
@@ -346,6 +348,12 @@ impl QuorumMember {
         let mut tasks = vec![tokio::spawn(majority::watch(raft.clone()))];
         if server.is_some() {
             tasks.push(tokio::spawn(keeper.clone().run()));
+            let named = joining.seeds.iter().chain(&keeper.asking.peers);
+            tasks.extend(
+                named.map(|it| {
+                    tokio::spawn(following::greet_if_absent(keeper.clone(), it.address()))
+                }),
+            );
             tasks.push(tokio::spawn(following::run(
                 keeper.clone(),
                 search.config.identity,
@@ -461,9 +469,13 @@ impl Search {
         if !self.seeds.is_empty() {
             return self.join(&self.seeds.clone(), &mut machine).await;
         }
+        let started = tokio::time::Instant::now();
         loop {
+            let is_early =
+                !self.asking.peers.is_empty() && started.elapsed() < LISTEN_BEFORE_FOUNDING;
             let (asked, step) = self.next_step().await;
             match step {
+                Step::Initialize { .. } if is_early => tokio::time::sleep(ASK_EVERY).await,
                 Step::Wait(waiting) => {
                     said.say(waiting.to_string());
                     tokio::time::sleep(ASK_EVERY).await;
@@ -500,7 +512,17 @@ impl Search {
         if let Some(peers) = bootstrap::found(&asked) {
             self.doors.set_peers(PeersDigest::of(&peers));
         }
-        let step = bootstrap::decide(&self.doors.hello(), &asked);
+        let step = match (
+            bootstrap::decide(&self.doors.hello(), &asked),
+            self.doors.calling_member(),
+        ) {
+            (
+                Step::Initialize { .. }
+                | Step::Wait(Waiting::Silent(_) | Waiting::Unnamed(_) | Waiting::Lowest(_)),
+                Some((node, address)),
+            ) => Step::Wait(Waiting::Called(node, address)),
+            (step, _) => step,
+        };
         (asked, self.unless_ambiguous(step).await)
     }
 

@@ -21,6 +21,7 @@ mod count;
 mod damage;
 mod decide;
 pub mod disks;
+mod faulty;
 mod fetch;
 mod following;
 pub mod groups;

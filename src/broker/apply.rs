@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use ottla_config::agreement;
 use ottla_config::{Layers, LiveConfig, StaticConfig, TopicConfig, TopicOrigin};
 use ottla_metadata::mirror::Phase;
 use ottla_metadata::publisher::{Published, Subscription};
@@ -60,9 +61,17 @@ pub fn topic_config(here: Here<'_>, image: &MetadataImage, topic: TopicId) -> To
             first_producer_id: promotion.first_producer_id,
         },
     };
+    let overrides = agreement::topic_overrides(&layers, image);
+    let agreed = TopicConfig::resolve(&Layers {
+        topic: Some(&overrides),
+        ..layers
+    });
+    let may_compact =
+        agreement::values(image, "log.cleanup.policy").any(|(_, it)| it.contains("compact"));
     TopicConfig {
         origin,
-        ..TopicConfig::resolve(&layers)
+        needs_keys: agreed.needs_keys || (may_compact && TopicConfig::resolve(&layers).needs_keys),
+        ..agreed
     }
 }
 
@@ -118,10 +127,13 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
         if was_first {
             broker.replicas.resume_directory_moves();
         }
+        let agreed = |name| agreement::duration(&broker.config_layers(&image, None), &image, name);
         let mut groups = broker.config.group.clone();
+        groups.offsets_retention = agreed("offsets.retention.minutes");
         groups.consumer.assignment_interval = broker.live.borrow().assignment_interval;
         broker.coordinators.metadata_changed(&delta, &image, groups);
-        let transactions = broker.config.transaction.clone();
+        let mut transactions = broker.config.transaction.clone();
+        transactions.id_expiration = agreed("transactional.id.expiration.ms");
         broker
             .transactions
             .metadata_changed(&delta, &image, transactions);
@@ -173,6 +185,12 @@ fn delete(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
         if !stays(&key) {
             here.replicas.purge(key);
         }
+    }
+    if !delta.topics_deleted.is_empty() || !delta.topics_released.is_empty() {
+        let was_known =
+            |id| delta.topics_deleted.contains_key(&id) || delta.topics_released.contains_key(&id);
+        here.replicas
+            .purge_strays(|id| was_known(id) && image.existing_or_kept(id).is_none());
     }
     let mut moved = Vec::new();
     for ((topic, partition), change) in &delta.partitions {
@@ -256,14 +274,16 @@ fn tell_of_brokers(here: Here<'_>, delta: &MetadataDelta, now: ImageVersion) {
     }
 }
 
-/// Nor is a replica whose directory went, or that has left the ISR because its disk is full.
+/// Nor is a replica whose directory went, or that has left the ISR because its disk is full or its broker is sidelined.
 fn tell_of_directories(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     let tell = |topic: TopicId, index: PartitionIndex, partition: &PartitionImage| {
         if partition.leader != Some(here.id) {
             return;
         }
         for replica in partition.replicas.iter().filter(|id| **id != here.id) {
-            if !is_online(image, partition, *replica) || image.waits_for_room(partition, *replica) {
+            if !is_online(image, partition, *replica)
+                || image.is_kept_out(topic, partition, *replica)
+            {
                 let partition = index;
                 let key = ReplicaKey { topic, partition };
                 here.replicas.replica_gone(key, *replica, image.version());
@@ -314,7 +334,10 @@ fn is_about_broker(broker: BrokerId, delta: &MetadataDelta) -> bool {
 }
 
 fn configure(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
-    let topics: Vec<_> = if is_about_broker(here.id, delta) {
+    // Another broker's value counts too, if it keeps more.
+    let is_default =
+        |it: &ConfigResource| matches!(it, ConfigResource::Cluster | ConfigResource::Broker(_));
+    let topics: Vec<_> = if delta.configs.iter().any(is_default) {
         image.topics().iter().collect()
     } else {
         let changed = delta.configs.iter().filter_map(|resource| match resource {

@@ -53,10 +53,15 @@ fn caller(cx: &Context) -> Caller<'_> {
 
 /// Whether the principal may do `operation` to `resource`. A denial is logged.
 pub fn authorize(cx: &Context, operation: Operation, resource: Resource<'_>) -> bool {
-    cx.broker
+    let is_allowed = cx
+        .broker
         .security
         .access
-        .authorize(caller(cx), operation, resource)
+        .authorize(caller(cx), operation, resource);
+    if !is_allowed {
+        cx.note_unauthorized();
+    }
+    is_allowed
 }
 
 /// The same without a log line: for what only filters a listing, or has an alternative.

@@ -76,6 +76,8 @@ impl ConnectionContext {
 pub struct Learned {
     /// Whether the client has named librdkafka, or a binding of it, as its software.
     pub(crate) is_librdkafka: Cell<bool>,
+    /// Set while a request is only rehearsed, to whether some of it was denied.
+    pub(crate) rehearsal: Option<Arc<std::sync::atomic::AtomicBool>>,
     /// The name and the version of the client's software, if it has told them.
     pub(crate) software: RefCell<Option<(String, String)>>,
     /// Ends with the connection: a weak reference tells whether that is still open.
@@ -199,7 +201,11 @@ impl Context {
             }
             body(writer);
             for &(code, count) in writer.error_codes() {
-                self.broker.metrics.count_errors(self.api, code, count);
+                if self.connection.learned.rehearsal.is_none()
+                    || code == ErrorCode::ClusterAuthorizationFailed
+                {
+                    self.broker.metrics.count_errors(self.api, code, count);
+                }
                 if code == ErrorCode::UnknownServerError {
                     tracing::error!(api = %self.api, version, "answered UNKNOWN_SERVER_ERROR: please report this as a bug");
                 }

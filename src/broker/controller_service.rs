@@ -5,7 +5,8 @@
 //! - A sender whose image differs from ours of the same version follows another history, and is told to end (M1).
 //! - Whether the controller accepts a command is the controller's business; here are only its words in the protocol.
 
-use std::sync::Arc;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock, Weak};
 
 use ottla_controller::command::{
     AlterPartition, AlterPartitionError, AlterPartitionOne, AlteredPartition, AssignReplicas,
@@ -13,7 +14,7 @@ use ottla_controller::command::{
 };
 use ottla_controller::{ControllerError, ControllerHandle, QuorumView};
 use ottla_metadata::image::{DirectoryStates, FeatureRange};
-use ottla_metadata::record::{DIRECTORY_STATES_SINCE, EndpointRecord, FEATURE};
+use ottla_metadata::record::{CHECKUPS_SINCE, DIRECTORY_STATES_SINCE, EndpointRecord, FEATURE};
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, Incarnation, Publisher, TopicId};
 use ottla_storage::ids::DirectoryId;
 use ottla_wire::api::ControllerApi;
@@ -51,6 +52,16 @@ struct Inner {
     controller: ControllerHandle,
     quorum: Arc<dyn QuorumView>,
     metadata: Publisher,
+    processes: OnceLock<Weak<dyn Processes>>,
+}
+
+/// Finds out which process runs at the address of a member of the quorum.
+pub trait Processes: Send + Sync {
+    /// `None` if no process there says who it is.
+    fn find(
+        self: Arc<Self>,
+        node: BrokerId,
+    ) -> Pin<Box<dyn Future<Output = Option<Incarnation>> + Send>>;
 }
 
 /// An answer, and whose call it was.
@@ -94,7 +105,41 @@ impl ControllerService {
             controller,
             quorum,
             metadata,
+            processes: OnceLock::new(),
         }))
+    }
+
+    /// Lets the controller tell a restarted broker from a clone of its disks.
+    pub fn find_processes_with(&self, processes: Weak<dyn Processes>) {
+        let _ = self.0.processes.set(processes);
+    }
+
+    /// A clone has the directories of the registered process too, but the member's address still leads to the original.
+    async fn check_process(&self, command: &RegisterBroker) -> Result<(), ErrorCode> {
+        let has_same_disk = self
+            .0
+            .metadata
+            .load()
+            .brokers()
+            .find(command.broker)
+            .is_some_and(|old| {
+                old.incarnation != command.incarnation
+                    && old
+                        .directories
+                        .iter()
+                        .any(|it| command.directories.contains(it))
+            });
+        let processes = self.0.processes.get().and_then(Weak::upgrade);
+        let Some(processes) =
+            processes.filter(|_| has_same_disk && command.feature.max >= CHECKUPS_SINCE)
+        else {
+            return Ok(());
+        };
+        match processes.find(command.broker).await {
+            Some(found) if found == command.incarnation => Ok(()),
+            Some(_) => Err(ErrorCode::DuplicateBrokerRegistration),
+            None => Err(ErrorCode::BrokerNotAvailable),
+        }
     }
 
     pub(crate) fn node(&self) -> BrokerId {
@@ -237,6 +282,9 @@ impl ControllerService {
         let Some(command) = registration(request) else {
             return refused(ErrorCode::InvalidRegistration);
         };
+        if let Err(code) = self.check_process(&command).await {
+            return refused(code);
+        }
         let broker = command.broker;
         match unless_not_controller(self.0.controller.register_broker(command).await)? {
             Ok(Ok(epoch)) => Ok((

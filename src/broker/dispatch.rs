@@ -92,6 +92,12 @@ impl Service for Dispatcher {
             Some(ApiKey::Fetch) if self.connection.learned.is_follower.get() => {
                 RequestKind::FollowerFetch
             }
+            // The probes of other brokers are neither a client's requests nor its traffic.
+            Some(ApiKey::ApiVersions)
+                if self.client_id.borrow().as_deref() == Some(crate::peers::CLIENT_ID) =>
+            {
+                return;
+            }
             Some(api) => RequestKind::Api(api),
             None => return,
         };
@@ -213,7 +219,13 @@ impl Dispatcher {
 
 /// To the controller, to another thread, or to the handler here.
 fn route(cx: Context, body: Body) -> Reply {
-    if is_for_controller(cx.api) && !cx.connection.is_forwarded && !is_answered_here(&cx, &body) {
+    if cx.api == ApiKey::Metadata && cx.broker.contact.is_stale() && !cx.is_own_client() {
+        // The answer would keep the client here. An operator still has to see this broker's problems.
+        Reply::Close(CloseReason::StaleMetadata)
+    } else if is_for_controller(cx.api)
+        && !cx.connection.is_forwarded
+        && !is_answered_here(&cx, &body)
+    {
         Reply::held(by_controller(cx, body))
     } else {
         here_or_aside(cx, body)
@@ -223,7 +235,7 @@ fn route(cx: Context, body: Body) -> Reply {
 /// Bytes of a request that names so many things that a core has no time for all of them at once.
 const LONG_REQUEST_SIZE: usize = 8 << 10;
 
-fn here_or_aside(cx: Context, body: Body) -> Reply {
+pub(super) fn here_or_aside(cx: Context, body: Body) -> Reply {
     if is_long(&cx, &body) {
         Reply::held(Aside::answer(cx, body, dispatch))
     } else {
@@ -376,13 +388,13 @@ async fn by_controller(cx: Context, body: Body) -> Reply {
         return refusal;
     }
     let confirmation = handler::own_paths::confirmation(&cx, &body);
-    let reply = ask_controller(cx, body).await;
+    let reply = super::rehearsal::ask_if_authorized(cx, body).await;
     confirmation.await.unwrap_or(reply)
 }
 
 /// Passes the request on if the controller is elsewhere; without an answer from there, the handler here says why, and a
 /// body that is none closes the connection as it would there.
-async fn ask_controller(mut cx: Context, body: Body) -> Reply {
+pub(super) async fn ask_controller(mut cx: Context, body: Body) -> Reply {
     match cx.broker.forwarded(&cx.connection, &body.frame).await {
         Some(Ok(answer)) => return passed_back(&cx, &answer),
         Some(Err(error)) => cx.unanswered = Some(error),

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::agreement;
 use ottla_controller::command::AlterKeptTopics;
 use ottla_controller::decide::expired_deletions;
 use ottla_metadata::MetadataImage;
@@ -38,7 +39,7 @@ async fn control(broker: &Arc<Broker>) {
         let mut pause = EXPIRY_STEP;
         let quorum = broker.admin.quorum.metrics();
         if quorum.leader == Some(quorum.node) {
-            let now = clock::wall();
+            let now = clock::expiry();
             if expired_deletions(&broker.metadata.load(), now).count() > 0 {
                 let controller = &broker.admin.controller;
                 // After a failure, the next round tries again.
@@ -67,10 +68,13 @@ async fn watch_disks(broker: &Arc<Broker>) {
         }
         let own = broker.clone();
         let found = tokio::task::spawn_blocking(move || {
-            let (image, percent) = (
-                own.metadata.image(),
-                own.live.borrow().kept_topics_free_percent,
+            let image = own.metadata.image();
+            let percent = agreement::value(
+                &own.config_layers(&image, None),
+                &image,
+                "delete.topic.retention.free.percent",
             );
+            let percent = percent.parse().unwrap_or(0);
             // Directories can share a disk, so each round frees room for one of them.
             let dirs = own.replicas.directories().iter();
             dirs.filter(|dir| own.replicas.answers(dir))

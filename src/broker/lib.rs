@@ -40,6 +40,7 @@ mod problems;
 pub mod purgatory;
 pub mod quota;
 mod recently_live;
+mod rehearsal;
 pub mod relay;
 pub mod remote;
 pub mod repair;
@@ -119,6 +120,8 @@ pub struct Broker {
     pub pauses: Pauses,
     /// When the controller last said that this broker is alive.
     pub contact: Contact,
+    /// The time that the clock has jumped over, which does not count towards the age of a backup.
+    pub clock_jumps: watch::Sender<ottla_telemetry::clock::Jumps>,
     /// Who may connect, and who may do what.
     pub security: Arc<Security>,
     /// Counts and times of requests.
@@ -207,6 +210,7 @@ impl Broker {
             pulses: Pulses::default(),
             pauses,
             contact,
+            clock_jumps: watch::Sender::default(),
 
             applied: watch::Sender::new(ImageVersion::default()),
             registration,

@@ -13,6 +13,7 @@ use ottla_storage::time::MonoMillis;
 
 mod driver;
 mod full_disks;
+mod staleness;
 
 pub use driver::{End, Lifecycle, Registration};
 

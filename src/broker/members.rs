@@ -5,6 +5,7 @@ use std::time::Duration;
 use ottla_metadata::image::Assignments;
 use ottla_metadata::node::Seat;
 use ottla_metadata::{BrokerId, MetadataImage};
+use ottla_raft::members::are_voters_chosen;
 use ottla_raft::members::is_vote_due;
 use ottla_raft::{Member, Metrics, NodeId};
 
@@ -69,7 +70,14 @@ pub fn awaited_voters(quorum: &Metrics, image: &MetadataImage) -> Vec<BrokerId> 
             peers.push(id);
         }
     }
-    if quorum.voter_sets.len() > 1 || is_vote_due(quorum.voters.len(), peers.len()) {
+    let has_joined = |node| {
+        image
+            .nodes()
+            .any(|(id, it)| node_id(id) == node && it.has_joined)
+    };
+    let is_due =
+        is_vote_due(quorum.voters.len(), peers.len()) && !are_voters_chosen(quorum, has_joined);
+    if quorum.voter_sets.len() > 1 || is_due {
         awaited.append(&mut peers);
     }
     awaited

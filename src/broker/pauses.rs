@@ -8,7 +8,7 @@
 //! - Nothing else raises doubt. A controller that can't be reached elects nobody, so leaders go on without it.
 //! - A machine that sleeps together with its monotonic clock is not noticed.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_storage::time::MonoMillis;
@@ -24,6 +24,9 @@ const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// There are no regular looks: the broker has not registered yet, or has stopped.
 const NOBODY: u64 = u64::MAX;
 
+/// The shortest pause of a broker that can be fenced after a second of silence.
+const BRIEF_PAUSE: Duration = Duration::from_millis(750);
+
 /// So many pauses, counted from the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PauseCount(u64);
@@ -32,6 +35,7 @@ pub(super) struct PauseCount(u64);
 #[derive(Debug)]
 pub struct Pauses {
     pause_min: Duration,
+    may_be_fenced_early: AtomicBool,
     /// When the clock was last looked at, in milliseconds.
     looked: AtomicU64,
     noticed: AtomicU64,
@@ -44,15 +48,30 @@ impl Pauses {
     pub(super) fn new(session: Duration) -> Self {
         Self {
             pause_min: (session / SESSION_PART).max(Duration::from_millis(1)),
+            may_be_fenced_early: AtomicBool::new(false),
             looked: AtomicU64::new(NOBODY),
             noticed: AtomicU64::new(0),
             settled: watch::Sender::new(0),
         }
     }
 
+    /// Sets whether the controller may fence this broker before its session ends.
+    pub fn expect_early_fence(&self, is_possible: bool) {
+        self.may_be_fenced_early
+            .store(is_possible, Ordering::Relaxed);
+    }
+
+    fn shortest(&self, may_be_fenced_early: bool) -> Duration {
+        if may_be_fenced_early {
+            self.pause_min.min(BRIEF_PAUSE)
+        } else {
+            self.pause_min
+        }
+    }
+
     /// How often to look.
-    pub(super) fn interval(&self) -> Duration {
-        (self.pause_min / LOOKS).max(Duration::from_millis(1))
+    pub(super) fn interval(&self, is_clustered: bool) -> Duration {
+        (self.shortest(is_clustered) / LOOKS).max(Duration::from_millis(1))
     }
 
     /// Looks at the clock; whether that was a pause since the last time.
@@ -73,7 +92,7 @@ impl Pauses {
 
     fn is_pause(&self, now: MonoMillis) -> bool {
         let looked = MonoMillis::from_millis(self.looked.load(Ordering::Acquire));
-        now.since(looked) >= self.pause_min
+        now.since(looked) >= self.shortest(self.may_be_fenced_early.load(Ordering::Relaxed))
     }
 
     /// The pauses that a heartbeat sent now comes after; `None` if there is nothing to settle.
@@ -119,6 +138,15 @@ mod tests {
 
     fn at(millis: u64) -> MonoMillis {
         MonoMillis::from_millis(millis)
+    }
+
+    #[test]
+    fn a_second_is_a_pause_only_for_a_broker_that_may_be_fenced_early() {
+        let pauses = Pauses::new(Duration::from_secs(9));
+        pauses.look(at(0));
+        assert!(!pauses.look(at(1000)));
+        pauses.expect_early_fence(true);
+        assert!(pauses.look(at(2000)));
     }
 
     #[test]

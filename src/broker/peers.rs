@@ -4,6 +4,7 @@ use ottla_metadata::{BrokerId, MetadataImage};
 use ottla_wire::frame::encode_request;
 use ottla_wire::header::{RequestHeader, decode_response_header};
 use ottla_wire::messages::Request;
+use ottla_wire::messages::api_versions::ApiVersionsRequest;
 use ottla_wire::reader::Reader;
 
 use super::Broker;
@@ -13,6 +14,18 @@ pub use ottla_net::peers::{Called, Encode, Peers};
 pub(crate) const CLIENT_ID: &str = "ottla-broker";
 
 impl Broker {
+    /// Whether another broker answers on the inter-broker listener.
+    pub async fn reaches(&self, other: BrokerId) -> bool {
+        let request = ApiVersionsRequest {
+            client_software_name: CLIENT_ID.into(),
+            client_software_version: env!("CARGO_PKG_VERSION").into(),
+            ..ApiVersionsRequest::default()
+        };
+        self.ask_peer(other, request, |_| true, |_| ())
+            .await
+            .is_ok()
+    }
+
     /// Asks another broker in the newest version of an API, and returns what `read` makes of its response. Gives up as soon as
     /// `is_right` says of the metadata that it is the wrong broker: one that hangs holds nothing up beyond its failover.
     pub(crate) async fn ask_peer<R: Request + Send + 'static, T>(

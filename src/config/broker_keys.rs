@@ -121,7 +121,16 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "A broker silent for this long is fenced.",
+        doc: "A broker silent for this long is fenced. Unless you set it, a broker that no node can hear is fenced after about a second.",
+    },
+    ConfigKey {
+        name: crate::agreement::SIDELINE_ENABLE,
+        kind: Kind::Boolean,
+        default: Some("true"),
+        valid: Valid::Any,
+        update: Update::Dynamic,
+        effect: Effect::Used,
+        doc: "Whether the controller sidelines a broker that is slow or unreachable, and fences a silent one before its session ends.",
     },
     ConfigKey {
         name: "compression.gzip.level",

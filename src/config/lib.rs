@@ -11,6 +11,7 @@
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
+pub mod agreement;
 pub mod broker_keys;
 pub mod cordon;
 pub mod describe;

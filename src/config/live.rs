@@ -256,7 +256,7 @@ mod tests {
                 // These are read for each dead letter.
 || key.name.starts_with("errors.deadletterqueue.")
 // The controller looks at it with every decision.
-                || [ASSIGNMENTS, "balance.enable"].contains(&key.name);
+                || [ASSIGNMENTS, "balance.enable", crate::agreement::SIDELINE_ENABLE].contains(&key.name);
             assert!(
                 !is_dynamic || is_read_again,
                 "{} is read at a start only",

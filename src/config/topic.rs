@@ -106,6 +106,8 @@ pub struct TopicConfig {
     pub flush_on_ack: bool,
     /// `cleanup.policy`.
     pub cleanup: Cleanup,
+    /// Whether records need keys. They do even while compaction waits for the nodes to agree on the policy.
+    pub needs_keys: bool,
     /// `delete.retention.ms`.
     pub delete_retention: Duration,
     /// `min.compaction.lag.ms`.
@@ -244,6 +246,7 @@ impl TopicConfig {
             flush_on_ack: typed.flag("flush.on.ack"),
             is_delete_protected: typed.flag("delete.protection"),
             cleanup,
+            needs_keys: cleanup.compact,
             tiering,
             delete_retention: typed.millis("delete.retention.ms"),
             compaction_lag_min: typed.millis("min.compaction.lag.ms"),

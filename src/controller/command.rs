@@ -3,6 +3,7 @@
 //! Commands are intentions: they never enter the quorum's log. Errors carry the facts a reader needs;
 //! which error code of Kafka each one is stands in `broker/admin_error.rs`.
 
+mod checkups;
 mod directories;
 mod elections;
 mod features;
@@ -28,6 +29,7 @@ use ottla_metadata::{BrokerEpoch, BrokerId, Incarnation, Overrides, TopicId};
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 use ottla_storage::time::WallMillis;
 
+pub use checkups::Checkup;
 pub use directories::{
     AssignReplicaError, AssignReplicas, AssignedReplica, AssignedReplicas, ByDirectory,
     ReportDirectories,
@@ -107,6 +109,8 @@ pub enum Command {
         /// Its registration.
         epoch: BrokerEpoch,
     },
+    /// Act on what the nodes have found out about one of them.
+    Checkup(Checkup),
 }
 
 impl Command {
@@ -119,6 +123,7 @@ impl Command {
             | Self::AssignReplicas(_)
             | Self::ReportDirectories(_)
             | Self::Heartbeat(_)
+            | Self::Checkup(_)
             | Self::AlterNodes(_)
             | Self::RecoverPartitions(_)
             | Self::AllocateProducerIds { .. } => true,
@@ -196,6 +201,8 @@ pub enum Outcome {
     Balance,
     /// Of [`Command::AllocateProducerIds`].
     AllocateProducerIds(Result<ProducerIdBlock, AllocateError>),
+    /// Of [`Command::Checkup`].
+    Checkup,
 }
 
 /// Topics to create.

@@ -5,12 +5,14 @@
 //!   the cluster itself must do (fencing) is cut into steps instead: see [`Decision::is_last`].
 
 mod brokers;
+mod checkups;
 mod configs;
 mod directories;
 mod directory_states;
 mod draw;
 mod elections;
 mod features;
+mod growth;
 mod heartbeat;
 mod isr;
 mod kept;
@@ -233,6 +235,9 @@ pub fn decide(
         }
         Command::ReportDirectories(command) => {
             directory_states::report(settings, image, command).map(Outcome::ReportDirectories)
+        }
+        Command::Checkup(checkup) => {
+            checkups::attend(settings, image, checkup).map(|()| Outcome::Checkup)
         }
         Command::Heartbeat(command) => {
             heartbeat::hear(settings, image, command, sessions).map(Outcome::Heartbeat)

@@ -48,6 +48,8 @@ pub struct Cx<'a, Settings> {
     pub now: MonoMillis,
     /// For what is written.
     pub wall: WallMillis,
+    /// The time by which offsets and idle transactional ids expire. It stays behind while the clock is in doubt.
+    pub expiry: WallMillis,
     /// What the cluster has agreed on.
     pub image: &'a MetadataImage,
     /// What the broker was told.

@@ -56,6 +56,10 @@ impl MetadataDelta {
         delta.compare_topics(old, new);
         delta.compare_deletions(old, new);
         delta.compare_configs(old, new);
+        if old.conditions.settings != new.conditions.settings {
+            // They take part in the effective settings of every topic.
+            delta.configs.insert(ConfigResource::Cluster);
+        }
         delta.compare_mirrored_topics(old, new);
         delta.compare_brokers(old, new);
         delta

@@ -9,6 +9,7 @@ mod acls;
 mod apply;
 mod assignments;
 mod brokers;
+mod conditions;
 mod configs;
 pub(crate) mod cow_map;
 mod deletions;
@@ -34,6 +35,7 @@ pub use acls::AclsImage;
 pub use apply::{ApplyOutcome, RecordError, Rejection};
 pub use assignments::{ASSIGNMENTS, Assignments};
 pub use brokers::{BrokerImage, BrokersImage, FeatureRange};
+pub use conditions::{Ailment, Condition};
 pub use configs::{
     CLUSTER_ID, ConfigResource, ConfigsImage, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS, Overrides,
 };
@@ -66,6 +68,7 @@ pub struct MetadataImage {
     acls: AclsImage,
     quotas: QuotasImage,
     directory_states: DirectoryStatesImage,
+    pub(crate) conditions: std::sync::Arc<conditions::ConditionsImage>,
     mirrors: MirrorsImage,
     remote: RemoteImage,
     next_broker_epoch: BrokerEpoch,
@@ -231,6 +234,9 @@ impl MetadataImage {
         if let Some(states) = self.directory_states.digest() {
             digest.number(states);
         }
+        if let Some(conditions) = self.conditions.digest {
+            digest.number(conditions);
+        }
         if self.mirrors.revision() != 0 {
             digest.number(self.mirrors.revision());
         }
@@ -256,6 +262,7 @@ impl MetadataImage {
         records.extend(self.security_records(true));
         records.extend(self.mirrors.records());
         records.extend(self.remote.records());
+        records.extend(self.conditions.records());
         records.extend(self.nodes().map(|(id, value)| Record::Node {
             node: id.get(),
             value: Some(value.clone()),

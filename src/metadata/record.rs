@@ -28,7 +28,7 @@ pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this build works with.
 pub const FEATURE_MIN: u16 = 1;
 /// The highest: the format versions of entries and snapshots are levels of this feature.
-pub const FEATURE_MAX: u16 = 13;
+pub const FEATURE_MAX: u16 = 14;
 /// The level from which on consumer groups can have configs.
 pub const GROUP_CONFIGS_SINCE: u16 = 2;
 /// The first level at which every node can send entries of many MiB when it leads the quorum.
@@ -58,6 +58,9 @@ pub const REMOTE_SINCE: u16 = 11;
 pub const SHARE_GROUPS_SINCE: u16 = 12;
 /// The first level at which brokers store the problems that they could not find again after a restart.
 pub const FINDINGS_SINCE: u16 = 13;
+/// The first level at which all nodes check each other, the controller records what they find, and brokers store their doubts about
+/// logs and clocks.
+pub const CHECKUPS_SINCE: u16 = 14;
 
 /// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -227,6 +230,8 @@ pub enum Record {
         moment_ms: i64,
         value: Option<Box<BackupRef>>,
     },
+    /// The controller has found something out. Since version 14.
+    Condition(Box<crate::image::Condition>),
 }
 
 /// A transaction marker that could not be written, because its topic was deleted.
@@ -294,6 +299,7 @@ const NO_NODES: EncodeError = EncodeError::Unknown("records of nodes");
 const NO_DIRECTORY_STATES: EncodeError = EncodeError::Unknown("full or cordoned directories");
 /// Versions below [`MIRRORS_SINCE`] cannot hold these records.
 const NO_MIRRORS: EncodeError = EncodeError::Unknown("mirrors");
+const NO_CONDITIONS: EncodeError = EncodeError::Unknown("conditions of nodes");
 const NO_REMOTE: EncodeError = EncodeError::Unknown("tiered storage or backups");
 
 /// Refuses facts that readers of a level's format version do not know. Versions 4 and 6 to 10 only appended variants, so the others have the
@@ -331,6 +337,9 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
     };
     if level < REMOTE_SINCE && records.iter().any(is_remote) {
         return Err(NO_REMOTE);
+    }
+    if level < CHECKUPS_SINCE && records.iter().any(|it| matches!(it, Record::Condition(_))) {
+        return Err(NO_CONDITIONS);
     }
     Ok(())
 }

@@ -29,6 +29,8 @@ pub(super) fn of_node(page: &mut Page, counters: &Counters) {
         cleaner,
         traffic,
         problems: _,
+        awaited_flushes: _,
+        awaited_flush_millis: _,
     } = counters;
     let total = &traffic.total;
     for (metric, _, flow) in FLOWS {

@@ -163,6 +163,12 @@ pub enum CloseReason {
         "{0} is not served anonymously on the quorum's port, because the brokers require authentication: connect the client to a broker"
     )]
     Anonymous(ApiKey),
+    /// The client has to ask another broker.
+    #[error("this broker receives no metadata, so it does not pass on what it has")]
+    StaleMetadata,
+    /// A forwarded request has no answer that this broker could complete.
+    #[error("the controller's answer cannot be read")]
+    UnreadableAnswer,
 }
 
 /// A finished request, and where its time went.

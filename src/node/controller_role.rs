@@ -26,13 +26,13 @@ pub(super) async fn admitted(metadata: Publisher, mut admission: watch::Receiver
     let granted = admission
         .wait_for(|it| matches!(it, Admission::Granted(..)))
         .await
-        .map(|it| *it);
+        .map(|it| it.clone());
     if let Ok(Admission::Granted(_, version)) = granted {
         while metadata.load().version() < version && versions.changed().await.is_ok() {}
     }
 }
 
-/// Ends a node that the leader calls decommissioned. Without a broker's heartbeats, each answer also counts as contact with the controller.
+/// Ends a node that the leader calls decommissioned or a duplicate. Without a broker's heartbeats, each answer also counts as contact with the controller.
 pub(super) async fn keep_contact(
     broker: Arc<Broker>,
     mut admission: watch::Receiver<Admission>,
@@ -44,6 +44,7 @@ pub(super) async fn keep_contact(
             Admission::Granted(sent, _) if !broker.config.roles.is_broker => {
                 broker.heard_controller(sent);
             }
+            Admission::Duplicate(ref reason) => endings.end(Ending::Fatal(reason.clone())),
             Admission::Decommissioned => endings.end(Ending::Decommissioned),
             Admission::Granted(..) | Admission::Pending => {}
         }

@@ -17,6 +17,7 @@ use crate::broker::controller_service::{ControllerService, encode};
 use crate::broker::core::Core;
 use crate::broker::dispatch::{Dispatcher, is_for_controller};
 use crate::broker::{Broker, backlog, relay};
+use crate::checkup::Checkups;
 use crate::metadata::{BrokerEpoch, BrokerId};
 use crate::quorum::{BrokerConnection, CallAnswer, ServeBrokers};
 use crate::wire::envelope::{Answer, ForwardCall};
@@ -26,6 +27,7 @@ use crate::wire::reader::Reader;
 /// Serves the calls of brokers.
 pub(super) struct Desk {
     service: ControllerService,
+    checkups: Option<Arc<Checkups>>,
     broker: Arc<Broker>,
 }
 
@@ -40,11 +42,28 @@ struct Caller {
 
 impl Desk {
     pub(super) fn new(service: ControllerService, broker: Arc<Broker>) -> Self {
-        Self { service, broker }
+        Self {
+            service,
+            checkups: None,
+            broker,
+        }
+    }
+
+    pub(super) fn with_checkups(self, checkups: Arc<Checkups>) -> Self {
+        self.service
+            .find_processes_with(Arc::<Checkups>::downgrade(&checkups));
+        Self {
+            checkups: Some(checkups),
+            ..self
+        }
     }
 }
 
 impl ServeBrokers for Desk {
+    fn checkup(&self, body: &[u8]) -> Option<Vec<u8>> {
+        self.checkups.as_ref()?.answer(body)
+    }
+
     fn connected(&self, core: &Rc<Core>) -> Box<dyn BrokerConnection> {
         Box::new(Caller {
             service: self.service.clone(),

@@ -28,6 +28,7 @@ use super::{Disks, Ending, Endings, StartError};
 use crate::broker::admin::Admin;
 use crate::broker::controller_channel::ControllerChannel;
 use crate::broker::controller_service::ControllerService;
+use crate::checkup::Checkups;
 use crate::config::{Endpoint, NodeConfig, SecurityProtocol};
 use crate::controller::command::RegisterBroker;
 use crate::controller::{
@@ -181,6 +182,30 @@ impl QuorumThread {
         );
         let admin = Admin::new(cluster_id, controller, view, channel);
         ControllerSide { service, admin }
+    }
+
+    /// Starts the checkups, which end the node if they find that it must not go on.
+    pub(super) fn start_checkups(
+        &self,
+        broker: Arc<crate::broker::Broker>,
+        process: Incarnation,
+    ) -> Arc<Checkups> {
+        let RelayedPeers {
+            raft,
+            carriers,
+            runtime,
+            ..
+        } = self.relayed_peers();
+        let checkups = Checkups::new(
+            broker,
+            (raft, carriers, runtime),
+            self.handles.incarnation,
+            process,
+        );
+        let (running, endings) = (checkups.clone().run(), self.endings.clone());
+        self.runtime
+            .spawn(async move { endings.end(Ending::Fatal(running.await)) });
+        checkups
     }
 
     /// Lets the calls of other brokers in.

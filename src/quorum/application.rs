@@ -52,6 +52,8 @@ pub(super) enum Outcome {
     Wait(String),
     /// The node was decommissioned.
     Decommissioned,
+    /// Another process runs with this id. Earlier releases read this as a reason to wait.
+    Duplicate(String),
 }
 
 impl Application {
@@ -126,6 +128,7 @@ impl Ruling {
             Outcome::Elsewhere(address) => (2, 0, address.as_str()),
             Outcome::Wait(reason) => (3, 0, reason.as_str()),
             Outcome::Decommissioned => (4, 0, ""),
+            Outcome::Duplicate(reason) => (5, 0, reason.as_str()),
         };
         let mut writer = Writer::new();
         writer.uuid(self.cluster);
@@ -148,6 +151,7 @@ impl Ruling {
                 (1, id, _) => Outcome::Id(BrokerId::from_wire(id.try_into().ok()?)?),
                 (2, _, address) => Outcome::Elsewhere(address.into_owned()),
                 (4, ..) => Outcome::Decommissioned,
+                (5, _, reason) => Outcome::Duplicate(reason.into_owned()),
                 (_, _, reason) => Outcome::Wait(reason.into_owned()),
             },
         })

@@ -78,6 +78,8 @@ pub(super) enum Waiting {
     Finding(Vec<BrokerId>),
     /// The node with the lowest id begins.
     Lowest(BrokerId),
+    /// A member of an existing cluster calls this node from this address.
+    Called(BrokerId, core::net::IpAddr),
 }
 
 /// The peers with their ids, once all have answered.
@@ -232,6 +234,12 @@ impl fmt::Display for Waiting {
             Self::Finding(peers) => {
                 write!(f, "waiting for {} to find the others", List(&nodes(peers)))
             }
+            Self::Called(node, address) => write!(
+                f,
+                "this node does not create a new cluster, because node {node} of an existing one calls it from {address}. To join \
+                 that cluster, start this node with --join and the quorum address of node {node} instead of --peers. If that cluster \
+                 has lost its voters, see `ottla quorum recover --help`. To create a new cluster, stop the nodes of the old one"
+            ),
             Self::Lowest(peer) => write!(f, "waiting for node {peer} to begin the cluster"),
         }
     }

@@ -36,6 +36,28 @@ pub(super) async fn run(
     }
 }
 
+/// Keeps calling an address of `--join` or `--peers` while no member is there. Empty nodes that start there then know that the
+/// cluster exists, and do not create a second one.
+pub(super) async fn greet_if_absent(keeper: Arc<Keeper>, address: String) {
+    loop {
+        let metrics = keeper.raft.metrics();
+        let mut members = metrics.voters.values().chain(metrics.observers.values());
+        if metrics.voters.is_empty() || members.any(|it| it.address == address) {
+            if !keeper.raft.membership_after(metrics.membership_at).await {
+                return;
+            }
+        } else {
+            let me = super::Hello {
+                is_initialized: true,
+                ..keeper.asking.doors.hello()
+            };
+            // The call itself is the message.
+            drop(keeper.asking.connections.ask(address.clone(), &me).await);
+            tokio::time::sleep(super::LISTEN_BEFORE_FOUNDING * 2 / 5).await;
+        }
+    }
+}
+
 /// Says why a member of a cluster that has no quorum listener will not hear from the others.
 pub(super) async fn say_if_cut_off(raft: Raft) {
     let metrics = raft.metrics();

@@ -35,12 +35,14 @@ const PATIENCE: Duration = Duration::from_secs(2);
 const OBSERVERS_ASKED: usize = 3;
 
 /// The leader's last word about this node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
     Pending,
     /// It granted an application that was sent at this time, and had metadata of this version.
     Granted(MonoMillis, ImageVersion),
     Decommissioned,
+    /// Another process has this id. If this one waited, it would take the id at that one's next restart.
+    Duplicate(String),
 }
 
 /// How a node describes itself, and where it applies.
@@ -132,6 +134,14 @@ impl Joining {
                         connections.roster().hear_of(voters);
                         admission.send_replace(Admission::Granted(sent, version));
                         failure = (!is_called).then(|| Failure::Unanswered("the leader has accepted it, but sends no metadata. The leader's log gives the reason".to_owned()));
+                    }
+                    Ok(Ruling {
+                        outcome: Outcome::Duplicate(reason),
+                        ..
+                    }) => {
+                        admission.send_replace(Admission::Duplicate(reason));
+                        // The node ends now, and must not look admitted until then.
+                        return std::future::pending().await;
                     }
                     Ok(_) => {
                         // A node with an empty disk waits, because it may be about to be recommissioned.

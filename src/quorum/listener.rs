@@ -11,7 +11,7 @@
 //!   dropped when the connection ends.
 
 use std::cell::OnceCell;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use ottla_raft::Raft;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::hello::{Hello, PeersDigest};
@@ -35,6 +36,9 @@ use crate::wire::api::ApiKey;
 use crate::wire::header::HeaderError;
 use crate::wire::private::{PrivateApi, PrivateRequest, encode_answer};
 
+/// A member of a cluster calls again well within this time, for as long as it runs.
+const CALLER_COUNTS_FOR: Duration = Duration::from_secs(5);
+
 /// The body of an answer, on its way. It stays on the listener's thread.
 pub type CallAnswer = Pin<Box<dyn Future<Output = Vec<u8>>>>;
 
@@ -42,6 +46,11 @@ pub type CallAnswer = Pin<Box<dyn Future<Output = Vec<u8>>>>;
 pub trait ServeBrokers: Send + Sync {
     /// The part of one connection, made on the listener's thread; it is dropped when the connection ends.
     fn connected(&self, core: &Rc<Core>) -> Box<dyn BrokerConnection>;
+
+    /// Answers the body of a `Hello`, if that is a checkup.
+    fn checkup(&self, _body: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
 
     /// What answers the Kafka requests of one connection. `None` closes the connection.
     fn client(&self, _: &Rc<Core>, _: SocketAddr, _principal: Arc<str>) -> Option<Dispatcher> {
@@ -99,6 +108,7 @@ struct Inner {
     has_quorum: AtomicBool,
     /// Set if the disk has a cluster, but is known never to have taken part in its quorum.
     is_newly_imported: AtomicBool,
+    last_member: Mutex<Option<(BrokerId, IpAddr, Instant)>>,
     brokers: Mutex<Option<Arc<dyn ServeBrokers>>>,
 }
 
@@ -112,6 +122,7 @@ impl Doors {
             raft: OnceLock::new(),
             has_quorum: AtomicBool::new(false),
             is_newly_imported: AtomicBool::new(false),
+            last_member: Mutex::default(),
             brokers: Mutex::new(None),
         }))
     }
@@ -121,6 +132,21 @@ impl Doors {
             .brokers
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The member of a cluster that has called last, from where, and when.
+    fn last_member(&self) -> MutexGuard<'_, Option<(BrokerId, IpAddr, Instant)>> {
+        self.0
+            .last_member
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A member of an existing cluster that keeps calling this node, while this node has no cluster.
+    pub(super) fn calling_member(&self) -> Option<(BrokerId, IpAddr)> {
+        let (node, address, at) = (*self.last_member())?;
+        (self.hello().cluster.is_none() && at.elapsed() < CALLER_COUNTS_FOR)
+            .then_some((node, address))
     }
 
     pub(super) fn hello(&self) -> Hello {
@@ -262,8 +288,29 @@ impl Service for Visit {
         match request.api {
             PrivateApi::Hello => {
                 let doors = self.doors.clone();
-                let asker = request.body.try_into().ok().map(i32::from_be_bytes);
-                let expected = doors.0.roster.expected(asker.and_then(BrokerId::from_wire));
+                let brokers = doors.brokers().clone();
+                if let Some(report) = brokers.and_then(|it| it.checkup(request.body)) {
+                    return answer(correlation_id, &report);
+                }
+                let asker = request
+                    .body
+                    .try_into()
+                    .ok()
+                    .map(i32::from_be_bytes)
+                    .and_then(BrokerId::from_wire);
+                // Only a member of a cluster asks with its id alone.
+                let greeting = Hello::decode(request.body).ok();
+                if let Some(member) =
+                    asker.or_else(|| Some(greeting.filter(|it| it.is_initialized)?.node))
+                {
+                    *doors.last_member() = Some((member, self.peer.ip(), Instant::now()));
+                } else if greeting.is_some_and(|it| it.cluster.is_none())
+                    && doors.calling_member().is_some()
+                {
+                    // Without this node's answer, the other empty nodes do not begin a cluster either.
+                    return answer(correlation_id, b"");
+                }
+                let expected = doors.0.roster.expected(asker);
                 Reply::held(async move {
                     let hello = doors.introduce().await;
                     let hello = hello.map(|hello| hello.encode_with(&expected));

@@ -291,6 +291,19 @@ impl Carriers {
         }
     }
 
+    /// Sends a checkup to a member. It travels as a `Hello`, which every release answers.
+    pub(crate) async fn greet(
+        &self,
+        peer: &Peer,
+        body: &[u8],
+        within: Duration,
+    ) -> Option<Vec<u8>> {
+        self.peers
+            .call(self.peers.member(peer), PrivateApi::Hello, body, within)
+            .await
+            .ok()
+    }
+
     /// Where this node expects the others. All of its connections must share this.
     pub(crate) fn roster(&self) -> Roster {
         self.peers.roster().clone()

@@ -219,6 +219,7 @@ fn sorted_facts(image: &MetadataImage) -> Result<(Vec<Record>, Vec<Record>)> {
             | Record::BrokerRemoval { .. }
             | Record::Node { .. }
             | Record::DirectoryStates { .. }
+            | Record::Condition(_)
             | Record::UncleanElection { .. }
             | Record::RemoteStore(_)
             | Record::RemoteLog { .. }

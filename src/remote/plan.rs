@@ -11,6 +11,8 @@ use ottla_storage::time::WallMillis;
 #[derive(Clone, Debug)]
 pub struct Survey {
     pub now: WallMillis,
+    /// The time by which retention deletes. It stays behind while the clock is in doubt.
+    pub expiry: WallMillis,
     pub tiering: Tiering,
     /// The store's generation.
     pub generation: u64,
@@ -87,13 +89,15 @@ impl Survey {
         let mut behind: u64 = all.clone().map(|it| it.bytes).sum();
         let expired = all.take_while(|extent| {
             behind -= extent.bytes;
-            let is_expired = self.is_older(
-                WallMillis::from_millis(extent.newest_ms),
-                self.tiering.retention,
-            ) || self
+            let newest = WallMillis::from_millis(extent.newest_ms);
+            let is_expired = self
                 .tiering
-                .retention_size
-                .is_some_and(|size| behind >= size);
+                .retention
+                .is_some_and(|age| newest.saturating_add(age) < self.expiry)
+                || self
+                    .tiering
+                    .retention_size
+                    .is_some_and(|size| behind >= size);
             is_expired && extent.end <= self.high_watermark.max(self.log.end)
         });
         expired

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::time::Duration;
 
 use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
-use ottla_metadata::record::REPAIR_SINCE;
+use ottla_metadata::record::{CHECKUPS_SINCE, REPAIR_SINCE};
 use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_storage::journal::{LogKey, LogState};
 use ottla_storage::log::{LogConfig, PartitionLog};
@@ -132,12 +132,20 @@ impl Directories {
     }
 
     pub(crate) fn set_feature_level(&self, level: u16) {
-        self.feature_level.store(level, Ordering::Relaxed);
+        if self.feature_level.swap(level, Ordering::Relaxed) < CHECKUPS_SINCE
+            && level >= CHECKUPS_SINCE
+        {
+            self.all().iter().for_each(|dir| dir.store_doubts());
+        }
+    }
+
+    pub(crate) fn feature_level(&self) -> u16 {
+        self.feature_level.load(Ordering::Relaxed)
     }
 
     /// Whether the metadata record the unclean elections that were chosen.
     pub(crate) fn knows_unclean_elections(&self) -> bool {
-        self.feature_level.load(Ordering::Relaxed) >= REPAIR_SINCE
+        self.feature_level() >= REPAIR_SINCE
     }
 
     /// The replicas that have stopped because their logs break an invariant.

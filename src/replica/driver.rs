@@ -170,6 +170,8 @@ pub(crate) struct Driver {
     /// The last view's last stable offset.
     shown_stable: Offset,
     damage: repair::Damage,
+    /// When the core asked for the flush that acknowledgements are waiting for.
+    flush_asked: Option<MonoMillis>,
     /// Whether the state of the producers may have entries from a mirror's source.
     may_have_foreign_producers: bool,
     /// The producers of uploaded records, which wait until this follower's log starts after them.
@@ -246,6 +248,7 @@ impl Driver {
             shown_bounds: (Offset::ZERO, Offset::ZERO),
             shown_stable: Offset::ZERO,
             damage: repair::Damage::default(),
+            flush_asked: None,
             may_have_foreign_producers: true,
             earlier_producers: None,
             entries,
@@ -292,6 +295,10 @@ impl Driver {
             },
             Event::FollowerFetch(fetch) => {
                 self.last_fetches.note(fetch.follower, now);
+                // R12: such a follower counts as one that does not fetch.
+                if self.retains_below(now, fetch.log_start) {
+                    return;
+                }
                 // If the fetch is a late one, the new view makes the follower's session report its true position again.
                 self.turn.is_changed |= self.core.is_set_back_by(&fetch);
                 self.decide(now, effect::Event::FollowerFetch(fetch));
@@ -486,7 +493,10 @@ impl Driver {
                     isr,
                 });
             }
-            Effect::Flush => self.with_log(PartitionLog::request_flush),
+            Effect::Flush => {
+                self.flush_asked = Some(now);
+                self.with_log(PartitionLog::request_flush);
+            }
         }
     }
 

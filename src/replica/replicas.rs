@@ -343,6 +343,14 @@ impl Replicas {
             // Opening gives it a new directory, so that it can tell the controller that its log is empty.
             replica.ask_open();
         }
+        if partition.isr.contains(&self.me)
+            && let Some(home) = self.home_of(&replica)
+        {
+            home.end_doubt(log_key(key));
+            replica
+                .is_in_doubt
+                .store(home.is_in_doubt(log_key(key)), Ordering::Relaxed);
+        }
         if partition.leader == Some(self.me) {
             replica.play(Part::Lead(leadership(partition)));
             self.order(FetchOrder::Stop(key));
@@ -448,8 +456,20 @@ impl Replicas {
         }
     }
 
+    /// Removes the logs that were set aside, if their topics are gone for good.
+    pub fn purge_strays(&self, is_gone: impl Fn(TopicId) -> bool) {
+        for dir in self.directories.all() {
+            for (key, _) in dir.strays() {
+                if is_gone(TopicId::new(key.log.uuid())) {
+                    evict((dir, key), None, Eviction::Purged, Duration::ZERO, ());
+                }
+            }
+        }
+    }
+
     /// Has the judge decide about each log on the disks that `image` does not place there. No log may be open yet.
     pub fn evict_strays(&self, image: &MetadataImage) {
+        self.purge_strays(|topic| image.is_purged(topic));
         for dir in self.directories.all() {
             for (key, state) in dir.logs() {
                 if let Some(eviction) = self.eviction_of(image, dir, key, &state) {

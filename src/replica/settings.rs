@@ -97,13 +97,13 @@ fn policy(topic: &TopicConfig) -> Policy {
     Policy {
         message_size_max: size(topic.batch_size_max),
         segment_size_max: size(segment_size(topic)),
-        decompressed_size_max: if topic.cleanup.compact {
+        decompressed_size_max: if topic.needs_keys {
             CLEANED_RECORDS_BYTES_MAX
         } else {
             usize::MAX
         },
         record_size_max: size(topic.record_size_max),
-        is_compacted: topic.cleanup.compact,
+        is_compacted: topic.needs_keys,
         timestamps: TimestampPolicy {
             kind: match topic.timestamp_type {
                 ottla_config::TimestampType::CreateTime => TimestampType::CreateTime,

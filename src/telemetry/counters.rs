@@ -48,6 +48,10 @@ pub struct Counters {
     pub traffic: Arc<Traffic>,
     /// The node's list of problems, which every component that counts can report into.
     pub problems: Problems,
+    /// The flushes that acknowledgements have waited for.
+    pub awaited_flushes: Counter,
+    /// Their total time in milliseconds.
+    pub awaited_flush_millis: Counter,
 }
 
 /// Changes of in-sync sets.

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use ottla_remote::backup::{Backup, LogBackup};
 use ottla_remote::{Error, Result};
+use ottla_storage::time::WallMillis;
 use tokio::time::sleep;
 
 use super::cut::{Anew, Outcome, Step};
@@ -77,7 +78,7 @@ impl Attempt<'_> {
         })
         .await?;
 
-        let moment_ms = clock::wall().as_millis();
+        let moment_ms = self.moment_ms(&first, anew)?;
         let coordinators = self.ask(Step::Hold).await?.coordinators;
         self.ask(Step::Cut { is_internal: true }).await?;
         self.ask(Step::Cut { is_internal: false }).await?;
@@ -113,6 +114,29 @@ impl Attempt<'_> {
             "completed a backup"
         );
         Ok(stored)
+    }
+
+    /// N2: the controller drops the backups that are dated after a new one. That takes other nodes' clocks, or an operator's order.
+    fn moment_ms(&self, image: &MetadataImage, anew: &Anew) -> Result<i64> {
+        let (now, newest) = (
+            clock::wall(),
+            image
+                .remote()
+                .backups()
+                .last()
+                .map_or(0, |it| it.object.number),
+        );
+        if now.as_millis() > newest || clock::agree(now, WallMillis::from_millis(newest)) {
+            Ok(now.as_millis().max(newest + 1))
+        } else if clock::is_trusted() && (self.brokers.len() > 1 || anew.all.is_some()) {
+            Ok(now.as_millis())
+        } else {
+            Err(local(format!(
+                "the clock of broker {} is behind the newest backup: correct it. If it is right, `ottla backup now --full` \
+                 replaces the backups that are dated in the future",
+                self.agent.broker.id
+            )))
+        }
     }
 
     /// Has all brokers take a step, and joins their answers.

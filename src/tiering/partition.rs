@@ -164,6 +164,7 @@ impl Leader for Partition {
         let recorded = image.remote().log(topic, partition).copied();
         let mut survey = Survey {
             now: clock::wall(),
+            expiry: clock::expiry(),
             tiering: topic_config(self.agent.broker.here(), &image, topic)
                 .tiering
                 .ok_or(Error::Outdated)?,

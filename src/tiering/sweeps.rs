@@ -8,11 +8,13 @@ use ottla_client::remote::SweepReport;
 use ottla_remote::name::Directory;
 use ottla_remote::sweep::{Swept, sweep};
 use ottla_remote::{Error, Result};
+use ottla_storage::time::WallMillis;
 
 use super::Agent;
 use super::problems::Subject;
 use super::scheduler::Work;
 use crate::clock;
+use crate::config::agreement;
 use crate::metadata::MetadataImage;
 use crate::metadata::remote::RemoteChange;
 use crate::replica::ReplicaKey;
@@ -63,9 +65,7 @@ pub(super) async fn run(agent: &Agent, work: Work) -> Result<SweepReport> {
             )
             .await?;
         let (now, config) = (clock::wall(), &agent.broker.config.remote.backup);
-        let retained_from = config
-            .retention
-            .map_or(0, |it| now.saturating_sub(it).as_millis());
+        let retained_from = retained_from(agent).as_millis().max(0);
         let newest = agent
             .image()
             .remote()
@@ -136,6 +136,17 @@ pub(super) async fn run(agent: &Agent, work: Work) -> Result<SweepReport> {
         connection.cloud.remove_probes().await?;
     }
     Ok(report)
+}
+
+/// The moment before which backups have expired. Time that the clock has jumped over does not count.
+fn retained_from(agent: &Agent) -> WallMillis {
+    let (broker, image, now) = (&agent.broker, agent.image(), clock::expiry());
+    let retention = agreement::duration(
+        &broker.config_layers(&image, None),
+        &image,
+        "backup.retention.ms",
+    );
+    broker.clock_jumps.borrow().rewind(now, retention)
 }
 
 fn remember(agent: &Agent, swept: &Swept, report: &SweepReport) {

@@ -23,6 +23,7 @@ use crate::segment::open_files::OpenFiles;
 use crate::time::MonoMillis;
 
 pub(crate) mod ballast;
+pub(crate) mod doubts;
 pub(crate) mod events;
 pub(crate) mod flush;
 pub(crate) mod group;
@@ -125,6 +126,9 @@ pub(crate) struct Directory {
     pub(crate) watch: Arc<Watch>,
     pub(crate) ballast_bytes: u64,
     pub(crate) cleaned: CleanedOffsets,
+    pub(crate) doubts: Arc<doubts::Doubts>,
+    /// The logs that were set aside, with the names of their subdirectories.
+    pub(crate) strays: Mutex<std::collections::BTreeSet<(LogKey, String)>>,
     pub(crate) checksums: Checksums,
     pub(crate) open_files: Arc<OpenFiles>,
     crowded_from: usize,
@@ -156,6 +160,8 @@ pub(crate) struct Parts {
 impl Directory {
     pub(crate) fn new(parts: Parts) -> Self {
         Self {
+            doubts: Arc::new(doubts::Doubts::new(Arc::clone(&parts.fs), &parts.path)),
+            strays: Mutex::default(),
             checksums: Checksums::new(Arc::clone(&parts.fs), &parts.path),
             path: parts.path,
             id: parts.id,

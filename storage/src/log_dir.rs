@@ -22,6 +22,7 @@ use crate::compact::CompactedLog;
 use crate::directory::events::{Clock, LogEvents};
 use crate::directory::queue::{Posted, QueueFull};
 use crate::directory::{Directory, DirectoryFailure};
+use crate::directory::{Fault, doubts::Doubts};
 use crate::fs::{File, Fs, OpenMode, Space};
 use crate::ids::{DirectoryId, Offset};
 use crate::journal::{LogKey, LogState};
@@ -42,6 +43,7 @@ mod retain;
 mod start;
 mod stop;
 mod stopped;
+mod strays;
 mod survey;
 mod worker;
 
@@ -176,8 +178,7 @@ struct Catalog {
     leaving: Mutex<BTreeSet<LogKey>>,
     /// Closed ones that retention has looked at.
     looked: Mutex<BTreeMap<LogKey, retain::Looked>>,
-    /// Those whose recovery could not tell damage from a torn tail.
-    doubted: Mutex<BTreeSet<LogKey>>,
+
     /// Those in which a segment was salvaged since the start.
     salvaged: Mutex<BTreeSet<LogKey>>,
 }
@@ -229,10 +230,6 @@ impl Catalog {
 
     fn leaving(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
         self.leaving.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn doubted(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
-        self.doubted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn salvaged(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
@@ -336,7 +333,29 @@ impl LogDir {
 
     /// Whether the log may have lost records that were synced, without knowing which.
     pub fn is_in_doubt(&self, key: LogKey) -> bool {
-        self.directory.journal.outdated().is_some() || self.catalog.doubted().contains(&key)
+        self.directory.journal.outdated().is_some() || self.directory.doubts.contains(key)
+    }
+
+    /// Ends the doubt about a log, because its replica is in sync again.
+    pub fn end_doubt(&self, key: LogKey) {
+        if self.directory.doubts.end(key) {
+            self.write_doubts(Doubts::save);
+        }
+    }
+
+    /// Makes doubts outlast a restart, from now on and in all later runs.
+    pub fn store_doubts(&self) {
+        self.write_doubts(Doubts::begin_to_store);
+    }
+
+    fn write_doubts(&self, write: fn(&Doubts) -> Result<(), Fault>) {
+        self.directory.queue.post(Box::new(move |directory| {
+            if !directory.is_offline()
+                && let Err(fault) = write(&directory.doubts)
+            {
+                directory.handle(fault);
+            }
+        }));
     }
 
     /// Whether a segment of the log was salvaged since the start. Opening the log shows whether that has left holes.

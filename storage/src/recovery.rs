@@ -10,6 +10,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::directory::doubts::Doubts;
 use crate::directory::{Directory, Fault, replace_file};
 use crate::fs::Fs;
 use crate::ids::{LeaderEpoch, LogId, Offset};
@@ -37,8 +38,6 @@ pub(crate) use patch::Patch;
 pub(crate) struct Recovered {
     /// What the journal is to say of it.
     pub(crate) state: LogState,
-    /// Whether intact batches were cut off after damage, so that the damage may not have been a torn tail.
-    pub(crate) is_in_doubt: bool,
     /// Whether a segment was salvaged, which may have left holes.
     pub(crate) was_salvaged: bool,
 }
@@ -60,7 +59,7 @@ pub(crate) fn recover(
         .transpose()?
         .flatten();
     // If the journal has lost the record that moved the log start, it may have lost a later recovery point too.
-    let mut is_in_doubt = start.is_some();
+    site.doubt_if(start.is_some())?;
     let log_start = start.unwrap_or(state.log_start);
     let state = &LogState {
         log_start,
@@ -71,7 +70,7 @@ pub(crate) fn recover(
     let mut due = suspects.to_vec();
     loop {
         for base in due.drain(..) {
-            is_in_doubt |= salvage::salvage(site, state, base)?;
+            salvage::salvage(site, state, base)?;
             salvaged.insert(base);
         }
         let outcome = scan::recover(site, state);
@@ -79,13 +78,25 @@ pub(crate) fn recover(
             Some(base) if !salvaged.contains(&base) => due.push(base),
             _ => {
                 return outcome.map(|found| Recovered {
-                    is_in_doubt: is_in_doubt || found.is_in_doubt,
                     was_salvaged: !salvaged.is_empty(),
                     ..found
                 });
             }
         }
     }
+}
+
+/// Prepares a closed log for an earlier start, and returns whether segments are missing from there on.
+///
+/// The epochs and the producers' snapshots say nothing about the earlier records, so they are rebuilt from the batches.
+pub(crate) fn prepare_earlier_start(home: &Home, start: Offset) -> Result<bool, OpenError> {
+    epochs::discard(home)?;
+    crate::log::files::remove_snapshots_above(home, start)?;
+    home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)?;
+    Ok(leftovers::tidy(home)?
+        .bases
+        .first()
+        .is_none_or(|first| *first > start))
 }
 
 /// Why a log could not be opened.
@@ -212,8 +223,11 @@ pub(crate) struct Site {
     pub(crate) home: Arc<Home>,
     pub(crate) config: Arc<LogConfig>,
     pub(crate) now: WallMillis,
+    /// The time by which producers expire.
+    expiry: WallMillis,
     /// Whether a small log does without index and snapshot files.
     is_crowded: bool,
+    doubts: Arc<Doubts>,
 }
 
 impl Site {
@@ -229,7 +243,18 @@ impl Site {
             home: Arc::new(home),
             config,
             now: directory.clock.wall(),
+            expiry: directory.clock.expiry(),
             is_crowded: directory.is_crowded(),
+            doubts: Arc::clone(&directory.doubts),
+        }
+    }
+
+    /// Call this before removing whatever suggests that the damage was not a torn tail.
+    fn doubt_if(&self, is_in_doubt: bool) -> Result<(), Fault> {
+        if is_in_doubt {
+            self.doubts.raise([self.key])
+        } else {
+            Ok(())
         }
     }
 }

@@ -19,7 +19,8 @@ const REMOVING_FILES: [&str; 4] = [
 ];
 
 /// Their public functions that remove nothing.
-const HARMLESS: [&str; 4] = [
+const HARMLESS: [&str; 5] = [
+    "has_expired_below",
     "look_up",
     "producer_expiry_due",
     "retention_due",

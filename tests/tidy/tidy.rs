@@ -215,6 +215,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("fetcher", "jobs"),
     ("quorum", ""),
     ("relay", "quorum"),
+    ("checkup", "findings quorum"),
     ("mirror", "duty findings fetcher quorum relay"),
     ("monitor", "duty quorum mirror"),
     ("tiering", "duty findings quorum relay monitor"),
@@ -222,7 +223,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("http", "monitor console"),
     (
         "node",
-        "jobs fetcher quorum monitor mirror tiering console http",
+        "jobs fetcher quorum checkup monitor mirror tiering console http",
     ),
     ("offline", "quorum node"),
     ("testing", "node"),

@@ -5,6 +5,7 @@
 pub(crate) mod client;
 pub(crate) mod http;
 pub(crate) mod keys;
+pub(crate) mod machine;
 pub(crate) mod member;
 mod openssl;
 mod own_process;
@@ -137,7 +138,18 @@ impl Lab {
 
     /// How a node is started with these `--peers`. If there are none, the node is alone.
     pub(crate) fn command(&self, id: i32, peers: &str) -> NodeCommand {
-        let command = NodeCommand::new(OTTLA)
+        let library = self.path(machine::LIBRARY);
+        let program = if library.exists() {
+            let (library, machine) = (library.display(), self.data(id));
+            NodeCommand::new("env").arguments([
+                &format!("LD_PRELOAD={library}"),
+                &format!("LAB_MACHINE={}", machine.display()),
+                OTTLA,
+            ])
+        } else {
+            NodeCommand::new(OTTLA)
+        };
+        let command = program
             .arguments(["node", "start", "--data"])
             .arguments([self.data(id)])
             .arguments(&self.flags);

@@ -21,6 +21,7 @@ mod lab;
 
 mod cli;
 mod cluster;
+mod faulty;
 mod import;
 mod mirror;
 mod node;

@@ -147,6 +147,7 @@ impl World<'_> {
             Act::Restore(node) => self.restore(node),
             Act::Work(partition, work) => self.work_for_policy(partition, work)?,
             Act::NextPhase => self.next_phase(),
+            Act::Fault(node, fault) => self.fault(node, fault),
         }
         Ok(())
     }
@@ -197,6 +198,7 @@ impl World<'_> {
             return;
         }
         self.is_topic_asked_for = true;
+        self.declare_settings();
         let shape = &self.plan.shape;
         if shape.policy == Policy::Tiered {
             let id = "store".to_owned();
@@ -256,8 +258,6 @@ impl World<'_> {
             // Segments that are full after a while, so that there are several.
             config("segment.ms", "300".to_owned()),
             config("file.delete.delay.ms", "50".to_owned()),
-            // A hole is as old as its file, and simulated files are all from 1970. Even a power cut can leave a hole.
-            config("retention.ms", "-1".to_owned()),
         ];
         configs.extend(
             more.iter()

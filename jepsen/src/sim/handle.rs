@@ -172,7 +172,7 @@ impl World<'_> {
 
     /// What a node's parts want of its glue.
     pub(super) fn tidy(&mut self, node: usize) {
-        let delay = self.rng.below(self.plan.shape.disk_delay) + 1;
+        let delay = self.rng.below(self.plan.shape.disk_delay) + 1 + self.nodes[node].disk_slowness;
         let now = self.mono();
         let Some(process) = self.process(node) else {
             return;

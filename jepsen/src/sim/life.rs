@@ -47,12 +47,14 @@ impl World<'_> {
             }
         }
         let is_injured = self.injured().any(|injured| injured == node);
-        if self.plan.shape.has_damage || is_injured {
-            self.count_patches();
-            self.borrow(node);
-            if is_injured && self.rng.chance(if self.is_healed { 25 } else { 5 }) {
-                self.scrub(node);
-            }
+        if self.is_healed {
+            self.fault(node, super::faulty::Fault::Cure);
+        }
+        // Even without damage, a follower gets a hole if it has deleted more than its new leader.
+        self.count_patches();
+        self.borrow(node);
+        if is_injured && self.rng.chance(if self.is_healed { 25 } else { 5 }) {
+            self.scrub(node);
         }
         self.recover_partitions(node);
         self.tell_homes(node);
@@ -218,7 +220,7 @@ impl World<'_> {
     }
 
     pub(super) fn serve_when_ready(&mut self, node: usize) {
-        let config = self.config.clone();
+        let config = self.config_of(node).clone();
         let began = self
             .process(node)
             .is_some_and(|process| process.serve_if_registered(&config));

@@ -26,7 +26,7 @@ impl World<'_> {
         // What a process applies first is what its own log has, and not all of that at once.
         let back = usize::try_from(self.rng.below(4)).unwrap_or(0);
         let machine = self.quorum.restored(has.saturating_sub(back))?;
-        let (clock, config) = (self.clock.clone(), self.config.clone());
+        let (clock, config) = (self.clock.clone(), self.config_of(node).clone());
         let mut rng = self.rng.fork();
         let Some(machine_here) = self.nodes.get_mut(node) else {
             return Ok(());

@@ -7,10 +7,11 @@ use super::world::{Event, World};
 impl World<'_> {
     /// The node's copy of the quorum's log comes further, if it hears of its leader.
     pub(super) fn follow(&mut self, node: usize) -> Result<(), Violation> {
-        let is_reached = self
-            .quorum
-            .leader
-            .is_some_and(|leader| leader == node || self.links.is_open_both_ways(leader, node));
+        let is_reached = self.quorum.leader.is_some_and(|leader| {
+            leader == node
+                || (self.links.is_open_both_ways(leader, node)
+                    && self.links.admits(leader, node, super::faulty::Port::Quorum))
+        });
         let most = self.quorum.len();
         let some = 1 + usize::try_from(self.rng.below(4)).unwrap_or(0);
         let delay = 1 + self.rng.below(self.plan.shape.apply_delay);
@@ -53,7 +54,7 @@ impl World<'_> {
     }
 
     pub(super) fn publish(&mut self, node: usize) {
-        let config = self.config.clone();
+        let config = self.config_of(node).clone();
         if let Some(process) = self.process(node).filter(|process| process.is_serving) {
             process.is_publish_due = false;
             process.follow_image(&config);

@@ -8,6 +8,7 @@ use ottla::replica::ReplicaKey;
 use ottla::replica::repair::{Lent, Need};
 
 use super::call::{Asked, Outcome};
+use super::faulty::Port;
 use super::fetch::{Request, Response};
 use super::plan::Shape;
 use crate::rng::Rng;
@@ -52,6 +53,8 @@ pub(super) enum Body {
 pub(super) struct Links {
     /// From, to.
     cut: BTreeSet<(usize, usize)>,
+    /// The node, the port, and whether incoming or outgoing calls fail.
+    closed: BTreeSet<(usize, Port, bool)>,
 }
 
 /// What becomes of a message: when it arrives, perhaps twice, perhaps never.
@@ -70,6 +73,19 @@ impl Links {
         self.cut.clear();
     }
 
+    pub(super) fn close(&mut self, node: usize, port: Port, is_incoming: bool) {
+        self.closed.insert((node, port, is_incoming));
+    }
+
+    pub(super) fn reopen(&mut self, node: usize) {
+        self.closed.retain(|(other, ..)| *other != node);
+    }
+
+    /// Whether the firewalls let a call through. Unlike a cut, they do not stop the answers to calls in the other direction.
+    pub(super) fn admits(&self, from: usize, to: usize, port: Port) -> bool {
+        !self.closed.contains(&(from, port, false)) && !self.closed.contains(&(to, port, true))
+    }
+
     pub(super) fn is_open(&self, from: usize, to: usize) -> bool {
         !self.cut.contains(&(from, to))
     }
@@ -80,7 +96,13 @@ impl Links {
 
     pub(super) fn fate(&self, now: u64, message: &Message, shape: &Shape, rng: &mut Rng) -> Fate {
         let mut fate = Fate::default();
-        let is_lost = rng.chance(shape.lost);
+        let port = match message.body {
+            Body::Ask(_) => Some(Port::Quorum),
+            Body::Describe(_) | Body::Borrow(..) | Body::Fetch(_) => Some(Port::Broker),
+            _ => None,
+        };
+        let is_lost = rng.chance(shape.lost)
+            || port.is_some_and(|port| !self.admits(message.from, message.to, port));
         let mut delay = 1 + rng.below(shape.delay);
         if rng.chance(shape.delayed) {
             delay += 20 + rng.below(shape.delay_long);

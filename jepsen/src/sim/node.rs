@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::mpsc;
 
 use ottla::broker::apply::{self, Here};
@@ -35,7 +35,7 @@ use super::leading::Leading;
 use crate::disk::SimDisk;
 use crate::rng::Rng;
 
-/// The time of a simulated cluster: every node has the same.
+/// The time of a simulated cluster: every node has the same, apart from a [`NodeClock`] that is wrong.
 #[derive(Debug, Default)]
 pub(super) struct SimClock(AtomicU64);
 
@@ -55,10 +55,30 @@ impl Clock for SimClock {
     }
 
     fn wall(&self) -> WallMillis {
-        // A calendar of the year 2023, so that records are of some age.
+        // A hole is as old as its file, and simulated files are from the first day of 1970. Retention must not reach back that far.
+        WallMillis::from_millis(DAY_MS + i64::try_from(self.millis()).unwrap_or_default())
+    }
+}
+
+const DAY_MS: i64 = 86_400_000;
+
+/// The clock of one node, and the days that it is ahead. The other nodes confirm only the true time.
+#[derive(Debug)]
+struct NodeClock(Arc<SimClock>, Arc<AtomicI64>);
+
+impl Clock for NodeClock {
+    fn mono(&self) -> MonoMillis {
+        self.0.mono()
+    }
+
+    fn wall(&self) -> WallMillis {
         WallMillis::from_millis(
-            1_700_000_000_000 + i64::try_from(self.millis()).unwrap_or_default(),
+            (self.0.wall().as_millis() + self.1.load(Ordering::Relaxed) * DAY_MS).max(0),
         )
+    }
+
+    fn confirmed(&self) -> WallMillis {
+        self.0.wall()
     }
 }
 
@@ -82,6 +102,9 @@ pub(super) struct Node {
     pub(super) log_index: usize,
     /// How much slower than others it follows the metadata, in milliseconds.
     pub(super) slowness: u64,
+    /// Milliseconds that its disk takes longer.
+    pub(super) disk_slowness: u64,
+    days_ahead: Arc<AtomicI64>,
     /// Damage to its files that it has not got over yet.
     pub(super) injuries: Vec<Injury>,
     /// A snapshot of its disk, and how far its copy of the quorum's log reached then.
@@ -136,9 +159,15 @@ impl Node {
             is_paused: false,
             log_index: 0,
             slowness: 0,
+            disk_slowness: 0,
+            days_ahead: Arc::default(),
             injuries: Vec::new(),
             backup: None,
         }
+    }
+
+    pub(super) fn set_days_ahead(&self, days: i64) {
+        self.days_ahead.store(days, Ordering::Relaxed);
     }
 
     pub(super) const fn is_injured(&self) -> bool {
@@ -162,6 +191,7 @@ impl Node {
         machine: (MetadataMachine, Publisher, usize),
         rng: &mut Rng,
     ) -> Result<(), String> {
+        let clock = Arc::new(NodeClock(clock.clone(), self.days_ahead.clone()));
         self.boot += 1;
         self.power_cuts = self.disk.counts().crashes;
         let map = Arc::new(ReplicaMap::default());

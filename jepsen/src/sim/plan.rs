@@ -49,6 +49,8 @@ pub(super) struct Shape {
     /// Files are damaged, and nodes scrub and repair their logs.
     pub(super) has_damage: bool,
     pub(super) policy: Policy,
+    /// The node whose retention settings would delete every record.
+    pub(super) misconfigured: Option<usize>,
 }
 
 /// One thing that happens from outside.
@@ -118,6 +120,7 @@ pub(super) enum Act {
     Work(i32, Work),
     /// The main topic enters the next phase of a mirror.
     NextPhase,
+    Fault(usize, super::faulty::Fault),
 }
 
 /// Damage to one file. The seed chooses the file and the place in it.
@@ -255,6 +258,7 @@ impl Shape {
             throttle: rng.chance(20).then(|| 100 + rng.below(4_000)),
             has_damage: false,
             policy: Policy::Plain,
+            misconfigured: None,
         }
     }
 }

@@ -127,10 +127,17 @@ pub(super) fn count_move(old: &PartitionImage, new: &PartitionImage, counts: &mu
     counts.add(kind);
 }
 
-/// Whether one change may have let a replica into the ISR and elected it: at the end of a move, or in place of a damaged leader.
-pub(super) fn may_let_in_and_elect(old: &PartitionImage, new: &PartitionImage) -> bool {
+/// Whether one change may have let a replica into the ISR and elected it: at the end of a move, or in place of a damaged or
+/// sidelined leader.
+pub(super) fn may_let_in_and_elect(
+    image: &MetadataImage,
+    old: &PartitionImage,
+    new: &PartitionImage,
+) -> bool {
     (old.is_reassigning() && !new.is_reassigning())
-        || old.leader.is_some_and(|leader| new.is_damaged(leader))
+        || old
+            .leader
+            .is_some_and(|leader| new.is_damaged(leader) || image.ailment(leader).is_some())
 }
 
 /// Who may lead cleanly if it lives: whoever is in sync, and only where nobody is, the ELR.

@@ -55,11 +55,11 @@ impl Simulated for Plan {
     const KINDS: &'static [&'static str] = count::KINDS;
 
     fn kinds() -> Vec<&'static str> {
-        [Self::KINDS, count::POLICY_KINDS].concat()
+        [Self::KINDS, count::POLICY_KINDS, super::faulty::KINDS].concat()
     }
 
     fn draw(seed: u64, events: usize) -> Self {
-        Self::draw(seed, events).with_policy()
+        Self::draw(seed, events).with_policy().with_faulty_node()
     }
 
     fn event_count(&self) -> usize {

@@ -96,6 +96,7 @@ pub(super) struct World<'p> {
     queue: BTreeMap<(u64, u64), Due>,
     numbers: u64,
     pub(super) clock: Arc<SimClock>,
+    pub(super) wrong_config: NodeConfig,
     pub(super) config: NodeConfig,
     pub(super) settings: Settings,
     pub(super) nodes: Vec<Node>,
@@ -134,7 +135,7 @@ pub(super) struct World<'p> {
 impl<'p> World<'p> {
     pub(super) fn new(plan: &'p Plan) -> Result<Self, Violation> {
         let flag = |key: &str, value: &str| (key.to_owned(), value.to_owned());
-        let sources = Sources {
+        let mut sources = Sources {
             flags: vec![
                 flag("broker.heartbeat.interval.ms", "60"),
                 flag("broker.session.timeout.ms", "300"),
@@ -147,8 +148,15 @@ impl<'p> World<'p> {
             ],
             ..Sources::default()
         };
-        let config = NodeConfig::load(&sources)
-            .map_err(|error| Violation::new("setup", error.to_string()))?;
+        let load = |sources: &Sources| {
+            NodeConfig::load(sources).map_err(|error| Violation::new("setup", error.to_string()))
+        };
+        let config = load(&sources)?;
+        sources.flags.extend([
+            flag("log.retention.ms", "1"),
+            flag("log.retention.bytes", "1"),
+        ]);
+        let wrong_config = load(&sources)?;
         let mut rng = Rng::new(plan.seed).fork();
         let nodes = (0..plan.shape.nodes)
             .map(|position| Node::new(position, plan.shape.has_spare_directories, &mut rng))
@@ -159,6 +167,7 @@ impl<'p> World<'p> {
             queue: BTreeMap::new(),
             numbers: 0,
             clock: Arc::default(),
+            wrong_config,
             settings: Settings::new(&config),
             config,
             nodes,

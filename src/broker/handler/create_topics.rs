@@ -196,6 +196,9 @@ fn answer<'r>(
     name: Cow<'r, str>,
     result: Result<CreatedTopic, CreateTopicError>,
 ) -> CreatableTopicResult<'r> {
+    if cx.is_rehearsal() && !permits(cx, Operation::DescribeConfigs, Resource::Topic(&name)) {
+        cx.note_unauthorized();
+    }
     let created = match result {
         Ok(created) => created,
         Err(error) => {
@@ -207,27 +210,35 @@ fn answer<'r>(
             };
         }
     };
-    let (topic_config_error_code, num_partitions, replication_factor, configs) =
-        if permits(cx, Operation::DescribeConfigs, Resource::Topic(&name)) {
-            let configs = effective_configs(cx, &created);
-            (
-                ErrorCode::None,
-                created.partitions,
-                created.replication_factor,
-                Some(configs),
-            )
-        } else {
-            (ErrorCode::TopicAuthorizationFailed, -1, -1, None)
-        };
-    CreatableTopicResult {
+    let mut result = CreatableTopicResult {
         name,
         topic_id: created.id.uuid(),
         error_code: ErrorCode::None,
         error_message: None,
-        topic_config_error_code,
-        num_partitions,
-        replication_factor,
-        configs,
+        topic_config_error_code: ErrorCode::None,
+        num_partitions: created.partitions,
+        replication_factor: created.replication_factor,
+        configs: Some(effective_configs(cx, &created)),
+    };
+    redact(cx, &mut result);
+    result
+}
+
+/// Removes the settings of a created topic unless the client may describe them.
+pub(crate) fn redact(cx: &Context, result: &mut CreatableTopicResult<'_>) {
+    if result.error_code == ErrorCode::None
+        && !permits(
+            cx,
+            Operation::DescribeConfigs,
+            Resource::Topic(&result.name),
+        )
+    {
+        result.topic_config_error_code = ErrorCode::TopicAuthorizationFailed;
+        (
+            result.num_partitions,
+            result.replication_factor,
+            result.configs,
+        ) = (-1, -1, None);
     }
 }
 

@@ -66,7 +66,7 @@ pub(crate) async fn handle<'r>(
         .broker
         .admin
         .controller
-        .delete_and_keep_topics(DeleteTopics { topics }, clock::wall());
+        .delete_and_keep_topics(DeleteTopics { topics }, clock::latest());
     let outcome = cx.ask(request.timeout_ms, deleted).await;
     if outcome.is_ok() {
         cx.broker.caught_up().await;
@@ -159,6 +159,9 @@ fn check(
         TopicRef::Id(id) => {
             // Not left to the controller: it may know a topic that nobody has authorised here.
             let Some(name) = image.topics().by_id(*id).map(|topic| topic.name()) else {
+                if !permits(cx, Operation::Delete, Resource::Cluster) {
+                    cx.note_unauthorized();
+                }
                 return unknown(ErrorCode::UnknownTopicId);
             };
             if !may(Operation::Delete, name) {

@@ -135,6 +135,9 @@ fn check(
         .map(config_op)
         .collect::<Result<Vec<_>, _>>()?;
     if let NamedResource::Loggers(broker) = &target {
+        if cx.is_rehearsal() {
+            return Err((ErrorCode::NotController, None));
+        }
         let altered = loggers::alter(cx, broker, &ops, validate_only);
         return Err(altered.map_or_else(|refused| refused, |()| (ErrorCode::None, None)));
     }

@@ -35,7 +35,7 @@ pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>
     }
     match name {
         IDENTITY => {
-            let (node, time_ms) = (cx.broker.id.get(), clock::wall().as_millis());
+            let (node, time_ms) = (cx.broker.id.get(), clock::system().as_millis());
             Ok(vec![entry(name, &Identity { node, time_ms })])
         }
         MACHINE => Ok(vec![entry(name, &machine(cx).await)]),

@@ -164,7 +164,7 @@ async fn ask(
         GroupError::NotAvailable => GroupError::NotCoordinator,
         error => error,
     })?;
-    if contact.is_recent(clock::mono()) {
+    if contact.is_current(clock::mono()) {
         Ok(fetched.offsets)
     } else {
         Err(GroupError::NotCoordinator)

@@ -107,6 +107,9 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
         Ok(plan) => plan,
         Err(error) => return cx.undecodable(error),
     };
+    if cx.broker.contact.is_stale() {
+        return begin(cx, body.frame, plan.refused(ErrorCode::NotLeaderOrFollower));
+    }
     let was_in_doubt = !cx.broker.pauses.is_sure(clock::mono());
     if !was_in_doubt && !plan.is_behind {
         return begin(cx, body.frame, plan);

@@ -31,6 +31,7 @@ async fn restore(cx: &Context, request: &RestoreTopicRequest<'_>) -> Outcome {
     }
     let id = TopicId::new(request.topic_id);
     let Some(old) = kept::name_of(cx, id) else {
+        cx.note_unauthorized();
         return kept::refusal(&KeptTopicError::NotKept);
     };
     // Under another name, this copies the records from one name's ACLs to another's.

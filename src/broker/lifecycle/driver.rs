@@ -24,6 +24,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::full_disks::FullDisks;
+use super::staleness::{Staleness, Told};
 use super::{Effect, Event, Life, Standing, State};
 use crate::Broker;
 use crate::controller_channel::{ControllerChannel, Unanswered};
@@ -68,6 +69,8 @@ type Call = Pin<Box<dyn Future<Output = Called> + Send>>;
 /// How a call ended.
 enum Called {
     Event(Event),
+    /// The controller has answered a heartbeat, and had metadata of this version.
+    Beaten(Standing, ImageVersion),
     End(End),
 }
 
@@ -78,6 +81,7 @@ struct Driver {
     life: Life,
     watchman: Watchman,
     full_disks: FullDisks,
+    staleness: Staleness,
     looks: Interval,
     call: Option<Call>,
     events: mpsc::Receiver<Event>,
@@ -101,7 +105,9 @@ impl Lifecycle {
         let watchman = Watchman::new(clock::mono(), &broker);
         let looks = {
             let _runtime = runtime.enter();
-            let interval = watchman.interval().min(broker.pauses.interval());
+            let interval = watchman
+                .interval()
+                .min(broker.pauses.interval(broker.config.is_clustered()));
             let mut looks = tokio::time::interval(interval);
             looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             looks
@@ -109,6 +115,7 @@ impl Lifecycle {
         let driver = Driver {
             watchman,
             full_disks: FullDisks::default(),
+            staleness: Staleness::default(),
             looks,
             broker,
             channel,
@@ -161,6 +168,10 @@ impl Driver {
             }
             event = match self.next().await {
                 Called::Event(event) => event,
+                Called::Beaten(standing, version) => {
+                    self.compare_metadata(version);
+                    Event::Beaten(standing)
+                }
                 Called::End(end) => return (self.on_end)(end),
             };
             if let Event::Registered(epoch) = event {
@@ -210,8 +221,31 @@ impl Driver {
             );
             Event::Urgent
         } else {
-            Event::Vouched(is_sound)
+            Event::Vouched(is_sound && !self.broker.contact.is_stale())
         })
+    }
+
+    fn compare_metadata(&mut self, controllers: ImageVersion) {
+        // A broker that starts may need a long time for a snapshot, and is fenced until then anyway.
+        if self.life.state() < State::Running {
+            return;
+        }
+        let (contact, own) = (&self.broker.contact, self.broker.metadata.load().version());
+        let is_stale = self.staleness.hear(
+            clock::mono(),
+            Told {
+                controllers,
+                own,
+                is_deaf: contact.is_deaf(),
+            },
+        );
+        match (contact.set_stale(is_stale), is_stale) {
+            (false, true) => {
+                tracing::warn!(%own, %controllers, "this broker receives no metadata, so it refuses writes and asks to be fenced; check that the other nodes can reach its quorum port");
+            }
+            (true, false) => tracing::info!("this broker receives metadata again"),
+            _ => {}
+        }
     }
 
     /// The controller hears of it at once. A broker that has nothing left to serve from ends: it would be given
@@ -331,7 +365,12 @@ async fn register(
             code.message()
         )),
         (code, _) => {
-            let reason = code.message();
+            let reason = match code {
+                ErrorCode::BrokerNotAvailable => {
+                    "the controller cannot reach this node's quorum port"
+                }
+                _ => code.message(),
+            };
             tracing::warn!(reason, "not registered yet");
             Called::Event(Event::Failed)
         }
@@ -373,11 +412,16 @@ async fn beat(
         }
     }
     Called::Event(match response {
-        Ok(response) if response.error_code == ErrorCode::None => Event::Beaten(Standing {
-            is_caught_up: response.is_caught_up,
-            is_fenced: response.is_fenced,
-            should_shut_down: response.should_shut_down,
-        }),
+        Ok(response) if response.error_code == ErrorCode::None => {
+            return Called::Beaten(
+                Standing {
+                    is_caught_up: response.is_caught_up,
+                    is_fenced: response.is_fenced,
+                    should_shut_down: response.should_shut_down,
+                },
+                answered.version,
+            );
+        }
         Ok(response)
             if matches!(
                 response.error_code,

@@ -1,5 +1,7 @@
 //! The problems of the quorum and of the cluster as a whole.
 
+use ottla_config::agreement::{self, Difference};
+use ottla_metadata::image::Ailment;
 use ottla_metadata::{MetadataImage, PartitionImage};
 use ottla_raft::majority;
 use ottla_telemetry::problems::{Code, Problem};
@@ -26,7 +28,55 @@ pub(super) fn of_metadata(image: &MetadataImage) -> Vec<Problem> {
         "under-replicated partitions",
         &PartitionImage::is_under_replicated,
     );
-    fenced.chain(leaderless).chain(under_replicated).collect()
+    let sidelined = image.brokers().iter().filter_map(|it| {
+        let reason = match image.ailment(it.id)? {
+            Ailment::Unreachable => "other brokers could not reach it",
+            Ailment::Isolated => "it could not reach other brokers",
+            _ => "it has been far slower than the others",
+        };
+        let message = format!("broker {} is sidelined, because {reason}", it.id);
+        Some(Problem::new(Code::BrokerSidelined, message).affecting("broker", [it.id]))
+    });
+    let differences = agreement::differences(image).map(|it| of_difference(&it));
+    fenced
+        .chain(sidelined)
+        .chain(leaderless)
+        .chain(under_replicated)
+        .chain(differences)
+        .collect()
+}
+
+fn of_difference(difference: &Difference<'_>) -> Problem {
+    let shown = |value: &str| {
+        if value.is_empty() {
+            "no value".to_owned()
+        } else {
+            value.to_owned()
+        }
+    };
+    let values = difference.values.iter().map(|(value, nodes)| {
+        let nodes: Vec<_> = nodes.iter().map(ToString::to_string).collect();
+        format!("{} on node {}", shown(value), nodes.join(", "))
+    });
+    let used = difference
+        .used
+        .as_deref()
+        .map(|it| match it { "" => "; until they agree, topics without a policy of their own lose no records and keep growing".to_owned(), value => format!("; until they agree, all use {value}") });
+    let message = format!(
+        "the nodes differ in {}: {}{}",
+        difference.name,
+        values.collect::<Vec<_>>().join(", but "),
+        used.unwrap_or_default()
+    );
+    let most = difference.values.last().map(|(_, nodes)| nodes.len());
+    let is_tie = difference.values.first().map(|(_, nodes)| nodes.len()) == most;
+    let deviating = difference
+        .values
+        .iter()
+        .filter(|(_, nodes)| is_tie || Some(nodes.len()) < most);
+    Problem::new(Code::SettingsDiffer, message)
+        .affecting("setting", [difference.name])
+        .affecting("node", deviating.flat_map(|(_, nodes)| nodes))
 }
 
 /// One problem about all affected partitions, if there are any.
@@ -76,6 +126,13 @@ impl Broker {
     /// Why the quorum cannot rely on this node, if it cannot. Such a node is not ready.
     pub fn quorum_problem(&self, image: &MetadataImage) -> Option<Problem> {
         const NO_CONTACT: &str = "no contact with the controller";
+        if self.contact.is_stale() {
+            let message = format!(
+                "broker {} runs, but receives no metadata and refuses writes",
+                self.id
+            );
+            return Some(Problem::new(Code::MetadataStale, message).affecting("broker", [self.id]));
+        }
         let quorum = self.admin.quorum.metrics();
         if let Some(silent) = quorum.lost_majority() {
             let reason = majority::describe(self.id, &silent);

@@ -33,7 +33,22 @@ pub(super) fn of_disks(broker: &Broker) -> Vec<Problem> {
                 .affecting("directory", [path]),
         )
     });
-    found.collect()
+    let answering = broker
+        .replicas
+        .directories()
+        .iter()
+        .filter(|dir| broker.replicas.answers(dir));
+    let strays = answering.filter_map(|dir| {
+        let count = dir
+            .strays()
+            .iter()
+            .filter(|(_, name)| dir.path().join(name).exists())
+            .count();
+        let path = dir.path().display();
+        let message = format!("logs that no replica uses, in {path}/*-stray: {count}");
+        (count > 0).then(|| Problem::new(Code::StrayLogs, message).affecting("directory", [path]))
+    });
+    found.chain(strays).collect()
 }
 
 pub(super) fn of_replicas(broker: &Broker) -> Vec<Problem> {

@@ -54,7 +54,10 @@ impl Check {
         match problem.known_code() {
             Some(Code::DiskLow | Code::DescriptorsLow) => Self::Limits,
             Some(Code::CertificateExpiring | Code::CertificateNotLoaded) => Self::Certificates,
-            Some(Code::SettingUnsafe | Code::SettingUnused) => Self::Settings,
+            Some(Code::SettingUnsafe | Code::SettingUnused | Code::SettingsDiffer) => {
+                Self::Settings
+            }
+            Some(Code::ClockWrong | Code::ClockUnconfirmed) => Self::Clocks,
             _ => Self::Health,
         }
     }

@@ -53,6 +53,9 @@ pub(super) fn balance(
     sizes: Option<&LogSizes>,
 ) -> Decision<()> {
     let mut records = spread::begin(settings, image, sizes);
+    if records.is_empty() {
+        records = super::growth::begin(settings, image);
+    }
     if !records.is_empty() {
         // Who leads is decided over the replicas that are there then.
         return Decision {

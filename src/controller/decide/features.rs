@@ -6,13 +6,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_config::agreement;
 use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_config::share;
 use ottla_metadata::image::{Assignments, FeatureRange};
 use ottla_metadata::record::{
-    CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, FEATURE, FEATURE_MAX, FEATURE_MIN,
-    GROUP_CONFIGS_SINCE, KEPT_TOPICS_SINCE, MIRRORS_SINCE, NODES_SINCE, REASSIGNMENTS_SINCE,
-    REMOTE_SINCE, Record, SECURITY_SINCE, SHARE_GROUPS_SINCE, TRANSACTIONS_SINCE,
+    CHECKUPS_SINCE, CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, FEATURE, FEATURE_MAX,
+    FEATURE_MIN, GROUP_CONFIGS_SINCE, KEPT_TOPICS_SINCE, MIRRORS_SINCE, NODES_SINCE,
+    REASSIGNMENTS_SINCE, REMOTE_SINCE, Record, SECURITY_SINCE, SHARE_GROUPS_SINCE,
+    TRANSACTIONS_SINCE,
 };
 use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, TRANSACTION_TOPIC};
 
@@ -107,6 +109,9 @@ fn update_one(
             return Err(FeatureErrorKind::HasRemote);
         }
         change => {
+            if change == FeatureChange::SafeDowngrade && wanted < CHECKUPS_SINCE {
+                check_agreement(image)?;
+            }
             let has_transactions = image.topics().by_name(TRANSACTION_TOPIC).is_some();
             if has_transactions
                 && wanted < TRANSACTIONS_SINCE
@@ -173,6 +178,14 @@ fn update_one(
     }
     records.push(level_of(wanted));
     Ok(records)
+}
+
+fn check_agreement(image: &MetadataImage) -> Result<(), FeatureErrorKind> {
+    let deleting = agreement::differences(image)
+        .find(|it| it.used.is_some() && it.name != agreement::SIDELINE_ENABLE);
+    deleting.map_or(Ok(()), |it| {
+        Err(FeatureErrorKind::SettingsDiffer { setting: it.name })
+    })
 }
 
 /// A topic that was restored after its mirror's deletion counts too.

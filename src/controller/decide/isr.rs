@@ -81,7 +81,7 @@ impl Alteration<'_> {
         if self.records.len() >= STEP_RECORDS_MAX {
             return Err(AlterPartitionError::NotAttempted);
         }
-        if let Err(refusal) = self.check_eligible(partition, wanted) {
+        if let Err(refusal) = self.check_eligible(id, partition, wanted) {
             let next = partition.change(id, index);
             self.records.extend(next.map(Record::PartitionChange));
             return Err(refusal);
@@ -130,6 +130,7 @@ impl Alteration<'_> {
     /// it could not be elected later.
     fn check_eligible(
         &self,
+        topic: TopicId,
         partition: &PartitionImage,
         wanted: &AlterPartitionOne,
     ) -> Result<(), AlterPartitionError> {
@@ -144,7 +145,7 @@ impl Alteration<'_> {
                 let is_seen = epoch == -1 || epoch == found.epoch.get();
                 found.is_active() && is_seen && is_online
             });
-            if !is_eligible || self.image.waits_for_room(partition, broker) {
+            if !is_eligible || self.image.is_kept_out(topic, partition, broker) {
                 return Err(AlterPartitionError::IneligibleReplica { broker });
             }
         }

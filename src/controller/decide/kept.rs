@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use ottla_config::{DELETED_TOPIC_RETENTION, Layers, LiveConfig};
+use ottla_config::{DELETED_TOPIC_RETENTION, Layers, agreement};
 use ottla_metadata::image::Deletion;
 use ottla_metadata::record::{
     DeferredMarker, FEATURE, KEPT_TOPICS_SINCE, PartitionChange, Record, Resource,
@@ -39,7 +39,7 @@ pub(super) fn keep(
         cluster: image.cluster_overrides(),
         fixed: &settings.fixed,
     };
-    let retention = LiveConfig::resolve(&layers).deleted_topic_retention;
+    let retention = agreement::duration(&layers, image, DELETED_TOPIC_RETENTION);
     let is_kept = image.feature_level() >= KEPT_TOPICS_SINCE
         && !retention.is_zero()
         && !is_internal(&topic.name);

@@ -8,10 +8,12 @@
 //!   high watermark stands still there, it can lead without loss. ottla always works so.
 //! - A damaged replica leads only if no intact member of the ISR or the ELR can. While another replica leads, it is in neither.
 //! - A replica on a full disk yields to an in-sync replica with room, and leaves the ISR unless the minimum needs it (decision 0022).
+//! - A sidelined replica does the same, but leaves at least two members in the ISR (decision 0044).
 //! - From feature level 7 on, `recovery` chooses the leader of a partition that has several replicas and no eligible one.
 
 use ottla_config::MinInsyncReplicas;
 use ottla_metadata::ids::{DIRECTORY_UNASSIGNED, Location};
+use ottla_metadata::image::Ailment;
 use ottla_metadata::image::{Assignments, RecoveryState};
 use ottla_metadata::record::{PartitionChange, REPAIR_SINCE};
 use ottla_metadata::{
@@ -58,6 +60,10 @@ impl<'a> Candidates<'a> {
     /// Whether a broker is given leaderships that others could have.
     pub(super) fn is_wanted(self, broker: BrokerId) -> bool {
         self.image.assignments(broker) == Assignments::All
+            && self
+                .image
+                .ailment(broker)
+                .is_none_or(|it| it == Ailment::Isolated)
     }
 
     fn is_acceptable(self, broker: BrokerId, directory: Option<DirectoryId>) -> bool {
@@ -271,6 +277,7 @@ impl<'a> PartitionUpdate<'a> {
                 self.eject_damaged();
                 self.complete_reassignment();
                 self.eject_full();
+                self.eject_sidelined(topic);
                 self.settle_elr();
                 if !self.keeps_full_coordinator(topic) {
                     self.elect();
@@ -397,6 +404,26 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
+    fn is_sidelined(&self, broker: BrokerId) -> bool {
+        self.candidates.image.ailment(broker).is_some()
+    }
+
+    /// Takes sidelined replicas out of the ISR, as long as enough members remain and one of them can lead.
+    fn eject_sidelined(&mut self, topic: TopicId) {
+        while let Some(&id) = self
+            .isr
+            .iter()
+            .find(|id| self.is_sidelined(**id) && !self.adding.contains(id))
+            && self.isr.len() > self.candidates.image.isr_floor(topic).max(self.min_isr())
+            && self
+                .isr
+                .iter()
+                .any(|id| self.is_valid(*id) && !self.is_sidelined(*id))
+        {
+            self.leave_isr(id);
+        }
+    }
+
     /// A coordinator still appends on a full disk, but a follower does not. If the ISR cannot do without the full leader of an
     /// internal topic, another leader could therefore commit nothing.
     fn keeps_full_coordinator(&self, topic: TopicId) -> bool {
@@ -425,13 +452,14 @@ impl<'a> PartitionUpdate<'a> {
                 .collect()
         };
         let (target, target_isr) = (keep(&self.replicas), keep(&self.isr));
-        // A full replica that stays cannot catch up, and two moves that are to free two disks would wait for each other.
+        // A full or sidelined replica that stays cannot catch up, and two moves that are to free two disks would wait for each other.
         // The move ends without it if that leaves no fewer replicas in sync than there were before.
         let before = self.isr.iter().filter(|id| !self.adding.contains(id));
         let minimum = self.min_insync_replicas.of(target.len()).min(target.len());
         let has_enough = target_isr.len() >= before.count().max(minimum);
-        let is_excused =
-            |id: &BrokerId| has_enough && self.is_full(*id) && !self.adding.contains(id);
+        let is_excused = |id: &BrokerId| {
+            has_enough && (self.is_full(*id) || self.is_sidelined(*id)) && !self.adding.contains(id)
+        };
         let is_ready =
             |id: &BrokerId| (target_isr.contains(id) || is_excused(id)) && !self.is_damaged(*id);
         let is_complete = !target_isr.is_empty() && target.iter().all(is_ready);

@@ -66,11 +66,15 @@ impl Placer {
     /// A placer over the brokers that are not shutting down, and are to have replicas. One that is to lead nothing counts
     /// as fenced if another one can lead.
     pub(super) fn new(image: &MetadataImage, draw: &mut Draw) -> Self {
+        let assignments_of = |id| match image.assignments(id) {
+            Assignments::All if image.ailment(id).is_some() => Assignments::Replicas,
+            given => given,
+        };
         let active = |vacancy| {
             let brokers = image.brokers().iter();
             brokers
                 .filter(move |broker| broker.is_active() && image.vacancy(broker.id) == vacancy)
-                .map(|broker| image.assignments(broker.id))
+                .map(|broker| assignments_of(broker.id))
         };
         // If every disk is full, topics can still be created, and are spread as usual.
         let has_room = active(Vacancy::Open).any(|it| it != Assignments::Nothing);
@@ -83,7 +87,7 @@ impl Placer {
         let (mut full, mut cordoned_count) = (Ring::default(), 0);
         let mut racks: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         for broker in image.brokers().iter() {
-            let assignments = image.assignments(broker.id);
+            let assignments = assignments_of(broker.id);
             if broker.in_controlled_shutdown || assignments == Assignments::Nothing {
                 continue;
             }

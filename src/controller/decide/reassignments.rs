@@ -36,6 +36,26 @@ pub(super) fn alter(
         };
         outcome.push(result.map(|change| records.extend(change.map(Record::PartitionChange))));
     }
+    for topic in image
+        .growing_topics()
+        .filter_map(|id| image.topics().by_id(id))
+    {
+        // Whoever cancels a move or changes the factor has chosen the number of replicas.
+        let chooses = |wanted: &Reassignment| {
+            let partition =
+                PartitionIndex::from_wire(wanted.partition).and_then(|it| topic.partition(it));
+            *wanted.topic == **topic.name()
+                && wanted.replicas.as_ref().map(Vec::len) != partition.map(|it| factor(it))
+        };
+        if command
+            .partitions
+            .iter()
+            .zip(&outcome)
+            .any(|(wanted, result)| result.is_ok() && chooses(wanted))
+        {
+            records.push(super::growth::end(topic.id()));
+        }
+    }
     let max = settings.operation_records_max;
     if records.len() > max {
         // Atomic: too much is too much as a whole.

@@ -13,6 +13,7 @@ use ottla_metadata::{BrokerEpoch, BrokerId, Incarnation, PartitionIndex, TopicId
 
 mod assignments;
 mod brokers;
+mod checkups;
 mod configs;
 mod damage;
 mod directories;

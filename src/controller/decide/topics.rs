@@ -104,6 +104,12 @@ pub(super) fn create_one(
     for (index, replicas) in (0..).zip(&replicas) {
         records.push(new_partition(image, id, index, replicas));
     }
+    records.extend(super::growth::mark(
+        settings,
+        image,
+        (id, topic),
+        replication_factor,
+    ));
     let created = CreatedTopic {
         id,
         partitions,

@@ -19,6 +19,7 @@ use uuid::Uuid;
 
 use super::Driver;
 use crate::Command;
+use crate::command::Checkup;
 use crate::command::{BrokerState, ChangeBroker, Heartbeat};
 
 /// Partitions that a line names.
@@ -55,6 +56,8 @@ pub(super) struct Consequences {
 enum Why {
     Session,
     Probe,
+    Silent,
+    Sick,
     Asked,
     Stop,
     Restart,
@@ -117,7 +120,11 @@ impl Consequences {
                         if to != without(old, &old.removing_replicas) && !is_cancelled {
                             let what =
                                 format!("{}-{index} moves from {from:?} to {to:?}", after.name());
-                            found.moves.push((what, standing.purpose(&from, &to)));
+                            let grows =
+                                || (to.len() > from.len()).then(|| "adds a replica".to_owned());
+                            found
+                                .moves
+                                .push((what, standing.purpose(&from, &to).or_else(grows)));
                         }
                     }
                 }
@@ -219,7 +226,7 @@ impl Consequences {
         if self.fenced.is_some() {
             let fences = &counters.fences;
             let counter = match why {
-                Why::Session => &fences.session,
+                Why::Session | Why::Silent => &fences.session,
                 Why::Probe => &fences.probe,
                 Why::Stop => &fences.stop,
                 Why::Restart => &fences.restart,
@@ -228,6 +235,7 @@ impl Consequences {
                 | Why::LetIn
                 | Why::Directory
                 | Why::Room
+                | Why::Sick
                 | Why::Preferred
                 | Why::Recovery
                 | Why::Operator => &fences.asked,
@@ -288,6 +296,8 @@ impl Consequences {
     const fn text(&self, why: Why) -> &'static str {
         match why {
             Why::Session => "silent for a session",
+            Why::Silent => "no node hears the broker",
+            Why::Sick => "a broker is sidelined",
             Why::Probe => "its process is gone",
             Why::Asked => "the broker can't vouch for itself",
             Why::Stop => "the broker stops",
@@ -344,6 +354,8 @@ impl<Q, P> Driver<Q, P> {
                 }
             }
             Command::RegisterBroker(_) => Why::Restart,
+            Command::Checkup(Checkup::Silent(..)) => Why::Silent,
+            Command::Checkup(_) => Why::Sick,
             Command::AlterPartition(_) => Why::Leader,
             Command::AssignReplicas(_) => Why::Directory,
             Command::ReportDirectories(_) => Why::Room,

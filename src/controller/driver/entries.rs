@@ -111,7 +111,8 @@ pub(super) fn estimated_size(record: &Record) -> usize {
         | Record::MirroredTopic { .. }
         | Record::RemoteStore(_)
         | Record::RemoteLog { .. }
-        | Record::Backup { .. } => record.archived().len(),
+        | Record::Backup { .. }
+        | Record::Condition(_) => record.archived().len(),
         Record::Partition { state, .. } => state_size(state),
         Record::PartitionChange(change) => change_size(change),
         Record::Config {

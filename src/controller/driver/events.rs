@@ -138,9 +138,11 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     /// How long until it is looked again whether partitions should move, or be led by others.
     pub(super) fn balance_interval(&self, image: &MetadataImage) -> Duration {
         let has_left = |id| image.brokers().find(id).is_none() && !image.has_any_replica(id);
+        let may_grow =
+            image.growing_topics().next().is_some() && image.brokers().iter().count() > 1;
         let interval = if !image.leaving().all(has_left) {
             LEAVING_INTERVAL
-        } else if spreads_replicas(&self.settings, image) {
+        } else if may_grow || spreads_replicas(&self.settings, image) {
             SPREAD_INTERVAL
         } else {
             Duration::MAX
@@ -152,6 +154,13 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     pub(super) fn look_soon(&mut self, command: &Command) {
         if matches!(command, Command::AlterConfigs(command) if command.is_about_brokers()) {
             self.balance_at = MonoMillis::ZERO;
+        } else if matches!(
+            command,
+            Command::RegisterBroker(_) | Command::CreateTopics(_)
+        ) {
+            // An internal topic may be able to grow now.
+            let next = clock::mono().saturating_add(self.balance_interval(&self.publisher.image()));
+            self.balance_at = self.balance_at.min(next);
         }
     }
 

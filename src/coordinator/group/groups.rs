@@ -921,7 +921,7 @@ fn expire(cx: &Cx<'_>, id: &GroupId, group: &mut Group, fx: &mut Effects) {
         return share.sweep(cx.image, fx);
     }
     let (expiry, retention) = (group.kind.offsets_expire(), cx.settings.offsets_retention);
-    let mut expired = group.offsets.expired(cx.wall, expiry, retention);
+    let mut expired = group.offsets.expired(cx.expiry, expiry, retention);
     if group.kind.has_members() && !expired.is_empty() {
         let renewed = group.kind.subscribed();
         expired.retain(|of| !renewed.contains(&of.topic));

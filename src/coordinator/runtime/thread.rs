@@ -66,6 +66,7 @@ impl<M: Machine> Worker<M> {
         let cx = Cx {
             now: clock::mono(),
             wall: clock::wall(),
+            expiry: clock::expiry(),
             image: &image,
             settings: &self.settings,
         };
@@ -127,6 +128,7 @@ impl<M: Machine> Worker<M> {
         let cx = Cx {
             now: clock::mono(),
             wall: clock::wall(),
+            expiry: clock::expiry(),
             image: &news.image,
             settings: &self.settings,
         };

@@ -389,14 +389,18 @@ fn millis(count: impl TryInto<u64>) -> Duration {
 
 /// When an open transaction times out, or an idle id expires. A wall clock that went back makes neither later than its whole time.
 fn deadline(cx: &Cx<'_>, transaction: &Transaction) -> Option<MonoMillis> {
-    let (since, whole) = match transaction.state {
-        State::Ongoing => (transaction.started_at, millis(transaction.timeout_ms)),
+    let (now, since, whole) = match transaction.state {
+        State::Ongoing => (
+            cx.wall,
+            transaction.started_at,
+            millis(transaction.timeout_ms),
+        ),
         State::Empty | State::Complete { .. } => {
-            (transaction.updated_at, cx.settings.id_expiration)
+            (cx.expiry, transaction.updated_at, cx.settings.id_expiration)
         }
         State::Prepare { .. } => return None,
     };
-    let left = whole.saturating_sub(millis(cx.wall.millis_since(since)));
+    let left = whole.saturating_sub(millis(now.millis_since(since)));
     Some(cx.now.saturating_add(left))
 }
 

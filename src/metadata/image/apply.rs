@@ -4,6 +4,7 @@
 //! counted; every node rejects the same ones, because it has the same image (M1).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use ottla_storage::time::WallMillis;
 
@@ -11,8 +12,8 @@ use crate::image::{
     ConfigResource, Deletion, DirectoryStatesImage, MetadataImage, MirrorsImage, Stamp,
 };
 use crate::record::{
-    DIRECTORY_STATES_SINCE, Entry, FEATURE, FEATURE_MAX, MIRRORS_SINCE, REMOTE_SINCE, REPAIR_SINCE,
-    Record, Resource,
+    CHECKUPS_SINCE, DIRECTORY_STATES_SINCE, Entry, FEATURE, FEATURE_MAX, MIRRORS_SINCE,
+    REMOTE_SINCE, REPAIR_SINCE, Record, Resource,
 };
 use crate::remote::TIERING;
 use crate::{ImageVersion, TopicId};
@@ -127,6 +128,7 @@ impl MetadataImage {
             Record::BrokerChange(change) => self.brokers.change(change),
             Record::BrokerRemoval { broker, epoch } => {
                 self.brokers.remove(*broker, *epoch)?;
+                self.forget_conditions_if_gone(*broker);
                 self.directory_states.set(*broker, &[], &[])
             }
             Record::DirectoryStates {
@@ -138,8 +140,10 @@ impl MetadataImage {
                 let node =
                     crate::BrokerId::from_wire(*node).ok_or(RecordError::Field("node id"))?;
                 self.nodes.set(node, value.as_ref());
+                self.forget_conditions_if_gone(node.get());
                 Ok(())
             }
+            Record::Condition(condition) => Arc::make_mut(&mut self.conditions).set(condition),
             Record::Mirror { name, value } => {
                 self.mirrors.set(name, value.as_deref());
                 Ok(())
@@ -309,6 +313,9 @@ impl MetadataImage {
         if name == FEATURE && level < DIRECTORY_STATES_SINCE {
             self.directory_states = DirectoryStatesImage::default();
         }
+        if name == FEATURE && level < CHECKUPS_SINCE {
+            self.conditions = Arc::default();
+        }
         if name == FEATURE && level < MIRRORS_SINCE {
             self.mirrors = MirrorsImage::default();
         }
@@ -344,7 +351,11 @@ impl MetadataImage {
     }
 }
 
-const fn is_about_brokers_or_acls(record: &Record) -> bool {
+fn is_about_brokers_or_acls(record: &Record) -> bool {
+    if let Record::Config { key, .. } = record {
+        // It decides whether a sidelined broker may be in sync.
+        return key == super::conditions::MIN_INSYNC_REPLICAS;
+    }
     matches!(
         record,
         Record::FeatureLevel { .. }
@@ -352,6 +363,7 @@ const fn is_about_brokers_or_acls(record: &Record) -> bool {
             | Record::BrokerChange(_)
             | Record::BrokerRemoval { .. }
             | Record::DirectoryStates { .. }
+            | Record::Condition(_)
             | Record::Administrator { .. }
             | Record::Acl { .. }
     )

@@ -432,3 +432,30 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn conditions_need_version_14_and_keep_their_golden_bytes() {
+    use crate::image::{Ailment, Condition};
+    let values = vec![("log.retention.ms".to_owned(), "-1".to_owned())];
+    let conditions = [
+        Condition::Settings { node: 1, values },
+        Condition::Sidelined {
+            broker: 2,
+            epoch: 7,
+            ailment: Some(Ailment::Isolated),
+        },
+        Condition::Growing {
+            topic: [3; 16],
+            is_growing: true,
+        },
+    ];
+    let entry = Entry {
+        decided_on: 3,
+        records: conditions.map(Record::from).into(),
+    };
+
+    let golden = include_bytes!("golden-v14.bin");
+    assert_eq!(Entry::decode(golden).unwrap(), entry);
+    assert_eq!(entry.clone().encode(14).unwrap(), golden);
+    assert_eq!(entry.encode(13), Err(NO_CONDITIONS));
+}

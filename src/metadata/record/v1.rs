@@ -142,6 +142,7 @@ impl TryFrom<Newest> for Record {
             | Newest::Administrator { .. }
             | Newest::Acl { .. }
             | Newest::Quota { .. } => return Err(super::NO_SECURITY),
+            Newest::Condition(_) => return Err(super::NO_CONDITIONS),
             Newest::DirectoryStates { .. } => return Err(super::NO_DIRECTORY_STATES),
             Newest::Mirror { .. } | Newest::MirroredTopic { .. } => return Err(super::NO_MIRRORS),
             Newest::RemoteStore(_) | Newest::RemoteLog { .. } | Newest::Backup { .. } => {

@@ -91,9 +91,11 @@ impl Keeper {
         if !is_member || answered.is_none_or(|since| since > super::APPLICATION_COUNTS_FOR) {
             let pending = self.noted().applicants.get(&node).map(|(it, _)| it.clone());
             let others = known.into_iter().chain(pending).map(|it| it.address);
-            self.check(&applicant, others.collect())
-                .await
-                .map_err(Outcome::Wait)?;
+            match self.check(&applicant, others.collect()).await {
+                // The member itself outwaits a copy that has applied in its absence.
+                Err(Outcome::Duplicate(reason)) if is_member => return Err(Outcome::Wait(reason)),
+                checked => checked?,
+            }
         }
         // The leader admits the nodes of its own --peers at any feature level.
         let is_listed = self.asking.connections.roster().has(&applicant.address);
@@ -125,7 +127,7 @@ impl Keeper {
     }
 
     /// Checks that the applicant answers at its address, and that no other process with its id answers at one of `others`.
-    async fn check(&self, applicant: &Applicant, others: Vec<String>) -> Result<(), String> {
+    async fn check(&self, applicant: &Applicant, others: Vec<String>) -> Result<(), Outcome> {
         let (id, address, me) = (
             applicant.node,
             &applicant.address,
@@ -141,11 +143,11 @@ impl Keeper {
             Err(error) => Some(error.to_string()),
         };
         if let Some(problem) = problem {
-            return Err(format!(
+            return Err(Outcome::Wait(format!(
                 "the leader, node {}, cannot reach this node at {address} ({problem}). Open that port to the other nodes, or give \
                  an address that they can reach with --quorum-listen and --quorum-advertise",
                 me.node
-            ));
+            )));
         }
         for other in others.iter().filter(|other| *other != address) {
             // The old address may be another name for the applicant, which then lists its new address.
@@ -153,9 +155,9 @@ impl Keeper {
                 && (hello.node, hello.quorum()) == (id, me.quorum())
                 && !members.contains(&(id, address.clone()))
             {
-                return Err(format!(
+                return Err(Outcome::Duplicate(format!(
                     "node {id} is already running at {other}. Stop that process, or give this node an empty data directory and another --id"
-                ));
+                )));
             }
         }
         Ok(())

@@ -32,6 +32,7 @@ fn survey(tiering: Tiering) -> Survey {
     };
     Survey {
         now: WallMillis::from_millis(75_000),
+        expiry: WallMillis::from_millis(75_000),
         tiering: Tiering {
             is_copying: true,
             ..tiering

@@ -25,6 +25,8 @@ pub(crate) enum Removal {
     LeaderDeleted(Offset),
     /// The periodic check of the topic's limits for age and size.
     Retention,
+    /// A follower's log starts at the offset, and the leader's own limits have expired all records below it.
+    Expired(Offset),
     /// A client asks to delete the records below the offset.
     DeleteRecords(Offset),
     /// The mirror that serves this leader epoch has seen its source's log start at the offset.
@@ -60,7 +62,7 @@ impl Removal {
             Self::Diverged(_) => "the leader's epochs end elsewhere",
             Self::LeaderEnds(_) => "the leader's log ends there",
             Self::BehindLeader(_) | Self::LeaderDeleted(_) => "the leader's log begins there",
-            Self::Retention => "retention has expired the records",
+            Self::Retention | Self::Expired(_) => "retention has expired the records",
             Self::DeleteRecords(_) => "a client has deleted the records",
             Self::SourceDeleted(..) => "the mirror's source has deleted the records",
             Self::Reversal(..) => "the source of the reversed mirror does not have the records",
@@ -173,8 +175,12 @@ impl Facts {
             (&Removal::BehindLeader(start), Follows { .. }) => {
                 (start >= end).then_some(Step::Restart(start, Fate::Deleted))
             }
-            (&Removal::LeaderDeleted(start), Follows { .. }) => Some(advance(start)),
+            (&Removal::LeaderDeleted(start), Follows { .. })
+            | (&Removal::Expired(start), Leads(_)) => Some(advance(start)),
+            // R12: a follower's own clock and settings delete nothing. A closed log is judged only for its leader.
+            (Removal::Retention, Follows { .. }) => Some(Step::AdvanceStart(self.bounds.start)),
             (Removal::Retention, _) => Some(Step::Expire),
+
             (&Removal::DeleteRecords(before), Leads(_)) => {
                 (self.policy.writers == Writers::Clients).then_some(advance(before))
             }

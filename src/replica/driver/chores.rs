@@ -36,7 +36,7 @@ impl Driver {
             }
             Chore::Retain => self.retain(now),
             Chore::ExpireProducers => match &mut self.log {
-                Log::Open(log) => expire_producers(log, self.clock.wall()),
+                Log::Open(log) => expire_producers(log, self.clock.expiry()),
                 _ => Some(NEVER),
             },
         };

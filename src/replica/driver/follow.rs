@@ -4,6 +4,7 @@
 //!   Anything else is an answer to an older question.
 //! - What can't be appended stays away from the log; whoever fetches sees that nothing moved, and pauses.
 
+use ottla_metadata::record::CHECKUPS_SINCE;
 use ottla_storage::Offset;
 use ottla_storage::log::{FollowerAppendError, PrepareError, TruncateError, WriteError};
 use ottla_storage::time::MonoMillis;
@@ -19,6 +20,7 @@ use super::log::{Log, bounds};
 impl Driver {
     pub(super) fn hear_leader(&mut self, now: MonoMillis, from: FromLeader) {
         let has_hole_at_end = self.hole_at_end().is_some();
+        let shares_start = self.shares_start();
         let Some(follower) = self.core.follower() else {
             return;
         };
@@ -38,6 +40,10 @@ impl Driver {
                 if follower.must_restart(state.log_start, log.view().last_epoch()) {
                     return drop(self.remove(now, &Removal::BehindLeader(state.log_start)));
                 }
+                if shares_start && state.log_start < log.log_start() {
+                    return self.start_earlier(now, state.log_start);
+                }
+                self.damage.short_since = None;
                 let trouble = &mut self.damage.trouble;
                 if trouble.aligned != Some(leader_epoch) || trouble.conflict.is_some() {
                     (trouble.aligned, trouble.conflict) = (Some(leader_epoch), None);
@@ -86,6 +92,11 @@ impl Driver {
         };
         self.turn.is_changed = true;
         self.decide(now, event);
+    }
+
+    /// R12: whether a replica is in sync only with all records that its leader retains. A tiered one may leave them to the store.
+    pub(super) fn shares_start(&self) -> bool {
+        self.directories.feature_level() >= CHECKUPS_SINCE && !self.core.policy().is_tiered
     }
 
     /// A log that was never written is as good as an empty one, until the leader has something for it: then it is made, and

@@ -238,7 +238,15 @@ impl Driver {
 
     pub(super) fn log_event(&mut self, now: MonoMillis, event: LogEvent) {
         match event {
-            LogEvent::Flushed { .. } => self.moved(now),
+            LogEvent::Flushed { .. } => {
+                if let Some(asked) = self.flush_asked.take() {
+                    self.counters
+                        .awaited_flush_millis
+                        .add(now.as_millis().saturating_sub(asked.as_millis()));
+                    self.counters.awaited_flushes.add(1);
+                }
+                self.moved(now);
+            }
             LogEvent::Damaged => {
                 self.damage.is_stale = true;
                 self.with_log(|log| log.rebuild_indexes());

@@ -120,16 +120,16 @@ impl Driver {
             Step::Truncate(to, Fate::SetAside) => log.truncate_and_set_aside(to, wall).map(drop)?,
             Step::Restart(at, Fate::Deleted) => log.restart_at(at, wall)?,
             Step::Restart(at, Fate::SetAside) => log.restart_and_set_aside(at, wall)?,
-            Step::AdvanceStart(to) => {
-                log.advance_log_start(to);
-                if self.core.policy().is_tiered {
-                    log.roll_if_passed(wall);
-                }
-                log.apply_retention(wall, committed);
-            }
-            Step::Expire => {
+            Step::AdvanceStart(_) | Step::Expire => {
                 let view = log.view();
-                log.apply_retention(wall, committed);
+                if let Step::AdvanceStart(to) = step {
+                    log.advance_log_start(to);
+                }
+                if leads && !self.core.policy().is_tiered {
+                    log.apply_retention(wall, committed);
+                } else {
+                    log.remove_passed(wall);
+                }
                 // A new view would be news for every fetch session that has the partition.
                 if Arc::ptr_eq(&view, &log.view()) {
                     return Ok(());
@@ -204,12 +204,26 @@ impl Driver {
         }
     }
 
-    /// Applies retention to a closed log. Returns when more will be due, if an earlier call has found that out.
+    /// Whether a follower that starts at `start` lacks records. Segments end elsewhere on each replica, so a follower may have
+    /// taken a later start from an earlier leader. This leader takes that start too, if its own retention agrees.
+    pub(super) fn retains_below(&mut self, now: MonoMillis, start: Offset) -> bool {
+        match &self.log {
+            Log::Open(log) if start > log.log_start() && self.shares_start() => {
+                !log.has_expired_below(start) || self.remove(now, &Removal::Expired(start)).is_err()
+            }
+            _ => false,
+        }
+    }
+
+    /// Applies retention to a closed log that this broker leads. Returns when more will be due, if an earlier call has found that out.
     pub(super) fn expire_closed(
         &mut self,
         now: MonoMillis,
         replica: Arc<Replica>,
     ) -> Option<WallMillis> {
+        if !matches!(self.part, Some(Part::Lead(_))) {
+            return Some(WallMillis::MAX);
+        }
         let (key, config) = (log_key(replica.key()), &self.config.log);
         let dir = self.directories.find(replica.directory()?)?;
         if let Some(due) = dir.retention_due(key, config) {

@@ -22,6 +22,9 @@ const HANDOVER_PATIENCE: Duration = Duration::from_secs(2);
 /// The pause after a salvage that could not be done, for example on a full disk.
 const SALVAGE_PAUSE: Duration = Duration::from_secs(10);
 
+/// How long a follower waits for its leader to take its later start.
+const START_PATIENCE: Duration = Duration::from_secs(1);
+
 /// A repair that somebody waits for.
 #[derive(Debug)]
 pub(crate) enum Order {
@@ -43,6 +46,8 @@ pub(super) struct Damage {
     /// Whether `trouble` or the log may have changed since `trouble` was published.
     pub(super) is_stale: bool,
     suspect_since: Option<MonoMillis>,
+    /// Since when this follower's log has started after its leader's.
+    pub(super) short_since: Option<MonoMillis>,
     no_salvage_before: MonoMillis,
     running: Option<Order>,
 }
@@ -157,6 +162,20 @@ impl Driver {
             || now.since(since) >= HANDOVER_PATIENCE;
         if may_close && now >= self.damage.no_salvage_before {
             self.begin_repair(Repair::Salvage);
+        }
+    }
+
+    /// Moves a follower's start back to its leader's. The records in between become a hole, which is repaired like any other.
+    pub(super) fn start_earlier(&mut self, now: MonoMillis, start: Offset) {
+        // The fetcher repeats the leader's answer until this replica is aligned.
+        (self.damage.trouble.aligned, self.damage.is_stale) = (None, true);
+        let end = self.bounds().start;
+        if now.since(*self.damage.short_since.get_or_insert(now)) >= START_PATIENCE
+            && now >= self.damage.no_salvage_before
+            && self.begin_repair(Repair::StartEarlier(start))
+            && let Some(replica) = self.replica.upgrade()
+        {
+            tracing::warn!(topic = %replica.topic(), partition = %replica.key().partition, %start, %end, "this replica has deleted records that its leader retains, so it copies them again");
         }
     }
 

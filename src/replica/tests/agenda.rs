@@ -292,3 +292,33 @@ fn keyed(mut builder: BatchBuilder) -> Vec<u8> {
     builder.append(&record).unwrap();
     builder.build().unwrap()
 }
+
+/// R12. After a failover, a follower may have the start that the last leader's retention set.
+#[test]
+fn a_leader_takes_a_later_start_only_if_its_own_retention_agrees() {
+    for (limit, start) in [
+        (("log.retention.bytes", "1"), 2),
+        (("log.retention.ms", "1"), 2),
+        (("log.retention.ms", "-1"), 0),
+    ] {
+        let world = World::replicated(&[ME, OTHER], &[limit]);
+        world
+            .replicas
+            .set_feature_level(ottla_metadata::record::CHECKUPS_SINCE);
+        world.append(&batch(2, 10));
+        world.follower_catches_up();
+        world.append(&batch(2, 10));
+        world.set_wall(60_000);
+        world.replica().follower_fetched(FollowerFetch {
+            log_start: Offset::from(2_u32),
+            ..world.fetch_at_end()
+        });
+        world.run_io();
+        world.pass(2 * LAG_MAX);
+        assert_eq!(
+            (world.log_start(), world.drops_the_follower()),
+            (start, start == 0),
+            "{limit:?}"
+        );
+    }
+}

@@ -59,7 +59,7 @@ codes! {
         PartitionLeaderless "partition-leaderless"
             "start the nodes that are down, or compare the replicas and choose one with `ottla partition elect`";
         PartitionUnderReplicated "partition-under-replicated"
-            "start the nodes that are down, and wait for their replicas; `ottla topic describe --under-replicated` lists them";
+            "start or repair the nodes that are down or sidelined, and wait for their replicas; `ottla topic describe --under-replicated` lists them";
         MoveUnfinished "move-unfinished"
             "wait for the move, which `ottla reassign status` shows, or end it with `ottla reassign cancel`";
         DiskFull "disk-full"
@@ -76,6 +76,12 @@ codes! {
             "correct the cause that the broker's log names, and restart the broker";
         InvariantBroken "invariant-broken"
             "copy the partition's directory and read \"A replica has stopped\" in docs/disks.md before you restart the broker";
+        BrokerSidelined "broker-sidelined"
+            "check the sidelined broker's processor, memory, disk and network; it returns by itself after a stable period, or at once after a restart";
+        MetadataStale "metadata-stale"
+            "open the node's quorum port to the other nodes, and check the disk of its quorum log; it returns by itself";
+        MetadataForked "metadata-forked"
+            "choose whose metadata to keep, as the node's log and docs/cluster.md describe";
     }
     Warning {
         LeaderUnreachable "leader-unreachable"
@@ -138,10 +144,26 @@ codes! {
             "make the file of audit.log writable; the next entry ends this problem, and the node's log has the missing entries";
         SettingUnsafe "setting-unsafe"
             "correct the node's configuration and restart it; `ottla node config` shows where each setting comes from";
+        SettingsDiffer "settings-differ"
+            "give all nodes the same value and restart those that you changed; `ottla node config` shows where each setting comes from";
+        ClockWrong "clock-wrong"
+            "correct the node's clock, for example with NTP; the node needs no restart";
+        NodeSlow "node-slow"
+            "check the slow node's processor, memory, disk and network";
+        NodeDuplicated "node-duplicated"
+            "stop the copy, or give it an empty data directory and another --id";
+        LinkBroken "link-broken"
+            "check the firewalls and the advertised addresses, so that every node can connect to every other node";
+        QuorumDiskSlow "quorum-disk-slow"
+            "check the disk of the quorum's log, and the kernel's log";
     }
     Notice {
         SettingUnused "setting-unused"
             "remove the setting";
+        ClockUnconfirmed "clock-unconfirmed"
+            "check the node's clock and start the nodes that are down; the deletions resume by themselves";
+        StrayLogs "stray-logs"
+            "remove the directories once you know that other brokers have their records";
     }
 }
 

@@ -78,7 +78,11 @@ impl CompactedLog {
             log_end: view.log_end,
             checkpoint: directory.cleaned.get(self.0.key),
             stable_end: self.0.stable_end(),
-            now: directory.clock.wall(),
+            now: if config.lag_min.is_zero() {
+                directory.clock.wall()
+            } else {
+                directory.clock.expiry()
+            },
             lag_min: config.lag_min,
             lag_max: config.lag_max,
         };

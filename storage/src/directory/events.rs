@@ -16,6 +16,16 @@ pub trait Clock: Debug + Send + Sync {
 
     /// The calendar.
     fn wall(&self) -> WallMillis;
+
+    /// The latest time that is known to have come. Nothing is deleted by a later one, because the calendar may be wrong.
+    fn confirmed(&self) -> WallMillis {
+        WallMillis::MAX
+    }
+
+    /// The time by which records and other state expire.
+    fn expiry(&self) -> WallMillis {
+        self.wall().min(self.confirmed())
+    }
 }
 
 /// Receives the events of a directory.

@@ -91,7 +91,7 @@ pub(crate) fn expire(directory: &Directory, home: &Arc<Home>, names: Vec<String>
         };
         let age = directory
             .clock
-            .wall()
+            .expiry()
             .millis_since(WallMillis::from_millis(since));
         let left = KEPT_FOR.saturating_sub(Duration::from_millis(age.try_into().unwrap_or(0)));
         let home = Arc::clone(home);

@@ -19,6 +19,9 @@ use crate::segment::{Home, Segment};
 use crate::time::WallMillis;
 use crate::view::{LogView, ReadError};
 
+/// Limits the decompression of the one batch in which the retained records begin.
+const SEARCH_WORK_MAX: usize = 16 << 20;
+
 /// What a retention pass removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Removed {
@@ -76,13 +79,57 @@ impl PartitionLog {
 
     /// Removes the segments that the settings no longer keep.
     pub fn apply_retention(&mut self, now: WallMillis, high_watermark: Offset) -> Removed {
+        let config = Arc::clone(&self.config);
+        self.remove_due(&config.retention, now, high_watermark)
+    }
+
+    /// Whether retention would remove all records below `offset` if a segment began there.
+    pub fn has_expired_below(&self, offset: Offset) -> bool {
+        let (limits, view) = (&self.config.retention, self.view());
+        let at = view.segment_at(offset);
+        let is_too_much = |limit| {
+            let later: u64 = (at + 1..view.segments.len())
+                .map(|at| view.size_of(at))
+                .sum();
+            later + view.bytes_since(offset).unwrap_or(0) >= limit
+        };
+        let is_too_old = |age| {
+            let oldest_kept = self.shared.directory.clock.expiry().saturating_sub(age);
+            let has_timestamps =
+                |at| view.size_of(at) == 0 || matches!(view.max_timestamp_of(at), Ok(Some(_)));
+            (0..=at).all(has_timestamps)
+                && view
+                    .offset_for_timestamp(oldest_kept, SEARCH_WORK_MAX)
+                    .is_ok_and(|hit| hit.is_none_or(|hit| hit.offset >= offset))
+        };
+        limits.is_enabled
+            && (limits.bytes.is_some_and(is_too_much) || limits.age.is_some_and(is_too_old))
+    }
+
+    /// Removes only the segments that lie below the log start, whatever the settings say about age and size.
+    pub fn remove_passed(&mut self, now: WallMillis) -> Removed {
+        self.roll_if_passed(now);
+        let limits = RetentionConfig {
+            is_enabled: false,
+            ..self.config.retention
+        };
+        self.remove_due(&limits, now, self.bounds.log_start)
+    }
+
+    fn remove_due(
+        &mut self,
+        limits: &RetentionConfig,
+        now: WallMillis,
+        high_watermark: Offset,
+    ) -> Removed {
         // While cleaned segments are put in place the names are in motion: the next pass does it.
         if !self.is_ready() || self.shared.directory.is_offline() || self.is_swapping() {
             return Removed::default();
         }
         self.roll_if_overdue(now);
         let view = self.shared.view.load_full();
-        let due = removable(&self.config.retention, &view, now, high_watermark);
+        let expiry = now.min(self.shared.directory.clock.confirmed());
+        let due = removable(limits, &view, expiry, high_watermark);
         let count = due.len();
         let is_all = count == view.segments.len();
         // The next pass finds the same.

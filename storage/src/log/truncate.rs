@@ -437,8 +437,12 @@ impl Truncation {
         if directory.is_offline() || log.is_closed() {
             return;
         }
-        let producers =
-            files::rebuild_producers(&self.view, &log.home, self.now, self.producer_expiry);
+        let producers = files::rebuild_producers(
+            &self.view,
+            &log.home,
+            self.now.min(log.directory.clock.confirmed()),
+            self.producer_expiry,
+        );
         match producers.map_err(ReadError::into_fault) {
             Ok(producers) => {
                 self.slot.finish(producers);

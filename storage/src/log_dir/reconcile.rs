@@ -65,7 +65,10 @@ pub(super) fn reconcile(
             take_up(directory, &entry.name, keys, (&checkpoints, was_clean))?;
         }
     }
+    let all = || journal.logs().into_iter().map(|(key, _)| key);
+    directory.doubts.load(|| all().collect())?;
     if outdated.is_some() {
+        directory.doubts.raise(all()).map_err(Fault::into_source)?;
         journal.compact().map_err(Fault::into_source)?;
     }
     journal.sync()

@@ -125,15 +125,12 @@ pub(super) fn recover(
     let site = Site::new(directory, key, &name, Arc::clone(config));
     let Recovered {
         state,
-        is_in_doubt,
         was_salvaged,
     } = recovery::recover(&site, &state, suspects)?;
     if was_salvaged {
         catalog.salvaged().insert(key);
     }
-    if is_in_doubt {
-        catalog.doubted().insert(key);
-    }
+
     directory
         .journal
         .put(key, state.clone())

@@ -61,6 +61,7 @@ impl LogDir {
 
     /// Removes a log and its files as soon as it is closed. A log that is not there is removed already.
     pub fn purge(&self, key: LogKey) {
+        self.purge_strays(key);
         let catalog = Arc::clone(&self.catalog);
         self.directory
             .queue
@@ -248,9 +249,9 @@ pub(super) fn set_aside(
     let mut suffix = names::STRAY.to_owned();
     for number in 2_u32.. {
         let name = names::renamed(topic, key, &suffix);
-        match directory.fs.rename(dir, &directory.path.join(name)) {
+        match directory.fs.rename(dir, &directory.path.join(&name)) {
             Err(error) if is_taken(&error) => suffix = format!("{}.{number}", names::STRAY),
-            renamed => return renamed,
+            renamed => return renamed.inspect(|()| directory.note_stray(&name)),
         }
     }
     Err(io::ErrorKind::AlreadyExists.into())

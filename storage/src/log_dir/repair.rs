@@ -9,10 +9,13 @@ use bytes::Bytes;
 
 use super::recover::recover;
 use super::{Catalog, Config, Done, LogDir, LogStatus, names, open};
+use crate::directory::Fault;
 use crate::directory::{Directory, RETRY_AFTER};
 use crate::ids::Offset;
 use crate::journal::LogKey;
+use crate::journal::LogState;
 use crate::log::PartitionLog;
+use crate::recovery::prepare_earlier_start;
 use crate::recovery::{OpenError, Patch, Site};
 use crate::segment::file::Name;
 use crate::verify::stored_view;
@@ -35,6 +38,8 @@ pub enum Repair {
     },
     /// Give up the records of all holes, so that readers pass them.
     Skip,
+    /// Move the log start back to this offset. The records that the log no longer has become a hole.
+    StartEarlier(Offset),
 }
 
 /// The end of a repair.
@@ -53,6 +58,7 @@ struct Job {
     catalog: Arc<Catalog>,
     suspects: Vec<Offset>,
     patches: Vec<Patch>,
+    start: Option<Offset>,
     done: Done<Repaired>,
 }
 
@@ -82,6 +88,10 @@ impl LogDir {
                 catalog,
                 suspects,
                 patches,
+                start: match repair {
+                    Repair::StartEarlier(start) => Some(start),
+                    _ => None,
+                },
                 done,
             };
             if let Err(fault) = log.close() {
@@ -116,7 +126,7 @@ fn plan(directory: &Directory, log: &PartitionLog, repair: &Repair) -> Option<Ve
         .filter(|(_, segment)| segment.is_suspect());
     let mut bytes: u64 = suspects.map(|(at, _)| view.size_of(at)).sum();
     let patches = match repair {
-        Repair::Salvage => Vec::new(),
+        Repair::Salvage | Repair::StartEarlier(_) => Vec::new(),
         Repair::Patch { offsets, records } => {
             bytes += records.len() as u64;
             vec![Patch::new(&view, offsets.clone(), records)?]
@@ -177,12 +187,30 @@ impl Job {
             directory.cleaned.write(directory)?;
             patch.apply(&site)?;
         }
-        if state.is_dirty || !self.suspects.is_empty() {
+        let (mut suspects, is_dirty) = (self.suspects.clone(), state.is_dirty);
+        if let Some(log_start) = self.start.filter(|start| *start < state.log_start) {
+            if prepare_earlier_start(&site.home, log_start)? {
+                suspects.push(log_start);
+            }
+            directory.cleaned.lower(self.key, log_start);
+            directory.cleaned.write(directory)?;
+            let earlier = LogState {
+                log_start,
+                is_dirty: true,
+                ..state
+            };
+            directory
+                .journal
+                .put(self.key, earlier)
+                .map_err(Fault::of_call)?;
+            directory.journal.sync().map_err(Fault::Sync)?;
+        }
+        if is_dirty || !suspects.is_empty() {
             recover(
                 directory,
                 &self.catalog,
                 (self.key, &self.config),
-                &self.suspects,
+                &suspects,
             )?;
         }
         Ok(())

@@ -81,7 +81,7 @@ impl LogDir {
             return Some(WallMillis::MAX);
         }
         let Looked { config: used, due } = self.catalog.looked(key)?;
-        (used == *config && self.directory.clock.wall() < due).then_some(due)
+        (used == *config && self.directory.clock.expiry() < due).then_some(due)
     }
 }
 
@@ -143,7 +143,12 @@ fn retain(
         _ => return Ok(None),
     };
     let view = found.view();
-    let reasons = removable(&config.retention, &view, site.now, state.log_end);
+    let reasons = removable(
+        &config.retention,
+        &view,
+        directory.clock.expiry(),
+        state.log_end,
+    );
     let count = reasons.len();
     if count > 0 {
         let shortened = without(state, &view, count);

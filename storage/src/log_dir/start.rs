@@ -148,6 +148,9 @@ impl LogDir {
         }
         load_cleaned(&directory, &entries).map_err(at)?;
         remove_leftovers(&directory, &entries);
+        for entry in &entries {
+            directory.note_stray(&entry.name);
+        }
         tidy(&directory);
         let mut threads = Vec::new();
         if tuning.threads > 0 {

@@ -55,8 +55,9 @@ pub(crate) fn read(home: &Home) -> Result<EpochCache, OpenError> {
             EpochCache::new()
         })),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(EpochCache::new()),
+        // A crash between the two writes leaves a mismatch too, and so does a release that writes no checksums.
         Err(error) if is_damage(&error) => {
-            tracing::warn!(path = %path.display(), %error, "{DAMAGED}");
+            tracing::info!(path = %path.display(), %error, "the leader epochs are read from the batches instead of their checkpoint");
             Ok(EpochCache::new())
         }
         Err(error) => Err(Fault::of_call(error).into()),

@@ -53,7 +53,7 @@ pub(crate) fn load(site: &Site, state: &LogState) -> Result<Option<Found>, OpenE
     (found.producers, found.transactions) = files::rebuild_producers(
         &found.view(),
         &site.home,
-        site.now,
+        site.expiry,
         site.config.producers.expiry,
     )?;
     Ok(Some(found))

@@ -39,9 +39,7 @@ impl Part<'_> {
 }
 
 /// Salvages the segment that begins at `base`, whose file may be missing. It rebuilds the indexes too.
-///
-/// Returns whether it has dropped intact batches that lay behind a torn tail.
-pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<bool, OpenError> {
+pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<(), OpenError> {
     let home = &site.home;
     let next = leftovers::tidy(home)?
         .bases
@@ -68,6 +66,7 @@ pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<boo
         are_epochs_wrong,
         has_cut_batches,
     } = contents.map_err(|source| ReadError::Segment { base, source })?;
+    site.doubt_if(has_cut_batches)?;
     if are_epochs_wrong {
         epochs::discard(home)?;
         epochs.clear();
@@ -133,7 +132,7 @@ pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<boo
     if is_whole {
         tracing::info!(dir = %home.dir.display(), %base, "the segment's records are intact, and its indexes are rebuilt");
     }
-    Ok(has_cut_batches)
+    Ok(())
 }
 
 fn open(home: &Home, base: Offset) -> Result<Option<Arc<dyn File>>, Fault> {

@@ -61,7 +61,7 @@ pub(super) fn recover(site: &Site, state: &LogState) -> Result<Recovered, OpenEr
         }
         .into());
     }
-    let is_in_doubt = !outcome.surplus.is_empty() || last.is_some_and(|last| last.hides_batches);
+    site.doubt_if(!outcome.surplus.is_empty() || last.is_some_and(|last| last.hides_batches))?;
     if outcome.log_end < state.log_start {
         // The log was begun anew behind its end, and the crash came before the old segments were gone.
         outcome.drop_everything(&listing);
@@ -69,7 +69,7 @@ pub(super) fn recover(site: &Site, state: &LogState) -> Result<Recovered, OpenEr
     }
     Ok(Recovered {
         state: apply(site, state, outcome, &listing)?,
-        is_in_doubt,
+
         was_salvaged: false,
     })
 }
@@ -408,7 +408,7 @@ fn finish(
     files::remove_snapshots_above(home, log_end)?;
     if !stays_bare {
         let expiry = site.config.producers.expiry;
-        let (producers, transactions) = files::rebuild_producers(&view, home, site.now, expiry)?;
+        let (producers, transactions) = files::rebuild_producers(&view, home, site.expiry, expiry)?;
         view.transactions = transactions.visible();
         files::write_snapshot(home, &view, &producers.encode())?;
     }

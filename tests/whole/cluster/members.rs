@@ -12,7 +12,7 @@ impl Lab {
     }
 
     /// The ids of the voters, or nothing while the quorum has no leader.
-    pub(super) fn voters(&self) -> Vec<i64> {
+    pub(crate) fn voters(&self) -> Vec<i64> {
         let status = self.try_run("quorum status --json", "").stdout();
         let status: serde_json::Value = serde_json::from_str(&status).unwrap_or_default();
         let members = status["members"].as_array().into_iter().flatten();
@@ -36,7 +36,7 @@ fn a_node_joins_with_an_assigned_id_and_takes_the_vote_of_a_dead_one() {
     let _fourth = lab.joiner(4).start().unwrap();
     let twin = lab.joiner(5).arguments(["--id", "1001"]).spawn().unwrap();
     assert_logs(&twin, "node 1001 is already running");
-    twin.kill().unwrap();
+    drop(twin);
     lab.until_live(&[1, 2, 3, 1001]);
     assert_eq!(lab.voters(), [1, 2, 3]);
     lab.kill(3);

@@ -43,6 +43,7 @@ fn a_live_broker_that_nobody_reaches_is_an_error() {
     let correct = lab.commands[at(3)].clone();
     let closed = format!("advertised.listeners=PLAINTEXT://{}", free_address());
     lab.commands[at(3)] = correct.clone().arguments(["--config", &closed]);
+    lab.add_flags(1, &["-c", "broker.sideline.enable=false"]);
     lab.start_all();
     create(&lab, &[3, 1], &[]);
     assert_eq!(

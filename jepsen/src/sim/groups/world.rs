@@ -85,6 +85,7 @@ macro_rules! cx {
         Cx {
             now: MonoMillis::from_millis($world.now),
             wall: wall($world.now),
+            expiry: wall($world.now),
             image: &$world.topics.image,
             settings: &$world.settings,
         }

@@ -46,6 +46,7 @@ impl Coordinator {
         let cx = Cx {
             now: MonoMillis::ZERO,
             wall: WallMillis::ZERO,
+            expiry: WallMillis::ZERO,
             image: &self.image,
             settings: &self.settings,
         };

@@ -87,6 +87,7 @@ impl Leader for Term {
             .unwrap_or_else(|| RemoteLog::empty_at(local.start));
         Ok(Survey {
             now: self.now(),
+            expiry: self.now(),
             tiering: self.world.cluster.borrow().shape.tiering,
             generation: view.store().generation,
             log,

@@ -74,6 +74,7 @@ macro_rules! cx {
         ottla::coordinator::core::Cx {
             now: ottla_storage::time::MonoMillis::from_millis($world.now),
             wall: $world.wall,
+            expiry: $world.wall,
             image: &$world.image,
             settings: &$world.settings.$settings,
         }

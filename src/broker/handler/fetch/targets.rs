@@ -171,7 +171,7 @@ pub fn standing(
     if follower.epoch.is_some_and(is_older) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    if found.is_some_and(|(_, partition)| image.waits_for_room(partition, follower.id)) {
+    if found.is_some_and(|(_, partition)| image.is_kept_out(topic.id(), partition, follower.id)) {
         return Ok(false);
     }
     // A follower that names no broker epoch may read, but is never in sync (KIP-903); nor is one whose data directory is offline.

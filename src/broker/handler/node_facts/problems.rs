@@ -82,6 +82,7 @@ fn may_see(cx: &Context, problem: &Problem) -> bool {
         | Some(
             Code::SettingUnsafe
             | Code::SettingUnused
+            | Code::SettingsDiffer
             | Code::CertificateNotLoaded
             | Code::TokenKeysUnavailable,
         ) => Operation::DescribeConfigs,

@@ -27,7 +27,7 @@ fn alter(
     }
 }
 
-fn move_to(world: &mut World, replicas: &[i32]) {
+pub(super) fn move_to(world: &mut World, replicas: &[i32]) {
     alter(world, Some(replicas), true).unwrap();
 }
 

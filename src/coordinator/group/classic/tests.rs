@@ -94,6 +94,7 @@ impl World {
         let cx = Cx {
             now: MonoMillis::from_millis(self.now),
             wall: WallMillis::from_millis(WALL_BEGIN + i64::try_from(self.now).unwrap()),
+            expiry: WallMillis::from_millis(WALL_BEGIN + i64::try_from(self.now).unwrap()),
             image: &self.image,
             settings: &self.settings,
         };

@@ -59,6 +59,7 @@ impl World {
         let cx = Cx {
             now: MonoMillis::from_millis(self.now),
             wall: WallMillis::from_millis(1_000_000 + i64::try_from(self.now).unwrap()),
+            expiry: WallMillis::from_millis(1_000_000 + i64::try_from(self.now).unwrap()),
             image: &self.image,
             settings: &self.settings,
         };

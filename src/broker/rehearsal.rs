@@ -1,0 +1,195 @@
+//! A1: a broker applies its own authorizer before it forwards a request, because the controller's settings may lack one.
+//!
+//! The handlers own the rules. So the broker *rehearses* the request: it runs the handler as if there were no controller, and forwards
+//! only what that run has not denied.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::{Bytes, BytesMut};
+use ottla_controller::ControllerError;
+use ottla_net::reply::{CloseReason, Reply};
+use ottla_security::principal;
+use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::header::decode_response_header;
+use ottla_wire::messages::Request;
+use ottla_wire::messages::alter_configs::AlterConfigsRequest;
+use ottla_wire::messages::create_partitions::CreatePartitionsRequest;
+use ottla_wire::messages::create_topics::CreateTopicsRequest;
+use ottla_wire::messages::delete_topics::DeleteTopicsRequest;
+use ottla_wire::messages::incremental_alter_configs::IncrementalAlterConfigsRequest;
+use ottla_wire::reader::Reader;
+use ottla_wire::writer::Writer;
+
+use crate::authorize::has_authorizer;
+use crate::context::{Body, ConnectionContext, Context};
+use crate::dispatch::{SIZE_BYTES, ask_controller, here_or_aside};
+use crate::handler::create_topics::redact;
+
+impl Context {
+    pub(crate) fn is_rehearsal(&self) -> bool {
+        self.connection.learned.rehearsal.is_some()
+    }
+
+    /// Keeps a request from being forwarded as it is, because this broker has not authorized all of it.
+    pub(crate) fn note_unauthorized(&self) {
+        if let Some(has_denied) = &self.connection.learned.rehearsal {
+            has_denied.store(true, Ordering::Relaxed);
+        }
+    }
+}
+
+pub(crate) async fn ask_if_authorized(cx: Context, body: Body) -> Reply {
+    if !has_authorizer(&cx)
+        || !cx.broker.config.is_clustered()
+        || principal::is_node(&cx.connection.principal)
+    {
+        return ask_controller(cx, body).await;
+    }
+    let has_denied = Arc::new(AtomicBool::new(false));
+    let mut connection = ConnectionContext::clone(&cx.connection);
+    (connection.learned.rehearsal, connection.allowance) =
+        (Some(has_denied.clone()), Arc::default());
+    let rehearsal = Context {
+        connection: Rc::new(connection),
+        unanswered: Some(ControllerError::NotController { leader: None }),
+        ..cx.clone()
+    };
+    let copy = Body {
+        frame: body.frame.clone(),
+        start: body.start,
+    };
+    let rehearsed = here_or_aside(rehearsal, copy).settled().await;
+    if !matches!(rehearsed, Reply::Ready(_)) {
+        rehearsed
+    } else if has_denied.load(Ordering::Relaxed) {
+        let reply = Box::pin(ask_for_the_rest(&cx, &body, rehearsed)).await;
+        reply.unwrap_or(Reply::Close(CloseReason::UnreadableAnswer))
+    } else {
+        ask_controller(cx, body).await
+    }
+}
+
+/// Whether an item has passed the rehearsal. The quota of mutations is the controller's to apply.
+fn has_passed(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::NotController | ErrorCode::ThrottlingQuotaExceeded
+    )
+}
+
+/// Forwards the items of a request that were not denied, and puts their results into the rehearsed response. Only five APIs
+/// authorize each item by itself.
+async fn ask_for_the_rest(cx: &Context, body: &Body, rehearsed: Reply) -> Option<Reply> {
+    macro_rules! narrow {
+        ($request:ident . $items:ident, $results:ident, |$it:ident| $key:expr $(, $redact:path)?) => {
+            narrow!($request, $results, |$it| [$key], |request, passed| request
+                .$items
+                .retain(|$it| passed.contains(&$key)) $(, $redact)?)
+        };
+        ($request:ident, $results:ident, |$it:ident| $keys:expr, |$asked:ident, $passed:ident| $retain:expr $(, $redact:path)?) => {{
+            let rehearsed = message_of(cx, rehearsed)?;
+            let answer;
+            let mut response =
+                $request::decode_response(&mut Reader::new(&rehearsed), cx.version).ok()?;
+            let open = response
+                .$results
+                .iter()
+                .filter(|it| has_passed(it.error_code));
+            let $passed: BTreeSet<_> = open.flat_map(|$it| $keys).collect();
+            if !$passed.is_empty() {
+                let mut $asked = $request::decode(&mut body.reader(), cx.version).ok()?;
+                $retain;
+                let rest = with_message(body, &|writer| $asked.encode(writer, cx.version))?;
+                answer = message_of(cx, ask_controller(cx.clone(), rest).await)?;
+                let decided = $request::decode_response(&mut Reader::new(&answer), cx.version)
+                    .ok()?
+                    .$results;
+                let places = decided
+                    .iter()
+                    .enumerate()
+                    .flat_map(|(at, $it)| $keys.into_iter().map(move |key| (key, at)));
+                let places: BTreeMap<_, _> = places.collect();
+                for $it in response
+                    .$results
+                    .iter_mut()
+                    .filter(|it| has_passed(it.error_code))
+                {
+                    if let Some(at) = $keys.into_iter().find_map(|key| places.get(&key)) {
+                        $it.clone_from(&decided[*at]);
+                        $($redact(cx, $it);)?
+                    }
+                }
+            }
+            cx.respond(|writer| response.encode(writer, cx.version))
+        }};
+    }
+    let key = |kind: i8, name: &dyn ToString| (kind, name.to_string());
+    Some(match cx.api {
+        ApiKey::CreateTopics => narrow!(
+            CreateTopicsRequest.topics,
+            topics,
+            |it| key(0, &it.name),
+            redact
+        ),
+        ApiKey::CreatePartitions => narrow!(CreatePartitionsRequest.topics, results, |it| key(
+            0, &it.name
+        )),
+        ApiKey::AlterConfigs => narrow!(AlterConfigsRequest.resources, responses, |it| key(
+            it.resource_type,
+            &it.resource_name
+        )),
+        ApiKey::IncrementalAlterConfigs => {
+            narrow!(IncrementalAlterConfigsRequest.resources, responses, |it| {
+                key(it.resource_type, &it.resource_name)
+            })
+        }
+        ApiKey::DeleteTopics => {
+            // A request has a name or an id, and a result may have both.
+            let keys = |name: Option<&str>, id: uuid::Uuid| {
+                let keys = [
+                    name.map(|name| key(0, &name)),
+                    (!id.is_nil()).then(|| key(1, &id)),
+                ];
+                keys.into_iter().flatten().collect::<Vec<_>>()
+            };
+            narrow!(
+                DeleteTopicsRequest,
+                responses,
+                |it| keys(it.name.as_deref(), it.topic_id),
+                |request, passed| {
+                    request
+                        .topic_names
+                        .retain(|name| passed.contains(&key(0, name)));
+                    request.topics.retain(|it| matches!(&keys(it.name.as_deref(), it.topic_id)[..], [one] if passed.contains(one)));
+                }
+            )
+        }
+        _ => rehearsed,
+    })
+}
+
+/// The same request with another message.
+fn with_message(body: &Body, encode: &dyn Fn(&mut Writer)) -> Option<Body> {
+    let mut writer = Writer::new();
+    writer.raw(body.frame.get(..body.start)?);
+    encode(&mut writer);
+    Some(Body {
+        frame: BytesMut::from(writer.finish().ok()?.into_bytes()?),
+        start: body.start,
+    })
+}
+
+/// A response without its size and its header.
+fn message_of(cx: &Context, reply: Reply) -> Option<Bytes> {
+    let Reply::Ready(response) = reply else {
+        return None;
+    };
+    let frame = response.segments.into_bytes()?.slice(SIZE_BYTES..);
+    let mut reader = Reader::new(&frame);
+    decode_response_header(&mut reader, cx.api, cx.version).ok()?;
+    Some(frame.slice(reader.position()..))
+}

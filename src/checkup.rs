@@ -1,0 +1,371 @@
+//! The nodes check each other, so that one node that runs but is wrong does no harm (decisions 0044 and 0045).
+//!
+//! - Every node calls every other one, and keeps in `links` who answers, how fast, and with what time.
+//! - Each node judges its own clock (`calendar`), because it must not delete by a wrong one even without a controller.
+//! - The quorum's leader also gets the observations of all nodes. `diagnosis` draws the conclusions, and the controller acts on them.
+
+mod calendar;
+mod diagnosis;
+mod leading;
+mod links;
+mod messages;
+mod time;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ottla_raft::{Metrics, Peer, Raft};
+use ottla_storage::time::MonoMillis;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+use uuid::Uuid;
+
+use crate::broker::Broker;
+use crate::broker::controller_service::Processes;
+use crate::config::agreement::{self, SIDELINE_ENABLE};
+use crate::metadata::record::CHECKUPS_SINCE;
+use crate::metadata::{BrokerId, Incarnation, MetadataImage, Overrides};
+use crate::quorum::{Carriers, broker_id, member_of};
+use crate::telemetry::clock;
+use crate::telemetry::problems::{Code, Problem};
+use diagnosis::{BROKEN_FOR, Lasting};
+use links::{Links, Port, TICK};
+use messages::{Call, Observations, Report};
+
+/// The pause of a node that has no other members to check.
+const LONE_TICK: Duration = Duration::from_secs(2);
+const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// The quorum's disk is reported if each of its last writes took this long.
+const SLOW_WRITE: Duration = Duration::from_millis(500);
+
+/// The checkups of one node.
+pub(crate) struct Checkups {
+    broker: Arc<Broker>,
+    raft: Raft,
+    carriers: Carriers,
+    /// The quorum's runtime, on which the connections live.
+    runtime: Handle,
+    /// The id of this incarnation of the cluster.
+    quorum: Uuid,
+    process: Incarnation,
+    settings: Overrides,
+    links: Mutex<Links>,
+    calendar: Mutex<calendar::Calendar>,
+    /// Wakes the leader's work.
+    news: Notify,
+    /// Wakes the judgement of the clock.
+    clocks_compared: Notify,
+}
+
+impl Checkups {
+    pub(crate) fn new(
+        broker: Arc<Broker>,
+        (raft, carriers, runtime): (Raft, Carriers, Handle),
+        quorum: Uuid,
+        process: Incarnation,
+    ) -> Arc<Self> {
+        let calendar = calendar::Calendar::new(clock::mono(), clock::system());
+        clock::believe(calendar.origin(), false);
+        Arc::new(Self {
+            settings: agreement::declare(&broker.config),
+            broker,
+            raft,
+            carriers,
+            runtime,
+            quorum,
+            process,
+            links: Mutex::default(),
+            calendar: Mutex::new(calendar),
+            news: Notify::new(),
+            clocks_compared: Notify::new(),
+        })
+    }
+
+    /// Runs until the node must stop, and returns the reason.
+    pub(crate) async fn run(self: Arc<Self>) -> String {
+        tokio::spawn(leading::run(self.clone()));
+        tokio::spawn(time::run(self.clone()));
+        let (mut reporter, mut hang) = (Reporter::new(&self.broker), Lasting::default());
+        loop {
+            let (metrics, image) = (self.raft.metrics(), self.broker.metadata.image());
+            self.call_those_due(&metrics, &image);
+            self.tell_broker(&metrics, &image);
+            reporter.replace(self.own_problems());
+            if let Some(reason) = self.reason_to_stop(&mut hang) {
+                return reason;
+            }
+            self.news.notify_one();
+            self.clocks_compared.notify_one();
+            tokio::time::sleep(
+                if self.broker.config.is_clustered() || members(&metrics).count() > 1 {
+                    TICK
+                } else {
+                    LONE_TICK
+                },
+            )
+            .await;
+        }
+    }
+
+    fn links(&self) -> MutexGuard<'_, Links> {
+        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        links.advance(clock::mono());
+        links
+    }
+
+    fn calendar(&self) -> MutexGuard<'_, calendar::Calendar> {
+        self.calendar.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn leads(&self) -> bool {
+        self.raft.leader() == Some(self.raft.node())
+    }
+
+    fn call_those_due(self: &Arc<Self>, metrics: &Metrics, image: &MetadataImage) {
+        let (me, counters) = (self.broker.id, self.broker.replicas.counters());
+        let others: BTreeMap<_, _> = members(metrics).filter(|(id, _)| *id != me).collect();
+        let serving = |id| {
+            image
+                .brokers()
+                .find(id)
+                .filter(|it| it.is_active())
+                .map(|it| it.epoch)
+        };
+        let probes = serving(me).is_some() && self.broker.peers.get().is_some();
+        let mut links = self.links();
+        links.follow(
+            others
+                .keys()
+                .map(|id| (*id, serving(*id).filter(|_| probes))),
+        );
+        links.note_flushes(
+            counters.awaited_flushes.get(),
+            counters.awaited_flush_millis.get(),
+        );
+        for (id, peer) in others {
+            if let Some(sent) = links.begin(id, Port::Quorum) {
+                let own = self.clone();
+                tokio::spawn(async move {
+                    let answer = own.call(&peer).await;
+                    own.links().end(id, sent, answer.is_some());
+                    if let Some(bytes) = answer {
+                        own.links().note_report(id, sent, messages::decode(&bytes));
+                        own.news.notify_one();
+                    }
+                });
+            }
+            if let Some(sent) = links.begin(id, Port::InterBroker) {
+                let own = self.clone();
+                tokio::spawn(async move {
+                    let has_answered = own.broker.reaches(id).await;
+                    own.links().end(id, sent, has_answered);
+                });
+            }
+        }
+    }
+
+    /// The answer is no [`Report`] if the other node is starting or runs an older release.
+    async fn call(&self, peer: &Peer) -> Option<Vec<u8>> {
+        let call = Call {
+            quorum: self.quorum.as_u128(),
+            node: self.broker.id.get(),
+            process: self.process.0.as_u128(),
+            leads: self.leads(),
+        };
+        self.carriers
+            .greet(peer, &messages::encode(&call), ANSWER_WITHIN)
+            .await
+    }
+
+    /// Answers another node, if `body` is a checkup from this cluster.
+    pub(crate) fn answer(&self, body: &[u8]) -> Option<Vec<u8>> {
+        let call =
+            messages::decode::<Call>(body).filter(|it| it.quorum == self.quorum.as_u128())?;
+        self.raft.note_reached();
+        let is_clone = self
+            .links()
+            .note_call(BrokerId::from_wire(call.node)?, call.process);
+        let time = clock::system();
+        let is_steady = self.calendar().is_steady(clock::mono(), time);
+        Some(messages::encode(&Report {
+            process: self.process.0.as_u128(),
+            time_ms: time.as_millis(),
+            is_steady,
+            version: self.broker.metadata.load().version().0,
+            is_clone,
+            observations: call.leads.then(|| self.observations()),
+        }))
+    }
+
+    fn observations(&self) -> Observations {
+        let image = self.broker.metadata.load();
+        let is_recorded = image
+            .declared_settings()
+            .any(|it| it == (self.broker.id, &self.settings));
+        let seen = self.links().observations();
+        Observations {
+            settings: (!is_recorded && image.feature_level() >= CHECKUPS_SINCE)
+                .then(|| self.settings.clone()),
+            is_stale: self.broker.contact.is_stale(),
+            is_forked: self.raft.is_forked(),
+            ..seen
+        }
+    }
+
+    fn may_sideline(&self, image: &MetadataImage) -> bool {
+        let layers = self.broker.config_layers(image, None);
+        image.feature_level() >= CHECKUPS_SINCE
+            && agreement::value(&layers, image, SIDELINE_ENABLE) == "true"
+    }
+
+    fn may_fence_early(&self, image: &MetadataImage) -> bool {
+        self.may_sideline(image)
+            && agreement::values(image, "broker.session.timeout.ms")
+                .next()
+                .is_none()
+    }
+
+    fn tell_broker(&self, metrics: &Metrics, image: &MetadataImage) {
+        let is_led = self.leads()
+            || self
+                .raft
+                .since_leader()
+                .is_some_and(|since| since < 4 * TICK);
+        let (applied, live) = (*self.broker.applied.borrow(), live_nodes(metrics, image));
+        let mut links = self.links();
+        let may_be_fenced = live.len() > 2 && self.may_fence_early(image);
+        self.broker.pauses.expect_early_fence(
+            may_be_fenced && self.broker.config.is_clustered() && links.was_led_lately(),
+        );
+        // An early fence takes a majority of both sets, so a majority of either one rules it out.
+        let vouched_until = if may_be_fenced {
+            let mut by = |nodes| links.vouched_until(self.broker.id, nodes, applied);
+            by(live).max(by(voters(metrics)))
+        } else {
+            MonoMillis::MAX
+        };
+        self.broker
+            .contact
+            .checked(vouched_until, links.is_deaf(is_led));
+    }
+
+    fn own_problems(&self) -> Vec<Problem> {
+        let is_slow = self.raft.write_age() >= self.broker.config.storage.stall
+            || self.raft.write_time() >= SLOW_WRITE;
+        let message = || {
+            format!(
+                "the disk of the quorum's log on node {} is very slow or hangs",
+                self.broker.id
+            )
+        };
+        let mut found =
+            Vec::from_iter(is_slow.then(|| Problem::new(Code::QuorumDiskSlow, message())));
+        found.extend(self.links().cloned_nodes().map(|id| {
+            let message = format!("a second process has called as node {id}, probably a clone of its machine, and was refused");
+            Problem::new(Code::NodeDuplicated, message).affecting("node", [id])
+        }));
+        found
+    }
+
+    fn reason_to_stop(&self, hang: &mut Lasting<()>) -> Option<String> {
+        if self.links().is_clone() {
+            return Some(format!(
+                "node {} is already running at the address that the other nodes have for it, so this process is a copy. Give it an \
+                 empty data directory and another --id",
+                self.broker.id
+            ));
+        }
+        let hangs = self.raft.write_age() >= self.broker.config.storage.failure_timeout;
+        // A process that was paused during a write finishes it as soon as it runs again.
+        let hang = hang.note(self.links().awake(), hangs.then_some(()), BROKEN_FOR);
+        hang.map(|()| "a write to the quorum's log has not finished within log.dir.failure.timeout.ms: check the disk".to_owned())
+    }
+}
+
+impl Processes for Checkups {
+    fn find(
+        self: Arc<Self>,
+        node: BrokerId,
+    ) -> Pin<Box<dyn Future<Output = Option<Incarnation>> + Send>> {
+        let found = self.runtime.clone().spawn(async move {
+            if node == self.broker.id {
+                return Some(self.process);
+            }
+            let peer = member_of(self.raft.metrics(), node)?;
+            // The first attempt may meet the old process's connection, or the node's old address.
+            let answer = match self.call(&peer).await {
+                Some(answer) => answer,
+                None => self.call(&peer).await?,
+            };
+            Some(Incarnation(Uuid::from_u128(
+                messages::decode::<Report>(&answer)?.process,
+            )))
+        });
+        Box::pin(async { found.await.ok()? })
+    }
+}
+
+fn members(metrics: &Metrics) -> impl Iterator<Item = (BrokerId, Peer)> {
+    let all = metrics.voters.iter().chain(&metrics.observers);
+    all.filter_map(|(id, member)| {
+        Some((
+            broker_id(*id)?,
+            Peer {
+                id: *id,
+                member: member.clone(),
+            },
+        ))
+    })
+}
+
+fn voters(metrics: &Metrics) -> BTreeSet<BrokerId> {
+    metrics
+        .voters
+        .keys()
+        .copied()
+        .filter_map(broker_id)
+        .collect()
+}
+
+/// The nodes that are expected to run: the voters, and the brokers that are not fenced.
+fn live_nodes(metrics: &Metrics, image: &MetadataImage) -> BTreeSet<BrokerId> {
+    let brokers = image.brokers().iter().filter(|it| !it.is_fenced);
+    brokers.map(|it| it.id).chain(voters(metrics)).collect()
+}
+
+/// Lists problems, and logs each of them when it begins.
+struct Reporter {
+    list: crate::telemetry::problems::Reporter,
+    logged: BTreeSet<String>,
+}
+
+impl Reporter {
+    fn new(broker: &Broker) -> Self {
+        Self {
+            list: broker.problem_list().reporter(),
+            logged: BTreeSet::new(),
+        }
+    }
+
+    fn replace(&mut self, problems: Vec<Problem>) {
+        for Problem {
+            code,
+            message,
+            cure,
+            ..
+        } in problems
+            .iter()
+            .filter(|it| !self.logged.contains(&it.message))
+        {
+            if *code == Code::ClockUnconfirmed.name() {
+                tracing::info!(%code, "{message}");
+            } else {
+                tracing::warn!(%code, "{message}: {cure}");
+            }
+        }
+        self.logged = problems.iter().map(|it| it.message.clone()).collect();
+        self.list.replace(problems, Vec::new());
+    }
+}

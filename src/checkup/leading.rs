@@ -1,0 +1,250 @@
+//! The leader's part of the checkups: it reports the diagnosis, and has the controller and the quorum act on it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_raft::members::Order;
+use ottla_storage::time::MonoMillis;
+use tokio::task::JoinHandle;
+
+use super::diagnosis::{BROKEN_FOR, Break, Chart, Lasting, Picture, Symptoms, suspects};
+use super::{Checkups, Reporter, live_nodes, voters};
+use crate::config::agreement;
+use crate::controller::Command;
+use crate::controller::command::Checkup;
+use crate::metadata::image::Ailment;
+use crate::metadata::{BrokerEpoch, BrokerId, ImageVersion, MetadataImage};
+use crate::quorum::node_id;
+use crate::telemetry::problems::{Code, Problem};
+
+/// The pause between two diagnoses for each node, because a diagnosis looks at every pair of nodes.
+const PAUSE_PER_NODE: Duration = Duration::from_millis(10);
+/// The pause before a command is repeated.
+const REPEAT_AFTER: Duration = Duration::from_secs(1);
+const NAMED_LINKS_MAX: usize = 4;
+
+/// What a node remembers while it leads.
+#[derive(Default)]
+struct Reign {
+    charts: BTreeMap<(BrokerId, Option<BrokerEpoch>), Chart>,
+    successor: Lasting<BrokerId>,
+    broken_links: [Lasting<()>; 2],
+    /// The last command about each node, the metadata that it was sent for, and the task that waits for it.
+    sent: BTreeMap<BrokerId, (Checkup, ImageVersion, JoinHandle<()>)>,
+    transfer: Option<JoinHandle<()>>,
+}
+
+pub(super) async fn run(checkups: Arc<Checkups>) {
+    let (mut reporter, mut reign) = (Reporter::new(&checkups.broker), Reign::default());
+    loop {
+        checkups.news.notified().await;
+        let own = checkups.leads().then(|| checkups.observations());
+        let Some(own) = own.filter(|it| !it.peers.is_empty()) else {
+            reign = Reign::default();
+            reporter.replace(Vec::new());
+            continue;
+        };
+        let (metrics, image) = (checkups.raft.metrics(), checkups.broker.metadata.image());
+        let mut by = BTreeMap::from([(checkups.broker.id, own)]);
+        by.extend(
+            checkups
+                .links()
+                .reports()
+                .filter_map(|(id, it)| Some((id, it.observations.clone()?))),
+        );
+        let picture = Picture {
+            by,
+            voters: voters(&metrics),
+            live: live_nodes(&metrics, &image),
+        };
+        let now = checkups.links().awake();
+        let slow = reign.treat(&checkups, now, &picture, &image);
+        reign.hand_over(&checkups, now, (&picture, &image), &slow);
+        reporter.replace(reign.problems(now, (&picture, &image), &slow));
+        tokio::time::sleep(PAUSE_PER_NODE * u32::try_from(picture.by.len()).unwrap_or(1)).await;
+    }
+}
+
+impl Reign {
+    /// Tells the controller what has to change, and returns the nodes that are slow.
+    fn treat(
+        &mut self,
+        checkups: &Checkups,
+        now: MonoMillis,
+        picture: &Picture,
+        image: &MetadataImage,
+    ) -> BTreeSet<BrokerId> {
+        let (may_sideline, may_fence) = (
+            checkups.may_sideline(image),
+            checkups.may_fence_early(image),
+        );
+        let lags = agreement::values(image, "replica.lag.time.max.ms")
+            .filter_map(|(_, it)| it.parse().ok());
+        let patience = Duration::from_millis(lags.max().unwrap_or(0));
+        let ailments = picture.ailments(|id| image.ailment(id).is_some());
+        let nodes: BTreeSet<_> = image
+            .brokers()
+            .iter()
+            .map(|it| it.id)
+            .chain(picture.by.keys().copied())
+            .chain(picture.live.clone())
+            .collect();
+        let (mut charts, mut slow) = (std::mem::take(&mut self.charts), BTreeSet::new());
+        self.sent.retain(|id, _| nodes.contains(id));
+        for id in nodes {
+            let (broker, sidelined) = (image.brokers().find(id), image.ailment(id));
+            let key = (id, broker.map(|it| it.epoch));
+            let chart = self
+                .charts
+                .entry(key)
+                .or_insert_with(|| charts.remove(&key).unwrap_or_else(|| Chart::new(now)));
+            let symptoms = Symptoms {
+                ailment: ailments.get(&id).copied(),
+                is_heard: picture.is_heard(id),
+                sidelined,
+            };
+            let ailment = chart.note(now, symptoms, patience);
+            slow.extend((ailment == Some(Ailment::Slow)).then_some(id));
+            let ailment = ailment.filter(|_| may_sideline);
+            let settings = picture.by.get(&id).and_then(|it| it.settings.clone());
+            let settings = settings.filter(|new| {
+                image.has_node(id) && image.declared_settings().all(|it| it != (id, new))
+            });
+            let checkup = match (broker, settings) {
+                (Some(it), _) if may_fence && !it.is_fenced && picture.is_silent(id) => {
+                    Checkup::Silent(id, it.epoch)
+                }
+                (_, Some(settings)) => Checkup::Settings(id, settings),
+                // New partitions may have come to a sidelined broker, so this is repeated when the metadata change.
+                (Some(it), _) if ailment.or(sidelined).is_some() => {
+                    Checkup::Health(id, it.epoch, ailment)
+                }
+                _ => continue,
+            };
+            let is_recorded = matches!(checkup, Checkup::Health(..)) && ailment == sidelined;
+            self.send(checkups, (id, checkup), image, is_recorded);
+        }
+        slow
+    }
+
+    fn send(
+        &mut self,
+        checkups: &Checkups,
+        (id, checkup): (BrokerId, Checkup),
+        image: &MetadataImage,
+        is_recorded: bool,
+    ) {
+        let last = self.sent.get(&id).filter(|(last, ..)| *last == checkup);
+        if last.is_some_and(|(_, version, task)| {
+            !task.is_finished() || (is_recorded && *version == image.version())
+        }) {
+            return;
+        }
+        let (broker, command, before) = (
+            checkups.broker.clone(),
+            Command::Checkup(checkup.clone()),
+            image.ailment(id),
+        );
+        let task = tokio::spawn(async move {
+            // After a failure, the next diagnosis sends it again.
+            drop(broker.admin.controller.submit(command).await);
+            match (before, broker.metadata.load().ailment(id)) {
+                (None, Some(ailment)) => {
+                    tracing::warn!(broker = %id, ?ailment, "a broker is sidelined; see `ottla cluster health`");
+                }
+                (Some(_), None) => tracing::info!(broker = %id, "a broker is no longer sidelined"),
+                _ => {}
+            }
+            tokio::time::sleep(REPEAT_AFTER).await;
+        });
+        self.sent.insert(id, (checkup, image.version(), task));
+    }
+
+    fn hand_over(
+        &mut self,
+        checkups: &Checkups,
+        now: MonoMillis,
+        (picture, image): (&Picture, &MetadataImage),
+        slow: &BTreeSet<BrokerId>,
+    ) {
+        let brokers = image.brokers().iter().map(|it| it.id).collect();
+        // Operators get the cluster's problems from the controller, so an unreachable broker should not be the controller.
+        let is_sick = |id| {
+            (slow.contains(&id) || image.ailment(id).is_some()) && checkups.may_sideline(image)
+        };
+        let better = picture.successor(checkups.broker.id, &brokers, is_sick);
+        if let Some(to) = self.successor.note(now, better, BROKEN_FOR)
+            && self.transfer.as_ref().is_none_or(JoinHandle::is_finished)
+        {
+            tracing::warn!(
+                "handing the quorum's leadership to node {to}, which is in better contact with the brokers than this node"
+            );
+            let order = checkups.broker.admin.quorum.order(Order::Transfer {
+                to: Some(node_id(to)),
+            });
+            self.transfer = Some(tokio::spawn(async {
+                if let Err(error) = order.await {
+                    tracing::info!(%error, "the transfer of the quorum's leadership was not confirmed");
+                }
+                tokio::time::sleep(10 * REPEAT_AFTER).await;
+            }));
+        }
+    }
+
+    fn problems(
+        &mut self,
+        now: MonoMillis,
+        (picture, image): (&Picture, &MetadataImage),
+        slow: &BTreeSet<BrokerId>,
+    ) -> Vec<Problem> {
+        let about = |code, id: BrokerId, state: &str| {
+            Problem::new(code, format!("node {id} {state}")).affecting("node", [id])
+        };
+        let slow = slow.iter().filter(|id| image.ailment(**id).is_none());
+        let mut found: Vec<_> = slow
+            .map(|id| about(Code::NodeSlow, *id, "is far slower than the other nodes"))
+            .collect();
+        // Such a broker is fenced, so no operator's command asks it for its own problems.
+        for (id, seen) in &picture.by {
+            if seen.is_forked {
+                found.push(about(
+                    Code::MetadataForked,
+                    *id,
+                    "runs, but holds committed metadata that the quorum's leader lacks",
+                ));
+            } else if seen.is_stale {
+                found.push(about(
+                    Code::MetadataStale,
+                    *id,
+                    "runs, but receives no metadata and refuses writes",
+                ));
+            }
+        }
+        let ports = [
+            ("quorum", picture.breaks(|it| it.is_deaf)),
+            ("inter-broker", picture.breaks(|it| it.is_closed)),
+        ];
+        for ((port, breaks), lasting) in ports.iter().zip(&mut self.broken_links) {
+            found.extend(
+                lasting
+                    .note(now, breaks.first().map(|_| ()), BROKEN_FOR)
+                    .map(|()| broken_links(port, breaks)),
+            );
+        }
+        found
+    }
+}
+
+fn broken_links(port: &str, breaks: &[Break]) -> Problem {
+    let named = breaks
+        .iter()
+        .take(NAMED_LINKS_MAX)
+        .map(|(from, to)| format!("from node {from} to node {to}"));
+    let more = (breaks.len() > NAMED_LINKS_MAX).then(|| "on more links".to_owned());
+    let message = format!(
+        "connections to the {port} port fail {}, although these nodes run",
+        named.chain(more).collect::<Vec<_>>().join(" and ")
+    );
+    Problem::new(Code::LinkBroken, message).affecting("node", suspects(breaks))
+}

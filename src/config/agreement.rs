@@ -1,0 +1,240 @@
+//! The settings that all nodes should agree on, and what holds while they do not (decision 0045).
+//!
+//! Each node declares its values, and the controller records them in the metadata. A setting that deletes takes the value that keeps
+//! the most. Any other setting keeps its meaning, and a difference is only reported.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ottla_metadata::{BrokerId, MetadataImage, Overrides};
+
+use crate::key::list_items;
+use crate::{Layers, NodeConfig, broker_keys, topic_keys};
+
+/// The setting that turns sidelining and early fencing off.
+pub const SIDELINE_ENABLE: &str = "broker.sideline.enable";
+
+/// The nodes whose value counts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Brokers,
+    /// The controllers, and any broker that was given the setting in vain.
+    Controllers,
+    All,
+    /// The nodes that were given the setting.
+    Given,
+}
+
+/// The value that holds while the nodes differ.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Safest {
+    /// Each node keeps its own.
+    Own,
+    /// A negative number means no limit.
+    Largest,
+    Smallest,
+    /// The items that all lists have.
+    Common,
+    Off,
+}
+
+#[rustfmt::skip]
+const SETTINGS: &[(&str, Scope, Safest)] = &[
+    ("allow.everyone.if.no.acl.found", Scope::All, Safest::Own),
+    ("authorizer.class.name", Scope::All, Safest::Own),
+    ("auto.create.topics.enable", Scope::Brokers, Safest::Own),
+    ("backup.retention.ms", Scope::Brokers, Safest::Largest),
+    ("broker.session.timeout.ms", Scope::Given, Safest::Own),
+    (SIDELINE_ENABLE, Scope::Given, Safest::Off),
+    ("default.replication.factor", Scope::Controllers, Safest::Own),
+    ("delete.topic.enable", Scope::Controllers, Safest::Own),
+    ("delete.topic.retention.free.percent", Scope::Brokers, Safest::Smallest),
+    ("delete.topic.retention.ms", Scope::Controllers, Safest::Largest),
+    ("flush.on.ack", Scope::Brokers, Safest::Own),
+    ("log.cleaner.delete.retention.ms", Scope::Brokers, Safest::Largest),
+    ("log.cleaner.min.compaction.lag.ms", Scope::Brokers, Safest::Largest),
+    ("log.cleanup.policy", Scope::Brokers, Safest::Common),
+    ("log.retention.bytes", Scope::Brokers, Safest::Largest),
+    ("log.retention.ms", Scope::Brokers, Safest::Largest),
+    ("message.max.bytes", Scope::Brokers, Safest::Own),
+    ("num.partitions", Scope::Controllers, Safest::Own),
+    ("offsets.retention.minutes", Scope::Brokers, Safest::Largest),
+    ("offsets.topic.replication.factor", Scope::Given, Safest::Own),
+    ("producer.id.expiration.ms", Scope::Brokers, Safest::Own),
+    ("replica.lag.time.max.ms", Scope::Given, Safest::Own),
+    ("super.users", Scope::All, Safest::Own),
+    ("transaction.state.log.replication.factor", Scope::Given, Safest::Own),
+    ("transactional.id.expiration.ms", Scope::Brokers, Safest::Largest),
+    ("unclean.leader.election.enable", Scope::Controllers, Safest::Own),
+];
+
+impl Safest {
+    fn of<'a>(self, values: impl Iterator<Item = &'a str>) -> Option<String> {
+        let size = |text: &&str| text.parse::<u64>().unwrap_or(u64::MAX);
+        match self {
+            Self::Own => None,
+            Self::Largest => values.max_by_key(size).map(str::to_owned),
+            Self::Smallest => values.min_by_key(size).map(str::to_owned),
+            Self::Off => values.min_by_key(|it| *it == "true").map(str::to_owned),
+            Self::Common => {
+                let common = values.map(list_items).reduce(|mut common, other| {
+                    common.retain(|item| other.contains(item));
+                    common
+                });
+                Some(common?.join(","))
+            }
+        }
+    }
+}
+
+/// The topic key whose default a broker key is.
+fn topic_key(name: &str) -> Option<&'static topic_keys::TopicKey> {
+    let mut keys = topic_keys::TOPIC_KEYS.iter();
+    keys.find(|key| key.synonyms.first().is_some_and(|it| it.broker == name))
+}
+
+/// An empty text stands for a setting without a value.
+fn own_value(layers: &Layers<'_>, name: &str) -> String {
+    let value = match topic_key(name) {
+        Some(key) => layers.topic_value(key).0,
+        None => broker_keys::find(name).and_then(|key| layers.broker_value(&key).0),
+    };
+    value.unwrap_or_default()
+}
+
+/// What a node tells the cluster about the settings that it was started with.
+pub fn declare(config: &NodeConfig) -> Overrides {
+    let (layers, roles) = (Layers::of_static(&config.values), config.roles);
+    let declared = SETTINGS.iter().filter(|(name, scope, _)| {
+        let is_given = config.values.text(name).is_some();
+        match scope {
+            Scope::Brokers => roles.is_broker,
+            Scope::Controllers => roles.is_controller || is_given,
+            // A3: these are free texts, which a config provider may have supplied.
+            Scope::All => !config.values.is_secret(name),
+            Scope::Given => is_given,
+        }
+    });
+    let declared = declared.map(|&(name, ..)| {
+        // The order of a list means nothing.
+        let (value, separator) = (
+            own_value(&layers, name),
+            if name == "super.users" { ";" } else { "," },
+        );
+        let items: BTreeSet<_> = value.split(separator).map(str::trim).collect();
+        (name.to_owned(), Vec::from_iter(items).join(separator))
+    });
+    declared.collect()
+}
+
+/// The value of a setting on each node that has declared it, including dynamic values.
+pub fn values<'a>(
+    image: &'a MetadataImage,
+    name: &'a str,
+) -> impl Iterator<Item = (BrokerId, &'a str)> {
+    let key = broker_keys::find(name).filter(crate::key::ConfigKey::is_dynamic);
+    image
+        .declared_settings()
+        .filter_map(move |(node, declared)| {
+            let declared = declared.get(name)?;
+            let layers = image
+                .broker_overrides(node)
+                .into_iter()
+                .chain(image.cluster_overrides());
+            let mut dynamic = layers.filter_map(|it| it.get(name));
+            let dynamic = dynamic.find(|text| key.is_some_and(|key| key.normalise(text).is_ok()));
+            Some((node, dynamic.unwrap_or(declared).as_str()))
+        })
+}
+
+/// The value that the node with these `layers` has to use.
+pub fn value(layers: &Layers<'_>, image: &MetadataImage, name: &str) -> String {
+    let own = own_value(layers, name);
+    let all = std::iter::once(own.as_str()).chain(values(image, name).map(|(_, value)| value));
+    let setting = SETTINGS.iter().find(|(other, ..)| *other == name);
+    setting
+        .and_then(|(.., safest)| safest.of(all))
+        .unwrap_or(own)
+}
+
+/// Like [`value`], for a setting in milliseconds or minutes. The largest duration stands for no limit.
+pub fn duration(layers: &Layers<'_>, image: &MetadataImage, name: &str) -> Duration {
+    let unit = if name.ends_with(".minutes") {
+        60_000
+    } else {
+        1
+    };
+    value(layers, image, name)
+        .parse()
+        .map_or(Duration::MAX, |count: u64| {
+            Duration::from_millis(count.saturating_mul(unit))
+        })
+}
+
+/// A topic's overrides, with the defaults added for which another node keeps more than this one.
+pub fn topic_overrides(layers: &Layers<'_>, image: &MetadataImage) -> Overrides {
+    let mut overrides = layers.topic.cloned().unwrap_or_default();
+    for (name, ..) in SETTINGS
+        .iter()
+        .filter(|(.., safest)| *safest != Safest::Own)
+    {
+        if let Some(key) = topic_key(name).filter(|it| !overrides.contains_key(it.key.name)) {
+            overrides.insert(key.key.name.to_owned(), value(layers, image, name));
+        }
+    }
+    overrides
+}
+
+/// A setting on which the nodes differ.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Difference<'a> {
+    pub name: &'static str,
+    /// The nodes that have each value. The rarest value comes first.
+    pub values: Vec<(&'a str, Vec<BrokerId>)>,
+    /// The value that all nodes use meanwhile, unless each uses its own.
+    pub used: Option<String>,
+}
+
+/// All settings on which the nodes differ.
+pub fn differences(image: &MetadataImage) -> impl Iterator<Item = Difference<'_>> {
+    SETTINGS.iter().filter_map(|&(name, _, safest)| {
+        let mut nodes: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (node, value) in values(image, name) {
+            nodes.entry(value).or_default().push(node);
+        }
+        let (used, mut values) = (safest.of(nodes.keys().copied()), Vec::from_iter(nodes));
+        values.sort_by_key(|(_, nodes)| nodes.len());
+        (values.len() > 1).then_some(Difference { name, values, used })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_compared_setting_exists_and_the_defaults_of_topics_are_found() {
+        for (name, ..) in SETTINGS {
+            assert!(broker_keys::find(name).is_some(), "{name}");
+            assert!(
+                !name.starts_with("log.") || topic_key(name).is_some(),
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_safest_value_keeps_the_most() {
+        let of = |safest: Safest, values: &[&str]| safest.of(values.iter().copied()).unwrap();
+        assert_eq!(of(Safest::Largest, &["9", "10"]), "10");
+        assert_eq!(of(Safest::Largest, &["-1", "10"]), "-1");
+        assert_eq!(of(Safest::Smallest, &["10", "0"]), "0");
+        assert_eq!(
+            of(Safest::Common, &["compact,delete", "compact"]),
+            "compact"
+        );
+        assert_eq!(of(Safest::Common, &["delete", "compact"]), "");
+        assert_eq!(of(Safest::Off, &["true", "false"]), "false");
+    }
+}

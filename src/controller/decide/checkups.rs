@@ -1,0 +1,95 @@
+//! Fences a silent broker early, sidelines a sick one, and records the nodes' settings (decision 0044).
+//!
+//! The sidelining is recorded in the first step, so that no leader adds the broker to an ISR again between two steps.
+
+use ottla_metadata::image::{Ailment, BrokerImage, Condition};
+use ottla_metadata::record::{CHECKUPS_SINCE, Record};
+use ottla_metadata::{BrokerId, MetadataImage};
+
+use super::brokers::{fence, registration, update_partitions};
+use super::partitions::Candidates;
+use super::{Decision, Settings};
+use crate::command::Checkup;
+
+pub(super) fn attend(
+    settings: &Settings,
+    image: &MetadataImage,
+    checkup: &Checkup,
+) -> Decision<()> {
+    let decided = match *checkup {
+        _ if image.feature_level() < CHECKUPS_SINCE => None,
+        Checkup::Silent(id, epoch) => registration(image, id, epoch).ok().and_then(|broker| {
+            if is_last_in_sync(image, id) {
+                sideline(
+                    settings,
+                    image,
+                    broker,
+                    image.ailment(id).or(Some(Ailment::Unreachable)),
+                )
+            } else {
+                Some(fence(settings, image, broker))
+            }
+        }),
+        Checkup::Health(id, epoch, ailment) => registration(image, id, epoch)
+            .ok()
+            .and_then(|broker| sideline(settings, image, broker, ailment)),
+        Checkup::Settings(node, ref values) => {
+            let is_new =
+                image.has_node(node) && image.declared_settings().all(|it| it != (node, values));
+            let (node, values) = (node.get(), values.clone().into_iter().collect());
+            is_new.then(|| (vec![Condition::Settings { node, values }.into()], true))
+        }
+    };
+    let (records, is_last) = decided.unwrap_or((Vec::new(), true));
+    Decision {
+        records,
+        outcome: (),
+        is_last,
+    }
+}
+
+fn is_last_in_sync(image: &MetadataImage, broker: BrokerId) -> bool {
+    let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions());
+    partitions.any(|(_, partition)| partition.isr == [broker])
+}
+
+/// Returns `None` if too many brokers are sidelined already.
+fn sideline(
+    settings: &Settings,
+    image: &MetadataImage,
+    broker: &BrokerImage,
+    ailment: Option<Ailment>,
+) -> Option<(Vec<Record>, bool)> {
+    let (id, mut records) = (broker.id, Vec::new());
+    if image.ailment(id) != ailment {
+        let others = image.brokers().iter().filter(|other| other.id != id);
+        let (sick, well): (Vec<_>, Vec<_>) =
+            others.partition(|other| image.ailment(other.id).is_some());
+        // With two brokers no ISR shrinks, so only the leaderships move.
+        let is_minority = sick.len() + 1 < well.len() || (sick.is_empty() && !well.is_empty());
+        if ailment.is_some() && !is_minority {
+            return None;
+        }
+        records.push(
+            Condition::Sidelined {
+                broker: id.get(),
+                epoch: broker.epoch.get(),
+                ailment,
+            }
+            .into(),
+        );
+    }
+    let mut after = image.clone();
+    // The driver refuses the decision if this record does not apply.
+    let _ = after.apply_records(&records);
+    let is_last = after.topics().load(id).in_sync == 0
+        || update_partitions(
+            settings,
+            &after,
+            &mut records,
+            Candidates::new(&after),
+            |partition| partition.isr.contains(&id),
+            |_| (),
+        );
+    Some((records, is_last))
+}

@@ -1,0 +1,122 @@
+//! Adds replicas to the internal topics that were created before enough brokers had arrived.
+//!
+//! A topic grows only if nobody chose its replication factor, and only until an operator changes that factor.
+
+use ottla_config::agreement;
+use ottla_metadata::image::{Assignments, BrokerImage, Condition, TopicImage, Vacancy};
+use ottla_metadata::record::{CHECKUPS_SINCE, Record};
+use ottla_metadata::{BrokerId, GROUP_TOPIC, MetadataImage, TopicId, is_internal};
+
+use super::Settings;
+use super::partitions::PartitionUpdate;
+use crate::command::NewTopic;
+
+const FACTOR: usize = 3;
+
+/// The fact that lets a new topic with `factor` replicas grow, if it should.
+pub(super) fn mark(
+    settings: &Settings,
+    image: &MetadataImage,
+    (id, topic): (TopicId, &NewTopic),
+    factor: usize,
+) -> Option<Record> {
+    let is_chosen = topic.replication_factor != -1
+        || !topic.assignments.is_empty()
+        || settings.replication_factor_default.is_some();
+    let is_growing = is_internal(&topic.name) && !is_chosen && factor < FACTOR;
+    (is_growing && image.feature_level() >= CHECKUPS_SINCE).then(|| {
+        Condition::Growing {
+            topic: id.to_bytes(),
+            is_growing,
+        }
+        .into()
+    })
+}
+
+/// The fact that ends the growth of a topic.
+pub(super) fn end(topic: TopicId) -> Record {
+    Condition::Growing {
+        topic: topic.to_bytes(),
+        is_growing: false,
+    }
+    .into()
+}
+
+/// Begins the moves that give each short partition one more replica.
+pub(super) fn begin(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
+    let takes_replicas = |it: &&BrokerImage| {
+        it.is_active()
+            && image.assignments(it.id) != Assignments::Nothing
+            && image.vacancy(it.id) == Vacancy::Open
+            && image.ailment(it.id).is_none()
+    };
+    let open: Vec<_> = image
+        .brokers()
+        .iter()
+        .map(|it| &**it)
+        .filter(takes_replicas)
+        .collect();
+    let rack = |id: &BrokerId| image.brokers().find(*id).map(|it| &it.rack);
+    let mut records = Vec::new();
+    for id in image.growing_topics() {
+        let is_short = |topic: &&TopicImage| {
+            topic
+                .partitions()
+                .any(|(_, it)| it.settled_count() < FACTOR)
+        };
+        let Some(topic) = image.topics().by_id(id).map(|it| &**it).filter(is_short) else {
+            records.push(end(id));
+            continue;
+        };
+        let wanted = wanted_factor(image, topic);
+        for (turn, (index, partition)) in topic.partitions().enumerate() {
+            // A replica that is about to leave needs the free broker first.
+            let stays = |id: &BrokerId| image.assignments(*id) != Assignments::Nothing;
+            if partition.replicas.len() >= wanted
+                || partition.is_reassigning()
+                || !partition.replicas.iter().all(stays)
+            {
+                continue;
+            }
+            let in_turn = open.iter().cycle().skip(turn).take(open.len());
+            let free = in_turn.filter(|it| !partition.has_replica(it.id));
+            let neighbours = |it: &&&BrokerImage| {
+                partition
+                    .replicas
+                    .iter()
+                    .filter(|id| rack(id) == Some(&it.rack))
+                    .count()
+            };
+            if let Some(added) = free.min_by_key(neighbours) {
+                let mut update = PartitionUpdate::of(settings, image, topic, partition);
+                update.move_to(&[&partition.replicas[..], &[added.id]].concat());
+                records.extend(update.build(id, index).map(Record::PartitionChange));
+            }
+        }
+    }
+    records
+}
+
+/// The controller created the topic without knowing the settings of the other nodes, which may ask for fewer replicas.
+fn wanted_factor(image: &MetadataImage, topic: &TopicImage) -> usize {
+    if image
+        .brokers()
+        .iter()
+        .any(|it| it.is_active() && image.declared_settings().all(|(node, _)| node != it.id))
+    {
+        return 0;
+    }
+    let chosen = |name| {
+        agreement::values(image, name)
+            .filter_map(|(_, value)| value.parse().ok())
+            .max()
+    };
+    let own = if **topic.name() == *GROUP_TOPIC {
+        "offsets.topic.replication.factor"
+    } else {
+        "transaction.state.log.replication.factor"
+    };
+    chosen(own)
+        .or_else(|| chosen("default.replication.factor"))
+        .map_or(FACTOR, |it: usize| it.min(FACTOR))
+}

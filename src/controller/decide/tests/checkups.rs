@@ -1,0 +1,114 @@
+//! Sidelining, early fencing, and the growth of internal topics.
+
+use ottla_metadata::GROUP_TOPIC;
+use ottla_metadata::image::Ailment;
+
+use super::*;
+
+fn world(replicas: &[i32], minimum: &str) -> World {
+    World::with_brokers(settings(), 3).with_settings(replicas, &[("min.insync.replicas", minimum)])
+}
+
+fn call(world: &mut World, id: i32, ailment: Option<Ailment>) {
+    world.run(Command::Checkup(Checkup::Health(
+        broker(id),
+        world.epoch(id),
+        ailment,
+    )));
+}
+
+/// N3.
+#[test]
+fn a_sidelined_leader_yields_but_the_isr_keeps_its_minimum_and_two() {
+    for (replicas, minimum, isr) in [
+        (&[1, 2, 3][..], "1", &[2, 3][..]),
+        (&[1, 2, 3], "3", &[1, 2, 3]),
+        (&[1, 2], "1", &[1, 2]),
+    ] {
+        let mut world = world(replicas, minimum);
+        call(&mut world, 1, Some(Ailment::Slow));
+        world.run(Command::Balance(None));
+        assert_eq!(world.roles(), (2, isr.to_vec(), vec![]));
+    }
+}
+
+#[test]
+fn only_a_minority_is_sidelined_and_stays_out_until_it_is_well() {
+    let mut world = world(&[1, 2, 3], "1");
+    call(&mut world, 3, Some(Ailment::Slow));
+    call(&mut world, 1, Some(Ailment::Slow));
+    assert_eq!(world.roles(), (1, vec![1, 2], vec![]));
+    assert_eq!(
+        world.propose(&[1, 2, 3]),
+        Err(AlterPartitionError::IneligibleReplica { broker: broker(3) })
+    );
+    call(&mut world, 3, None);
+    assert_eq!(world.propose(&[1, 2, 3]).unwrap().isr.len(), 3);
+}
+
+#[test]
+fn a_silent_broker_is_fenced_early_unless_it_is_a_last_replica_in_sync() {
+    for (replicas, is_fenced) in [(&[1, 2][..], true), (&[1], false)] {
+        let mut world = world(replicas, "1");
+        world.run(Command::Checkup(Checkup::Silent(broker(1), world.epoch(1))));
+        assert_eq!(
+            world.image.brokers().find(broker(1)).unwrap().is_fenced,
+            is_fenced
+        );
+        assert_eq!(world.image.ailment(broker(1)).is_none(), is_fenced);
+    }
+}
+
+#[test]
+fn an_internal_topic_grows_unless_somebody_chose_its_factor() {
+    for (asked, declared, replicas) in [(-1, "", 2), (1, "", 1), (-1, "1", 1)] {
+        let mut world = World::with_brokers(settings(), 1);
+        world.create_one(sized(GROUP_TOPIC, 1, asked)).unwrap();
+        world.join(registration(2));
+        for id in [1, 2] {
+            let values = [("default.replication.factor".to_owned(), declared.to_owned())];
+            world.run(Command::Checkup(Checkup::Settings(
+                broker(id),
+                values.into(),
+            )));
+        }
+        world.run(Command::Balance(None));
+        assert_eq!(world.partition(GROUP_TOPIC, 0).replicas.len(), replicas);
+    }
+}
+
+#[test]
+fn a_sidelined_broker_gets_no_new_partitions_and_holds_up_no_move() {
+    let mut world = world(&[1, 2], "1");
+    call(&mut world, 3, Some(Ailment::Slow));
+    world.create_one(sized("new", 6, 2)).unwrap();
+    assert!(
+        world
+            .topic("new")
+            .partitions()
+            .all(|(_, it)| !it.replicas.contains(&broker(3)))
+    );
+    reassignments::move_to(&mut world, &[1, 3]);
+    reassignments::sync(&mut world, &[1, 2, 3]);
+    assert_eq!(
+        reassignments::state(&world),
+        reassignments::settled(&[1, 3])
+    );
+}
+
+/// N2.
+#[test]
+fn a_downgrade_is_unsafe_while_the_nodes_differ_in_retention() {
+    let mut world = world(&[1], "1");
+    for id in [1, 2] {
+        let values = [("log.retention.ms".to_owned(), id.to_string())];
+        world.run(Command::Checkup(Checkup::Settings(
+            broker(id),
+            values.into(),
+        )));
+    }
+    let refusal = features::update(&mut world, 13, FeatureChange::SafeDowngrade).unwrap_err();
+    assert!(refusal.contains("differ in log.retention.ms"), "{refusal}");
+    features::update(&mut world, 13, FeatureChange::UnsafeDowngrade).unwrap();
+    assert_eq!(world.image.declared_settings().count(), 0);
+}

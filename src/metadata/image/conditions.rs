@@ -1,0 +1,195 @@
+//! What the controller has found out about nodes: their settings, and which brokers are sidelined (decision 0044).
+//!
+//! It also lists the internal topics that are waiting for more brokers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use super::{Digest, MetadataImage, Overrides, PartitionImage, RecordError};
+use crate::record::Record;
+use crate::{BrokerId, TopicId};
+
+pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+
+/// Why a broker is sidelined.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Ailment {
+    /// It answers or flushes far more slowly than the others.
+    Slow,
+    /// Other brokers cannot reach it.
+    Unreachable,
+    /// It cannot reach other brokers. It can still lead where the ISR cannot do without it.
+    Isolated,
+}
+
+/// One finding of the controller. Since version 14.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Condition {
+    /// A node was started with these values of the settings that should agree.
+    Settings {
+        node: i32,
+        values: Vec<(String, String)>,
+    },
+    /// A registration is sidelined, or with `None` no longer.
+    Sidelined {
+        broker: i32,
+        epoch: i64,
+        ailment: Option<Ailment>,
+    },
+    /// Whether a topic gets more replicas when brokers arrive.
+    Growing { topic: [u8; 16], is_growing: bool },
+}
+
+impl From<Condition> for Record {
+    fn from(condition: Condition) -> Self {
+        Self::Condition(Box::new(condition))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct ConditionsImage {
+    pub(crate) settings: BTreeMap<BrokerId, Arc<Overrides>>,
+    sidelined: BTreeMap<BrokerId, (i64, Ailment)>,
+    growing: BTreeSet<TopicId>,
+    /// `None` without conditions, so that older releases compute the same digest of the image.
+    pub(super) digest: Option<u64>,
+}
+
+impl ConditionsImage {
+    pub(super) fn set(&mut self, condition: &Condition) -> Result<(), RecordError> {
+        let id = |node: &i32| BrokerId::from_wire(*node).ok_or(RecordError::Field("node id"));
+        match condition {
+            Condition::Settings { node, values } => {
+                self.settings
+                    .insert(id(node)?, Arc::new(values.iter().cloned().collect()));
+            }
+            Condition::Sidelined {
+                broker,
+                epoch,
+                ailment,
+            } => {
+                let broker = id(broker)?;
+                self.sidelined.remove(&broker);
+                self.sidelined
+                    .extend(ailment.map(|it| (broker, (*epoch, it))));
+            }
+            Condition::Growing { topic, is_growing } => {
+                let topic = TopicId::from_wire(*topic).ok_or(RecordError::UnknownTopic)?;
+                self.growing.remove(&topic);
+                self.growing.extend(is_growing.then_some(topic));
+            }
+        }
+        self.sum_up();
+        Ok(())
+    }
+
+    fn sum_up(&mut self) {
+        let mut digest = Digest::new(30);
+        for (node, values) in &self.settings {
+            digest.signed(node.get());
+            for (key, value) in values.iter() {
+                digest.text(key);
+                digest.text(value);
+            }
+        }
+        for (broker, (epoch, ailment)) in &self.sidelined {
+            digest.signed(broker.get());
+            digest.number(epoch.cast_unsigned());
+            digest.number(*ailment as u64);
+        }
+        for topic in &self.growing {
+            digest.uuid(topic.to_bytes());
+        }
+        let count = self.settings.len() + self.sidelined.len() + self.growing.len();
+        self.digest = (count > 0).then(|| digest.finish());
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = Record> {
+        let settings = self
+            .settings
+            .iter()
+            .map(|(node, values)| Condition::Settings {
+                node: node.get(),
+                values: Overrides::clone(values).into_iter().collect(),
+            });
+        let sidelined =
+            self.sidelined
+                .iter()
+                .map(|(broker, &(epoch, ailment))| Condition::Sidelined {
+                    broker: broker.get(),
+                    epoch,
+                    ailment: Some(ailment),
+                });
+        let growing = self.growing.iter().map(|topic| Condition::Growing {
+            topic: topic.to_bytes(),
+            is_growing: true,
+        });
+        settings.chain(sidelined).chain(growing).map(Record::from)
+    }
+}
+
+impl MetadataImage {
+    /// Whether a node is a registered broker or a separate controller.
+    pub fn has_node(&self, node: BrokerId) -> bool {
+        self.brokers.find(node).is_some() || self.node(node).is_some_and(|it| !it.is_broker)
+    }
+
+    pub(super) fn forget_conditions_if_gone(&mut self, node: i32) {
+        if let Some(node) = BrokerId::from_wire(node).filter(|it| !self.has_node(*it)) {
+            let conditions = Arc::make_mut(&mut self.conditions);
+            conditions.settings.remove(&node);
+            conditions.sidelined.remove(&node);
+            conditions.sum_up();
+        }
+    }
+
+    /// The settings that each node has last declared, whether it runs or not.
+    pub fn declared_settings(&self) -> impl Iterator<Item = (BrokerId, &Overrides)> {
+        let all = self.conditions.settings.iter();
+        all.filter(|(node, _)| self.has_node(**node))
+            .map(|(node, values)| (*node, &**values))
+    }
+
+    /// Why a broker is sidelined, if it is. A restart ends that.
+    pub fn ailment(&self, broker: BrokerId) -> Option<Ailment> {
+        let (epoch, ailment) = self.conditions.sidelined.get(&broker)?;
+        (self.brokers.find(broker)?.epoch.get() == *epoch).then_some(*ailment)
+    }
+
+    /// The internal topics that get more replicas when brokers arrive.
+    pub fn growing_topics(&self) -> impl Iterator<Item = TopicId> {
+        self.conditions.growing.iter().copied()
+    }
+
+    /// The members that an ISR of this topic keeps, even if some of them are sidelined.
+    pub fn isr_floor(&self, topic: TopicId) -> usize {
+        let layers = self
+            .topic_overrides(topic)
+            .into_iter()
+            .chain(self.cluster_overrides());
+        let minimum = layers
+            .filter_map(|it| it.get(MIN_INSYNC_REPLICAS))
+            .find_map(|it| it.parse().ok());
+        minimum.unwrap_or(0).max(2)
+    }
+
+    /// Whether a replica may not join the ISR although it has caught up, because its disk is full or its broker is sidelined.
+    pub fn is_kept_out(
+        &self,
+        topic: TopicId,
+        partition: &PartitionImage,
+        broker: BrokerId,
+    ) -> bool {
+        // A move ends only once its new replicas have been in sync.
+        let is_spare = || {
+            !partition.isr.contains(&broker)
+                && !partition.adding_replicas.contains(&broker)
+                && partition.isr.len() >= self.isr_floor(topic)
+        };
+        (self.ailment(broker).is_some() && is_spare()) || self.waits_for_room(partition, broker)
+    }
+}

@@ -1,0 +1,130 @@
+//! The logs that may have lost synced records without knowing which (docs/formats/log-directory.md).
+//!
+//! A recovery removes the traces that raised the doubt, so it stores the doubt first. A directory does that only once it has the file.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::directory::{Fault, replace_file};
+use crate::fs::{Fs, read_all};
+use crate::journal::LogKey;
+
+const FILE: &str = "logs-in-doubt";
+const FILE_BYTES_MAX: u64 = 64 << 20;
+
+type Keys = BTreeSet<LogKey>;
+
+#[derive(Debug)]
+pub(crate) struct Doubts {
+    fs: Arc<dyn Fs>,
+    dir: PathBuf,
+    keys: Mutex<Keys>,
+    /// The bytes of the file, if there is one. Only writers take this lock, so a reader never waits for the disk.
+    stored: Mutex<Option<Vec<u8>>>,
+}
+
+impl Doubts {
+    pub(crate) fn new(fs: Arc<dyn Fs>, dir: &Path) -> Self {
+        Self {
+            fs,
+            dir: dir.to_owned(),
+            keys: Mutex::default(),
+            stored: Mutex::default(),
+        }
+    }
+
+    /// Reads the file. If it is damaged, `all` logs are in doubt.
+    pub(crate) fn load(&self, all: impl FnOnce() -> Keys) -> io::Result<()> {
+        let bytes = match read_all(&*self.fs, &self.dir.join(FILE), FILE_BYTES_MAX) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Vec::new(),
+            read => read?,
+        };
+        *lock(&self.keys) = decode(&bytes).unwrap_or_else(|| {
+            tracing::warn!(dir = %self.dir.display(), "the file {FILE} is damaged, so every log is in doubt until it is in sync again");
+            all()
+        });
+        *lock(&self.stored) = Some(bytes);
+        Ok(())
+    }
+
+    pub(crate) fn contains(&self, key: LogKey) -> bool {
+        lock(&self.keys).contains(&key)
+    }
+
+    /// The doubt is durable when this returns.
+    pub(crate) fn raise(&self, keys: impl IntoIterator<Item = LogKey>) -> Result<(), Fault> {
+        lock(&self.keys).extend(keys);
+        self.save()
+    }
+
+    /// Returns whether the log was in doubt. The file follows with the next [`Self::save`].
+    pub(crate) fn end(&self, key: LogKey) -> bool {
+        lock(&self.keys).remove(&key)
+    }
+
+    /// Creates the file if there is none.
+    pub(crate) fn begin_to_store(&self) -> Result<(), Fault> {
+        lock(&self.stored).get_or_insert_default();
+        self.save()
+    }
+
+    pub(crate) fn save(&self) -> Result<(), Fault> {
+        let mut stored = lock(&self.stored);
+        let bytes = encode(&lock(&self.keys));
+        if stored.as_ref().is_some_and(|old| *old != bytes) {
+            replace_file(&*self.fs, &self.dir.join(FILE), &bytes)?;
+            self.fs.sync_dir(&self.dir).map_err(Fault::of_sync_dir)?;
+            *stored = Some(bytes);
+        }
+        Ok(())
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn encode(keys: &Keys) -> Vec<u8> {
+    let mut text = String::from("1\n");
+    for key in keys {
+        let _ = writeln!(text, "{} {}", key.log, key.partition);
+    }
+    let _ = writeln!(text, "{:08x}", crc32fast::hash(text.as_bytes()));
+    text.into_bytes()
+}
+
+fn decode(bytes: &[u8]) -> Option<Keys> {
+    let lines = std::str::from_utf8(bytes).ok()?.lines();
+    let keys = lines.filter_map(|line| {
+        let (log, partition) = line.split_once(' ')?;
+        Some(LogKey {
+            log: log.parse().ok()?,
+            partition: partition.parse().ok()?,
+        })
+    });
+    Some(keys.collect()).filter(|keys| encode(keys) == bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_keeps_its_bytes_and_any_flipped_bit_is_noticed() {
+        let golden = b"1\nAQEBAQEBAQEBAQEBAQEBAQ 7\n38ea3b19\n";
+        let key = LogKey {
+            log: crate::LogId::new(uuid::Uuid::from_bytes([1; 16])),
+            partition: 7,
+        };
+        assert_eq!(decode(golden), Some([key].into()));
+        for bit in 0..golden.len() * 8 {
+            let mut damaged = golden.to_vec();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(decode(&damaged), None, "bit {bit}");
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! The directories of logs that were set aside, because the metadata do not place them on this broker.
+
+use std::collections::BTreeSet;
+use std::sync::{MutexGuard, PoisonError};
+use std::time::Duration;
+
+use super::{LogDir, names, remove};
+use crate::directory::Directory;
+use crate::journal::LogKey;
+
+impl Directory {
+    pub(super) fn strays(&self) -> MutexGuard<'_, BTreeSet<(LogKey, String)>> {
+        self.strays.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Remembers a subdirectory if it is a stray.
+    pub(super) fn note_stray(&self, name: &str) {
+        let renamed = names::before_stray(name).and_then(|_| name.rsplit_once(names::STRAY));
+        let key = renamed.and_then(|(renamed, _)| names::parse_renamed(renamed, ""));
+        self.strays().extend(key.map(|key| (key, name.to_owned())));
+    }
+}
+
+impl LogDir {
+    /// The strays and the names of their subdirectories. It reads no disk, so it also lists those that an operator has removed.
+    pub fn strays(&self) -> Vec<(LogKey, String)> {
+        self.directory.strays().iter().cloned().collect()
+    }
+
+    /// Removes the strays of a log.
+    pub(super) fn purge_strays(&self, key: LogKey) {
+        self.directory.queue.post(Box::new(move |directory| {
+            let mut strays = directory.strays();
+            for (_, name) in strays.extract_if(.., |(other, _)| *other == key) {
+                tracing::info!(dir = %directory.path.display(), name, "deleting a stray log, because its topic was purged");
+                remove::remove_later(directory, directory.path.join(name), Duration::ZERO);
+            }
+        }));
+    }
+}

@@ -1,0 +1,107 @@
+//! A node whose clock is wrong.
+
+use super::FREQUENT_RETENTION;
+use crate::lab::problems::Health as _;
+use crate::lab::{Lab, until};
+use crate::repair::create;
+
+/// R12, N2. Within seconds, such a node emptied its partitions, purged a kept topic and expired a group's offsets.
+#[test]
+fn a_wrong_clock_deletes_nothing_and_stamps_nothing_too_early() {
+    let mut lab = Lab::three().with_machines();
+    let groups = [
+        "offsets.retention.check.interval.ms=100",
+        "offsets.topic.num.partitions=1",
+    ];
+    lab.listen(
+        "PLAINTEXT",
+        &[
+            FREQUENT_RETENTION,
+            groups[0],
+            groups[1],
+            "delete.topic.retention.free.percent=0",
+        ],
+    );
+    lab.let_control(1);
+    create(&lab, &[1, 2, 3], &[]);
+    lab.run("topic create kept", "");
+    lab.set_machine(1, "days-ahead", -365);
+    lab.until_problem("clock-wrong", "node:1");
+    lab.until_written(1);
+    lab.run("topic delete kept --yes", "");
+    assert_eq!(
+        lab.run("consume t --group g --from-beginning --exit", ""),
+        "value\n"
+    );
+    for id in [1, 2, 3] {
+        lab.set_machine(id, "days-ahead", 365);
+        lab.until_problem("clock-wrong", &format!("node:{id}"));
+        assert_eq!(lab.retained(1), 1);
+        lab.set_machine(id, "days-ahead", 0);
+        lab.until_cured("clock-wrong");
+    }
+    lab.run("topic restore kept", "");
+    assert_eq!(
+        lab.run("consume t --group g --from-beginning --exit", ""),
+        ""
+    );
+
+    lab.stop(1);
+    lab.set_machine(1, "days-ahead", 365);
+    lab.start_all();
+    lab.until_problem("clock-wrong", "node:1");
+    lab.run("cluster health --wait", "");
+    lab.run("broker drain 2", "");
+    lab.until_written(1);
+    assert_eq!(lab.retained(1), 2);
+    lab.set_machine(1, "days-ahead", 0);
+    lab.run("topic alter t --set retention.ms=1", "");
+    lab.until_empty();
+}
+
+#[test]
+fn a_single_node_distrusts_a_jump_even_across_a_restart() {
+    let mut lab = Lab::alone().with_machines();
+    lab.listen("PLAINTEXT", &[FREQUENT_RETENTION]);
+    create(&lab, &[1], &[]);
+    lab.until_written(1);
+    until("the time is stored", || {
+        lab.data(1).join("clock.json").exists()
+    });
+    lab.set_machine(1, "days-ahead", 365);
+    lab.until_problem("clock-wrong", "node:1");
+    lab.stop_and_restart(1);
+    lab.until_problem("clock-unconfirmed", "node:1");
+    assert_eq!(lab.retained(1), 1);
+    lab.set_machine(1, "days-ahead", 0);
+    lab.stop_and_restart(1);
+    lab.until_cured("clock-unconfirmed");
+}
+
+/// The new backup was dated before the others, so the controller dropped them.
+#[test]
+fn a_clock_that_is_behind_drops_no_backup() {
+    let mut lab = Lab::alone().with_machines();
+    lab.listen(
+        "PLAINTEXT",
+        &["remote.storage.url=file://{}/store", "backup.enable=true"],
+    );
+    let backups = |lab: &Lab| {
+        lab.json("backup status")["backups"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
+    until("the first backup is made", || backups(&lab) == 1);
+    lab.stop(1);
+    drop(std::fs::remove_file(lab.data(1).join("clock.json")));
+    lab.set_machine(1, "days-ahead", -1);
+    lab.start_all();
+    until("the backup is refused", || {
+        lab.try_run("backup now", "")
+            .stderr()
+            .contains("behind the newest backup")
+    });
+    lab.run("backup now --full", "");
+    assert_eq!(backups(&lab), 1);
+}

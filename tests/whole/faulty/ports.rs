@@ -1,0 +1,79 @@
+//! A node behind a firewall.
+
+use std::net::SocketAddr;
+
+use ottla::wire::error_code::ErrorCode;
+
+use crate::lab::machine::Gate;
+use crate::lab::problems::{Health as _, report};
+use crate::lab::run::run_against;
+use crate::lab::{Lab, free_address, until};
+use crate::repair::{create, until_in_sync};
+
+/// Three nodes, the gate in front of the third one's quorum port, and the address behind it.
+fn gated() -> (Lab, Gate, SocketAddr) {
+    let (mut lab, behind) = (Lab::three(), free_address());
+    let gate = Gate::open(lab.quorum[2], behind);
+    lab.add_flags(3, &["--quorum-listen", &behind.to_string()]);
+    lab.start_all();
+    (lab, gate, behind)
+}
+
+/// N1. The node won the election and fenced the others. As a mere broker, it acknowledged writes into a deleted topic.
+#[test]
+fn a_node_whose_quorum_port_is_closed_fences_only_itself() {
+    let (lab, gate, behind) = gated();
+    lab.let_control(1);
+    create(&lab, &[3], &[]);
+    lab.until_written(3);
+    drop(gate);
+    let through = |id| {
+        report(&run_against(
+            &lab.address(id).to_string(),
+            "cluster health --json",
+            "",
+        ))
+    };
+    (|| through(1)).until_problem("link-broken", "node:3");
+    (|| through(1)).until_problem("broker-down", "broker:3");
+    (|| through(3)).until_problem("metadata-stale", "broker:3");
+    assert_eq!(lab.try_write(3), ErrorCode::NotLeaderOrFollower);
+
+    let _gate = Gate::open(lab.quorum[2], behind);
+    lab.until_cured("metadata-stale");
+    lab.until_cured("link-broken");
+    lab.until_written(3);
+}
+
+#[test]
+fn a_controller_that_hears_no_broker_hands_over() {
+    let (lab, gate, _) = gated();
+    lab.let_control(3);
+    create(&lab, &[3, 1, 2], &[]);
+    drop(gate);
+    lab.until_written(1);
+}
+
+#[test]
+fn a_leader_that_its_followers_cannot_reach_loses_its_partitions_and_returns() {
+    let (mut lab, front) = (Lab::three(), free_address());
+    lab.add_flags(3, &["--advertise", &front.to_string()]);
+    lab.start_all();
+    let gate = Gate::open(front, lab.address(3));
+    lab.let_control(3);
+    create(&lab, &[3, 1, 2], &[]);
+    drop(gate);
+    assert_eq!(until_in_sync(&lab, &[1, 2]), 1);
+    // Only a controller reports this, so node 3 has handed over.
+    lab.until_problem("broker-sidelined", "broker:3");
+    lab.until_written(1);
+
+    // The ISR needs the sidelined replica back.
+    lab.stop(2);
+    assert_eq!(until_in_sync(&lab, &[1, 3]), 1);
+    let _gate = Gate::open(front, lab.address(3));
+    lab.start_all();
+    until("the cluster is healthy", || {
+        lab.try_run("cluster health", "").code() == 0
+    });
+}

@@ -1,0 +1,130 @@
+//! A node whose settings differ from the others'.
+
+use ottla::wire::error_code::ErrorCode;
+use ottla::wire::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
+use ottla::wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
+
+use super::FREQUENT_RETENTION;
+use crate::lab::problems::Health as _;
+use crate::lab::records::partition_counts;
+use crate::lab::secured::AUTHORIZER;
+use crate::lab::{Lab, free_address, named, until};
+use crate::repair::create;
+
+/// N2.
+#[test]
+fn retention_keeps_more_until_all_nodes_agree() {
+    let mut lab = Lab::three();
+    lab.add_flags(3, &["-c", "log.retention.ms=1", "-c", FREQUENT_RETENTION]);
+    lab.start_all();
+    let problem = lab.until_problem("settings-differ", "node:3");
+    assert!(
+        problem["message"].to_string().contains("all use 604800000"),
+        "{problem}"
+    );
+    create(&lab, &[3], &[]);
+    lab.until_written(3);
+    assert_eq!(lab.retained(3), 1);
+    lab.run("broker config set log.retention.ms=1", "");
+    lab.until_cured("settings-differ");
+    lab.until_empty();
+}
+
+/// A1. A user without any ACL deleted a topic through a broker that had the authorizer.
+#[test]
+fn a_broker_forwards_only_what_its_own_authorizer_allows() {
+    let mut lab = Lab::three().with_keys();
+    lab.listen("PLAINTEXT", &["cluster.secret.file={}/secret.txt"]);
+    lab.run("topic create theirs", "");
+    lab.add_flags(2, &["-c", AUTHORIZER, "-c", "super.users=User:ANONYMOUS"]);
+    lab.stop_and_restart(2);
+    lab.let_control(2);
+    lab.run("acl add --allow ANONYMOUS --operation all --topic mine", "");
+    lab.let_control(1);
+    lab.add_flags(3, &["-c", AUTHORIZER]);
+    lab.stop_and_restart(3);
+
+    let expected = [
+        ("mine".to_owned(), ErrorCode::None),
+        ("theirs".to_owned(), ErrorCode::TopicAuthorizationFailed),
+    ];
+    let topics = ["theirs", "mine"].map(|name| CreatableTopic {
+        name: name.into(),
+        num_partitions: 1,
+        replication_factor: 1,
+        ..CreatableTopic::default()
+    });
+    let request = CreateTopicsRequest {
+        topics: topics.into(),
+        timeout_ms: 30_000,
+        ..CreateTopicsRequest::default()
+    };
+    let created: Vec<_> = lab.connect(3).call(7, &request, |it| {
+        it.topics
+            .iter()
+            .map(|it| (it.name.to_string(), it.error_code))
+            .collect()
+    });
+    assert_eq!(created, expected);
+    let topics = ["theirs", "mine"].map(|name| DeleteTopicState {
+        name: Some(name.into()),
+        ..DeleteTopicState::default()
+    });
+    let request = DeleteTopicsRequest {
+        topics: topics.into(),
+        timeout_ms: 30_000,
+        ..DeleteTopicsRequest::default()
+    };
+    let deleted: Vec<_> = lab.connect(3).call(6, &request, |it| {
+        it.responses
+            .iter()
+            .rev()
+            .map(|it| (it.name.as_deref().unwrap().to_owned(), it.error_code))
+            .collect()
+    });
+    assert_eq!(deleted, expected);
+    assert!(partition_counts(&mut lab.connect(1)).keys().eq(["theirs"]));
+}
+
+#[test]
+fn an_internal_topic_that_was_created_early_grows_when_brokers_arrive() {
+    let seed = [free_address()];
+    let mut lab = Lab::three_at(&seed);
+    lab.commands[0] = lab
+        .command(1, &named(&seed))
+        .arguments(["-c", "offsets.topic.num.partitions=2"]);
+    lab.start_all();
+    create(&lab, &[1], &[]);
+    lab.run("consume t --group g --exit", "");
+    let _joined = [2, 3].map(|id| {
+        lab.command(id, "")
+            .arguments(["--join", &seed[0].to_string()])
+            .start()
+            .unwrap()
+    });
+    let in_sync = |topic: &str| {
+        lab.json(&format!("topic describe {topic}"))["topics"][0]["partitions"][0]["isr"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
+    until("the topic has three replicas", || {
+        in_sync("__consumer_offsets") == 3
+    });
+    assert_eq!(in_sync("t"), 1);
+}
+
+/// The record was acknowledged, and compaction removed it once the nodes agreed again.
+#[test]
+fn a_default_of_compaction_needs_keys_even_while_a_node_lacks_it() {
+    let mut lab = Lab::three();
+    for id in [1, 2] {
+        lab.add_flags(id, &["-c", "log.cleanup.policy=compact"]);
+    }
+    lab.start_all();
+    lab.until_problem("settings-differ", "node:3");
+    create(&lab, &[1], &[]);
+    until("a record without a key is refused", || {
+        lab.try_write(1) == ErrorCode::InvalidRecord
+    });
+}

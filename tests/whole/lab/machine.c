@@ -1,0 +1,25 @@
+// A preloaded library that gives a node a wrong clock or a slow disk. The targets of two symbolic links hold the amounts.
+#define _GNU_SOURCE
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+static long dial(const char *name) {
+    char path[4096], amount[32] = {0};
+    snprintf(path, sizeof path, "%s.%s", getenv("LAB_MACHINE"), name);
+    return readlink(path, amount, sizeof amount - 1) > 0 ? atol(amount) : 0;
+}
+
+int clock_gettime(clockid_t id, struct timespec *time) {
+    long ahead = id == CLOCK_REALTIME ? dial("days-ahead") : 0;
+    int failed = syscall(SYS_clock_gettime, id, time);
+    time->tv_sec += ahead * 24 * 60 * 60;
+    return failed;
+}
+
+int fdatasync(int fd) {
+    usleep(dial("sync-ms") * 1000);
+    return syscall(SYS_fdatasync, fd);
+}

@@ -1,0 +1,70 @@
+//! Faults of a node's machine: a wrong clock, a slow disk and a firewall.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::symlink;
+use std::process::Command;
+use std::thread::{self, JoinHandle};
+
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
+
+use super::Lab;
+
+pub(super) const LIBRARY: &str = "machine.so";
+
+impl Lab {
+    /// Lets [`Lab::set_machine`] affect the nodes that the next [`Lab::listen`] starts.
+    pub(crate) fn with_machines(self) -> Self {
+        self.write("machine.c", include_str!("machine.c"));
+        let mut compiler = Command::new("cc");
+        compiler
+            .args(["-shared", "-fPIC", "-o", LIBRARY, "machine.c"])
+            .current_dir(self.path(""));
+        assert!(compiler.status().unwrap().success());
+        self
+    }
+
+    /// `dial` is `days-ahead` or `sync-ms`.
+    pub(crate) fn set_machine(&self, id: i32, dial: &str, amount: i64) {
+        symlink(amount.to_string(), self.path("dial")).unwrap();
+        fs::rename(self.path("dial"), self.data(id).with_added_extension(dial)).unwrap();
+    }
+}
+
+/// Passes connections on until it is dropped, which also ends the open ones.
+pub(crate) struct Gate(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
+
+impl Gate {
+    pub(crate) fn open(front: SocketAddr, behind: SocketAddr) -> Self {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_io()
+            .build()
+            .unwrap();
+        let listener = runtime.block_on(TcpListener::bind(front)).unwrap();
+        runtime.spawn(async move {
+            while let Ok((mut outer, _)) = listener.accept().await {
+                tokio::spawn(async move {
+                    let mut inner = TcpStream::connect(behind).await?;
+                    outer.set_nodelay(true)?;
+                    inner.set_nodelay(true)?;
+                    copy_bidirectional(&mut outer, &mut inner).await
+                });
+            }
+        });
+        let (close, closed) = oneshot::channel();
+        Self(Some((
+            close,
+            thread::spawn(move || drop(runtime.block_on(closed))),
+        )))
+    }
+}
+
+impl Drop for Gate {
+    fn drop(&mut self) {
+        let (close, thread) = self.0.take().unwrap();
+        drop(close);
+        thread.join().unwrap();
+    }
+}
