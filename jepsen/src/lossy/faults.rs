@@ -5,6 +5,7 @@
 //!
 //! - `fail-sync PATH`, `hang-sync PATH`: syncs of files and directories there fail, or do not come back. Reads, writes into the
 //!   page cache and renames go on as before.
+//! - `slow-sync PATH`: each sync there takes 600 ms.
 //! - `full PATH`: no file there grows.
 //! - `hang-at COUNT TEXT`: after COUNT changes or syncs of files whose path has TEXT in it, the next ones do not begin. A kill
 //!   then hits that work half done.
@@ -18,6 +19,7 @@ use std::time::Duration;
 
 /// Between two looks of a sync that hangs.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
+const SLOW_SYNC: Duration = Duration::from_millis(600);
 /// What a disk says that has lost a write.
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
@@ -39,6 +41,7 @@ pub(super) struct Faults {
 enum Fault {
     Fail,
     Hang,
+    Slow,
     Full,
     HangAfter(u64),
 }
@@ -57,6 +60,11 @@ impl Faults {
         self.before_change(path);
         match self.wait_while(Fault::Hang, path) {
             Some(Fault::Fail) => Err(io::Error::from_raw_os_error(EIO)),
+            Some(Fault::Slow) => {
+                #[expect(clippy::disallowed_methods, reason = "a slow disk blocks its thread")]
+                thread::sleep(SLOW_SYNC);
+                Ok(())
+            }
             _ => Ok(()),
         }
     }
@@ -119,6 +127,7 @@ fn fault_of(asked: &str, path: &Path) -> Option<Fault> {
         let fault = match kind {
             "fail-sync" => Fault::Fail,
             "hang-sync" => Fault::Hang,
+            "slow-sync" => Fault::Slow,
             "full" => Fault::Full,
             "hang-at" => {
                 let (count, text) = at.split_once(' ')?;
