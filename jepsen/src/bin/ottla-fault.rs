@@ -61,6 +61,8 @@ enum Command {
     /// Run a workload under faults and judge it. Exit code 0: valid, 1: not, 2: it could not be run, 3: inconclusive.
     #[command(alias = "w1")]
     Run(RunArguments),
+    /// Give one node each fault in each role, as root. Exit code 0: all cells passed, 1: not, 2: it could not be run.
+    Sweep(fault::Sweep),
     /// Say what scenarios there are.
     List,
     /// Run histories of a simulated cluster and judge each. Exit code 0: all valid, 1: not.
@@ -407,6 +409,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
         Command::Run(arguments) => run_under_faults(arguments),
+        Command::Sweep(sweep) => Ok(ExitCode::from(if sweep.run()? { VALID } else { INVALID })),
         Command::List => list(),
         Command::Sim(arguments) => simulate(&arguments, sim::run),
         Command::Tiering(arguments) => simulate(&arguments, sim::tiering::run),

@@ -13,7 +13,7 @@ use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 use ottla::metadata::BrokerEpoch;
@@ -42,15 +42,21 @@ pub(super) struct ClusterOptions {
     pub(super) older: Option<PathBuf>,
     pub(super) guard: PathBuf,
     pub(super) nodes: usize,
+    /// The nodes that are only controllers. If there are any, the others are only brokers.
+    pub(super) controllers: Vec<i32>,
     /// Whether there is one more node, which runs only while a scenario has it join.
     pub(super) has_spare: bool,
     pub(super) network: NetworkKind,
-    /// `ottla-fault` of the same build as `program`: nodes run on disks that lose what was not synced, behind a [`relay`].
+    /// `ottla-fault` of the same build as `program`: nodes run on disks that lose what was not synced.
     pub(super) lossy: Option<PathBuf>,
+    /// Whether the nodes on lossy disks run behind a [`relay`].
+    pub(super) has_relays: bool,
     /// The library that has wall clocks jump.
     pub(super) faketime: Option<PathBuf>,
     /// `KEY=VALUE` settings.
     pub(super) config: Vec<String>,
+    /// Further settings of single nodes.
+    pub(super) own_config: BTreeMap<i32, &'static [&'static str]>,
     /// Whether all connections have TLS and a login.
     pub(super) is_secure: bool,
     pub(super) dir: PathBuf,
@@ -67,7 +73,7 @@ pub(super) struct Cluster {
     crashed: BTreeSet<BrokerEpoch>,
     /// Whether the spare node belongs to the cluster now.
     pub(super) is_grown: bool,
-    /// The node that is being decommissioned.
+    /// The node that may exit by itself, because it is being decommissioned or is a clone.
     pub(super) leaving: Option<i32>,
     /// The node whose files were damaged, until a scrub has found them repaired.
     pub(super) damaged: Option<i32>,
@@ -172,11 +178,43 @@ impl Cluster {
 
     /// Starts a node that is down.
     pub(super) fn start_node(&mut self, id: i32) -> Result<()> {
+        self.start_as(id, id)
+    }
+
+    /// Boots a snapshot of a running node's disk at the spare node's address.
+    pub(super) fn start_clone(&mut self, original: i32) -> Result<()> {
+        let spare = self.spare()?;
+        let disks = [original, spare].map(|id| data_dir(&self.options.dir, id));
+        self.pause(original)?;
+        // Writing the ballast out could pause the original for so long that it is fenced.
+        let copied = Command::new("cp")
+            .args(["-a", "--sparse=always"])
+            .args(disks)
+            .status();
+        self.resume(original)?;
+        ensure!(
+            copied.context("run cp")?.success(),
+            "the disk of node {original} could not be copied"
+        );
+        self.leaving = Some(spare);
+        self.start_as(spare, original)
+    }
+
+    /// Replaces a node's own settings from its next start on.
+    pub(super) fn configure(&mut self, id: i32, settings: &'static [&'static str]) {
+        self.options.own_config.insert(id, settings);
+    }
+
+    /// Starts a process that has the disk and the address of `id`, and calls itself node `identity`.
+    fn start_as(&mut self, id: i32, identity: i32) -> Result<()> {
         if !self.has_ended(id)? {
             return Ok(());
         }
         self.read_log(id)?;
-        let peers = self.ids();
+        let peers = match self.options.controllers.as_slice() {
+            [] => self.ids(),
+            controllers => controllers.to_vec(),
+        };
         let node = self.nodes.get_mut(&id).context("no such node")?;
         node.is_stopping = false;
         node.log.epoch = None;
@@ -191,7 +229,7 @@ impl Cluster {
             (Build::Current, None) => (&self.options.program, false),
         };
         let mut command = self.network.command(id, program);
-        let has_relay = is_lossy && !self.options.is_secure;
+        let has_relay = is_lossy && self.options.has_relays;
         if is_lossy {
             let live = data_dir(&self.options.dir, id);
             let durable = durable_dir(&self.options.dir, id);
@@ -215,7 +253,7 @@ impl Cluster {
         command.args(arguments(
             &self.options,
             &self.network,
-            id,
+            (id, identity),
             &peers,
             has_relay,
         ));
@@ -351,6 +389,9 @@ impl Cluster {
         let done = match how {
             Some(Disk::HangSyncs) => fs::write(&file, format!("hang-sync {first}\n")),
             Some(Disk::FailSyncs) => fs::write(&file, format!("fail-sync {first}\n")),
+            Some(Disk::SlowSyncs) => {
+                fs::write(&file, format!("slow-sync {first}\nslow-sync {second}\n"))
+            }
             Some(Disk::Full) => fs::write(&file, format!("full {first}\nfull {second}\n")),
             Some(Disk::HangAt(text, count)) => {
                 fs::write(&file, format!("hang-at {count} {text}\n"))
@@ -586,11 +627,11 @@ fn node_data(dir: &Path, id: i32) -> [PathBuf; 2] {
 fn arguments(
     options: &ClusterOptions,
     network: &Network,
-    id: i32,
+    (id, identity): (i32, i32),
     peers: &[i32],
     has_relay: bool,
 ) -> Vec<String> {
-    let id_text = id.to_string();
+    let id_text = identity.to_string();
     let mut arguments: Vec<String> = ["node", "start", "--id", &id_text]
         .map(str::to_owned)
         .into();
@@ -605,7 +646,15 @@ fn arguments(
         } else {
             "PLAINTEXT"
         };
-        if at.own == at.told && !has_relay {
+        if id != identity || !peers.contains(&id) {
+            add("--quorum-listen", at.own.quorum.to_string());
+        }
+        if !peers.contains(&identity) {
+            add("--roles", "broker".to_owned());
+        }
+        if options.controllers.contains(&identity) {
+            add("--roles", "controller".to_owned());
+        } else if at.own == at.told && !has_relay {
             add(
                 "--config",
                 format!("listeners={protocol}://{}", at.own.clients),
@@ -636,6 +685,9 @@ fn arguments(
     }
     for pair in &options.config {
         add("--config", pair.clone());
+    }
+    for pair in options.own_config.get(&id).copied().unwrap_or_default() {
+        add("--config", (*pair).to_owned());
     }
     arguments
 }

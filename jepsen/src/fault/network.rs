@@ -73,6 +73,27 @@ pub(super) struct Ports {
     pub(super) quorum: SocketAddr,
 }
 
+/// One of a node's [`Ports`]. Brokers also replicate through the port for clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Port {
+    Clients,
+    Quorum,
+}
+
+/// Whether a firewall stops connections to a node's own port, or the node's connections to that port of the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Direction {
+    In,
+    Out,
+}
+
+/// Whether a firewall answers a packet with a reset, or not at all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rejection {
+    Refuse,
+    Drop,
+}
+
 /// Where a node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Addresses {
@@ -193,6 +214,20 @@ impl Network {
         match &self.cutter {
             Cutter::Namespaces(namespaces) => namespaces.delay(from, to, percent),
             Cutter::Nothing | Cutter::Proxies(_) => bail!("this network holds no packets up"),
+        }
+    }
+
+    /// Closes a port in a node's firewall, for existing connections too.
+    pub(super) fn close(
+        &self,
+        node: i32,
+        port: Port,
+        direction: Direction,
+        how: Rejection,
+    ) -> Result<()> {
+        match &self.cutter {
+            Cutter::Namespaces(namespaces) => namespaces.close(node, port, direction, how),
+            Cutter::Nothing | Cutter::Proxies(_) => bail!("this network has no firewalls"),
         }
     }
 

@@ -135,6 +135,7 @@ pub(super) enum Disk {
     /// Syncs do not come back.
     HangSyncs,
     FailSyncs,
+    SlowSyncs,
     /// No file grows.
     Full,
     /// Work on files with this text in their path stops after so many steps.
@@ -147,6 +148,7 @@ impl Disk {
         match self {
             Self::HangSyncs => "hang-syncs",
             Self::FailSyncs => "fail-syncs",
+            Self::SlowSyncs => "slow-syncs",
             Self::Full => "fill-disk",
             Self::HangAt(..) => "hang-at-file",
         }

@@ -196,12 +196,16 @@ const FAKETIME: [&str; 4] = [
     "/usr/lib/faketime/libfaketime.so.1",
 ];
 
+pub(super) fn faketime() -> Option<PathBuf> {
+    let mut all = FAKETIME.iter().map(PathBuf::from);
+    all.find(|path| path.is_file())
+}
+
 fn choose_clock(faults: &mut Vec<Fault>, missing: &mut Vec<String>) -> Option<PathBuf> {
     if !faults.contains(&Fault::Clock) {
         return None;
     }
-    let mut all = FAKETIME.iter().map(PathBuf::from);
-    let found = all.find(|path| path.is_file());
+    let found = faketime();
     if found.is_none() {
         faults.retain(|fault| *fault != Fault::Clock);
         missing.push(

@@ -46,6 +46,8 @@ pub(super) struct Shared {
     /// The nodes that belong to the cluster now. The spare one has an address all the time.
     pub(super) members: RefCell<Vec<i32>>,
     pub(super) keys: Vec<Key>,
+    /// How far in the past the timestamps of the log workload's records lie.
+    pub(super) record_age: Duration,
     pub(super) view: RefCell<View>,
     /// Somebody met a node that is not the leader any more.
     pub(super) stale: Notify,
@@ -90,6 +92,7 @@ impl Shared {
             addresses,
             members: RefCell::new(members),
             view: RefCell::new(View::new(keys.len())),
+            record_age: Duration::ZERO,
             stale: Notify::new(),
             sent: Notify::new(),
             under_way: RefCell::default(),

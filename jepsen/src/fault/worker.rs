@@ -296,7 +296,8 @@ impl Worker {
             epoch: producer.epoch,
             base_sequence: Sequence::from_wire(sequence),
         });
-        let batch = batch(values, stamp).map_err(|trouble| (Kind::Fail, trouble))?;
+        let batch = aged_batch(values, stamp, self.shared.record_age)
+            .map_err(|trouble| (Kind::Fail, trouble))?;
         let until = clock::uptime() + REPEATED_FOR;
         let mut kind = Kind::Fail;
         loop {
@@ -520,6 +521,14 @@ fn sends(key: Key, values: &[Value], base: Option<u64>) -> Action {
 
 /// A batch of values, as an idempotent producer sends it if there is a stamp.
 pub(super) fn batch(values: &[Value], stamp: Option<ProducerStamp>) -> Result<Vec<u8>, Trouble> {
+    aged_batch(values, stamp, Duration::ZERO)
+}
+
+fn aged_batch(
+    values: &[Value],
+    stamp: Option<ProducerStamp>,
+    age: Duration,
+) -> Result<Vec<u8>, Trouble> {
     let mut builder = BatchBuilder::new();
     if let Some(stamp) = stamp {
         builder = builder.producer(stamp);
@@ -527,7 +536,7 @@ pub(super) fn batch(values: &[Value], stamp: Option<ProducerStamp>) -> Result<Ve
     for value in values {
         let text = value.0.to_string();
         let record = NewRecord {
-            timestamp: clock::wall(),
+            timestamp: clock::wall().saturating_sub(age),
             value: Some(text.as_bytes()),
             ..NewRecord::default()
         };

@@ -1,6 +1,6 @@
 //! One network namespace per node, all behind one bridge; nftables rules of the receiver drop a sender's packets.
 //!
-//! Names hold the id of this process. Whatever is made is told to the guard at once, and removed by it.
+//! Names hold the id of this process and a serial number. Whatever is made is told to the guard at once, and removed by it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -8,9 +8,11 @@ use std::ffi::OsStr;
 use std::io::Write as _;
 use std::net::Ipv4Addr;
 use std::process::{self, Command, Stdio};
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
+use super::{Direction, Port, Rejection};
 use crate::fault::guard::{Guard, Made};
 use crate::fault::plan::Traffic;
 use crate::fault::scenario::met;
@@ -74,8 +76,12 @@ pub(super) fn obstacle() -> Option<&'static str> {
 
 impl Namespaces {
     pub(super) fn create(nodes: &[i32], guard: &mut Guard) -> Result<Self> {
+        // The lock also keeps other threads from choosing the same addresses before the bridge has its route.
+        static SERIAL: Mutex<u8> = Mutex::new(0);
+        let mut serial = SERIAL.lock().unwrap_or_else(PoisonError::into_inner);
+        *serial = serial.wrapping_add(1);
         let here = Self {
-            tag: format!("{:x}", process::id()),
+            tag: format!("{:x}{:02x}", process::id(), *serial),
             network: free_network()?,
             nodes: nodes.to_vec(),
             loses: Cell::new(false),
@@ -133,6 +139,29 @@ impl Namespaces {
             some(percent)
         );
         self.nft(from, &rule)
+    }
+
+    pub(super) fn close(
+        &self,
+        node: i32,
+        port: Port,
+        direction: Direction,
+        how: Rejection,
+    ) -> Result<()> {
+        let port = match port {
+            Port::Clients => CLIENTS_PORT,
+            Port::Quorum => QUORUM_PORT,
+        };
+        let chain = match direction {
+            Direction::In => "input iif",
+            Direction::Out => "output oif",
+        };
+        let verdict = match how {
+            Rejection::Refuse => "reject with tcp reset",
+            Rejection::Drop => "drop",
+        };
+        let rule = format!("add rule inet ottla {chain} eth0 tcp dport {port} {verdict}\n");
+        self.nft(node, &rule)
     }
 
     pub(super) fn cut_clients(&self, node: i32) -> Result<()> {
