@@ -48,7 +48,8 @@ impl Lab {
 
     fn until_empty(&self) {
         until("retention deletes the records", || {
-            self.run("consume t --from-beginning --exit", "").is_empty()
+            let done = self.try_run("consume t --from-beginning --exit", "");
+            done.code() == 0 && done.stdout().is_empty()
         });
     }
 }

@@ -1,5 +1,7 @@
 //! A node whose clock is wrong.
 
+use ottla::wire::messages::describe_producers::{DescribeProducersRequest, TopicRequest};
+
 use super::FREQUENT_RETENTION;
 use crate::lab::problems::Health as _;
 use crate::lab::{Lab, until};
@@ -87,10 +89,8 @@ fn a_clock_that_is_behind_drops_no_backup() {
         &["remote.storage.url=file://{}/store", "backup.enable=true"],
     );
     let backups = |lab: &Lab| {
-        lab.json("backup status")["backups"]
-            .as_array()
-            .unwrap()
-            .len()
+        let status = lab.try_run("backup status --json", "").stdout();
+        serde_json::from_str::<serde_json::Value>(&status).unwrap()["count"].clone()
     };
     until("the first backup is made", || backups(&lab) == 1);
     lab.stop(1);
@@ -104,4 +104,60 @@ fn a_clock_that_is_behind_drops_no_backup() {
     });
     lab.run("backup now --full", "");
     assert_eq!(backups(&lab), 1);
+}
+
+/// The node forgot the producers as it opened the log, so it would have appended their retries again.
+#[test]
+fn a_start_with_a_wrong_clock_forgets_no_producer() {
+    let mut lab = Lab::alone().with_machines();
+    lab.start_all();
+    create(&lab, &[1], &[]);
+    lab.run("produce t", "value\n");
+    until("the time is stored", || {
+        lab.data(1).join("clock.json").exists()
+    });
+    lab.set_machine(1, "days-ahead", 365);
+    lab.stop_and_restart(1);
+    lab.until_written(1);
+    let request = DescribeProducersRequest {
+        topics: vec![TopicRequest {
+            name: "t".into(),
+            partition_indexes: vec![0],
+        }],
+    };
+    assert_eq!(
+        lab.connect(1)
+            .call(0, &request, |it| it.topics[0].partitions[0]
+                .active_producers
+                .len()),
+        1
+    );
+}
+
+/// The controller counted the topic's deadline from its own time, so the next controller purged the topic at once.
+#[test]
+fn a_topic_that_is_deleted_under_a_disputed_clock_is_kept() {
+    let mut lab = Lab::three().with_machines();
+    lab.listen("PLAINTEXT", &["delete.topic.retention.free.percent=0"]);
+    create(&lab, &[1, 2], &[]);
+    for id in [3, 2, 1] {
+        lab.stop(id);
+    }
+    drop(std::fs::remove_file(lab.data(1).join("clock.json")));
+    lab.set_machine(1, "days-ahead", -365);
+    for id in [1, 2] {
+        lab.spawn(id);
+    }
+    for id in [1, 2] {
+        lab.until_serves(id);
+    }
+    until("node 1 leads the quorum", || {
+        lab.try_run("quorum transfer 1", "").code() == 0
+    });
+    lab.until_problem("clock-wrong", "node:1");
+    lab.run("topic delete t --yes", "");
+    lab.start_all();
+    lab.let_control(2);
+    std::thread::park_timeout(std::time::Duration::from_secs(2));
+    lab.run("topic restore t", "");
 }

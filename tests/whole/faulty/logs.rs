@@ -52,7 +52,10 @@ fn doubt_about_the_end_of_a_log_outlasts_restarts_until_the_replica_is_in_sync()
     lab.kill(2);
     until_in_sync(&lab, &[1]);
     lab.kill(1);
-    fs::remove_file(lab.data(2).join("partition-journal")).unwrap();
+    let journal = lab.data(2).join("partition-journal");
+    let mut bytes = fs::read(&journal).unwrap();
+    bytes[40] ^= 1;
+    fs::write(journal, bytes).unwrap();
     let is_in_doubt = |lab: &Lab| {
         lab.try_run("partition elect t -p 0", "")
             .stdout()

@@ -39,7 +39,10 @@ fn a_broker_forwards_only_what_its_own_authorizer_allows() {
     lab.add_flags(2, &["-c", AUTHORIZER, "-c", "super.users=User:ANONYMOUS"]);
     lab.stop_and_restart(2);
     lab.let_control(2);
-    lab.run("acl add --allow ANONYMOUS --operation all --topic mine", "");
+    lab.run(
+        "acl add --allow ANONYMOUS --operation create --operation delete --topic mine",
+        "",
+    );
     lab.let_control(1);
     lab.add_flags(3, &["-c", AUTHORIZER]);
     lab.stop_and_restart(3);
@@ -60,6 +63,11 @@ fn a_broker_forwards_only_what_its_own_authorizer_allows() {
         ..CreateTopicsRequest::default()
     };
     let created: Vec<_> = lab.connect(3).call(7, &request, |it| {
+        assert!(
+            it.topics
+                .iter()
+                .all(|it| it.configs.as_ref().is_none_or(Vec::is_empty))
+        );
         it.topics
             .iter()
             .map(|it| (it.name.to_string(), it.error_code))
