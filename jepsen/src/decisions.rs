@@ -40,7 +40,14 @@ pub(crate) fn check(
                 new.leader_epoch > old.leader_epoch && changes_phase(before, &after, *topic);
             check_epochs(old, new, is_chosen || is_for_mirror)
                 .and_then(|()| check_damaged(new))
-                .and_then(|()| check_replicas(old, new, |id| is_active(&image, id)))
+                .and_then(|()| {
+                    check_replicas(
+                        old,
+                        new,
+                        |id| is_active(&image, id),
+                        |id| after.ailment(id).is_some(),
+                    )
+                })
                 .and_then(|()| check_elr(old, new, minimum(&image, *topic), keeps_its_data))
                 .map_err(|what| {
                     let name = next.topics().by_id(*topic).map_or("", |one| one.name());
@@ -107,17 +114,23 @@ fn check_epochs(
     }
 }
 
-/// Only active brokers join the ISR, and a move takes a replica away only when all that stay are in sync.
+/// Only active brokers join the ISR, and a move takes a replica away only when all that stay are in sync or sidelined.
 fn check_replicas(
     old: &PartitionImage,
     new: &PartitionImage,
     is_active: impl Fn(BrokerId) -> bool,
+    is_sidelined: impl Fn(BrokerId) -> bool,
 ) -> Result<(), &'static str> {
     let mut joined = new.isr.iter().filter(|id| !old.isr.contains(id));
     let is_removed = |id: &BrokerId| old.is_settled(*id) && !new.has_replica(*id);
     if joined.any(|id| !is_active(*id)) {
         Err("a broker that is fenced or stops joins the ISR")
-    } else if old.replicas.iter().any(is_removed) && new.isr.len() < new.replicas.len() {
+    } else if old.replicas.iter().any(is_removed)
+        && new
+            .replicas
+            .iter()
+            .any(|id| !new.isr.contains(id) && !is_sidelined(*id))
+    {
         Err("a replica is removed before all others are in sync")
     } else {
         Ok(())
@@ -247,10 +260,20 @@ mod tests {
     fn replicas_come_and_go_only_when_it_is_safe() {
         let old = partition(&[1, 2, 3], &[1, 2], (0, 0));
         let grown = partition(&[1, 2, 3], &[1, 2, 3], (0, 1));
-        assert!(check_replicas(&old, &grown, |_| true).is_ok());
-        assert!(check_replicas(&old, &grown, |id| id.get() != 3).is_err());
-        assert!(check_replicas(&old, &partition(&[1, 2], &[1, 2], (1, 1)), |_| true).is_ok());
-        assert!(check_replicas(&old, &partition(&[1, 3], &[1], (1, 1)), |_| true).is_err());
+        assert!(check_replicas(&old, &grown, |_| true, |_| false).is_ok());
+        assert!(check_replicas(&old, &grown, |id| id.get() != 3, |_| false).is_err());
+        assert!(
+            check_replicas(
+                &old,
+                &partition(&[1, 2], &[1, 2], (1, 1)),
+                |_| true,
+                |_| false
+            )
+            .is_ok()
+        );
+        assert!(
+            check_replicas(&old, &partition(&[1, 3], &[1], (1, 1)), |_| true, |_| false).is_err()
+        );
     }
 
     #[test]

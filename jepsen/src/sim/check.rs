@@ -42,7 +42,7 @@ use super::node::{Node, broker, position};
 use super::policy_rules::{Outside, SOURCE_EPOCH};
 use super::rules::{
     check_members, check_minimum, check_move, check_order, check_recovered, check_recovered_length,
-    count_move, eligible, is_removed_in, may_let_in_and_elect, standing,
+    count_move, eligible, is_refilling, is_removed_in, may_let_in_and_elect, standing,
 };
 use super::table::Writer;
 use crate::decisions::{changes_phase, state};
@@ -237,6 +237,16 @@ impl Oracle {
                 return Err(broken("S1", node, key, &text));
             }
             let name = (node, machine.boot, key);
+            if is_refilling(&self.deleted_below, key, log) && !machine.is_injured() {
+                // The whole log is compared again once it has its records back.
+                if self.marks.remove(&name).is_some() {
+                    counts.add("deleted records copied again");
+                }
+                self.contents.remove(&name);
+                self.left.remove(&(node, key));
+                self.check_replica(scene, (node, key), (None, mark), log, counts)?;
+                continue;
+            }
             let before = self.marks.insert(name, mark);
             let known = self.known_at_stop.remove(&(node, key));
             if let Some(known) = known.filter(|known| *known > mark.high_watermark)
@@ -353,7 +363,9 @@ impl Oracle {
         }
         let boot = scene.nodes.get(node).map_or(0, |machine| machine.boot);
         // Nobody can read the files of a disk without power.
-        let is_injured = scene.is_injured(node) || scene.nodes.get(node).is_some_and(Node::is_dark);
+        let is_injured = scene.is_injured(node)
+            || is_refilling(&self.deleted_below, key, log)
+            || scene.nodes.get(node).is_some_and(Node::is_dark);
         if !is_injured {
             self.check_content((node, boot, key), (before, now), log, counts)?;
         }
@@ -504,7 +516,7 @@ impl Oracle {
                 );
                 return Err(broken("R4", member, key, &text));
             }
-            if !scene.is_injured(member) {
+            if !scene.is_injured(member) && !is_refilling(&self.deleted_below, key, &log) {
                 history.check_prefix((member, key), "R4", &log, end)?;
             }
         }

@@ -26,6 +26,7 @@ pub(super) const KINDS: &[&str] = &[
     "broker called silent",
     "broker called sick",
     "sidelined broker let back",
+    "deleted records copied again",
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -140,6 +140,17 @@ pub(super) fn may_let_in_and_elect(
             .is_some_and(|leader| new.is_damaged(leader) || image.ailment(leader).is_some())
 }
 
+/// R12: whether a log's holes are only records that one leader was asked to delete, and that a later leader still has.
+pub(super) fn is_refilling(
+    deleted_below: &std::collections::BTreeMap<ReplicaKey, u64>,
+    key: ReplicaKey,
+    log: &LogView,
+) -> bool {
+    log.holes()
+        .last()
+        .is_some_and(|hole| Some(&raw(hole.end)) <= deleted_below.get(&key))
+}
+
 /// Who may lead cleanly if it lives: whoever is in sync, and only where nobody is, the ELR.
 pub(super) fn eligible(partition: &PartitionImage) -> &[BrokerId] {
     if partition.isr.is_empty() {
