@@ -59,6 +59,8 @@ DISPENSABLE_KINDS = [
     Kind("copy of meta.properties", r"meta\.properties\.copy"),
     Kind("end of the quorum log", "raft/log/durable"),
     Kind("progress of the scrub", "scrub-progress"),
+    Kind("confirmed time", r"clock\.json"),
+    Kind("logs in doubt", "logs-in-doubt"),
     Kind("spare quorum segment", r"raft/log/spare\.log", (FLIPPED, CUT, REMOVED)),
     Kind("ballast", r"\.ballast", (FLIPPED, CUT, REMOVED)),
     Kind("lock", r"\.lock", (REMOVED,)),
