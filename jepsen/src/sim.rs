@@ -69,6 +69,14 @@ mod tests {
     use super::simulated::Simulated;
     use super::*;
 
+    /// R12. The follower joined the ISR between moving its start back and reporting the hole.
+    #[test]
+    fn a_follower_that_copies_records_again_joins_the_isr_only_with_them() {
+        let outcome = <Plan as Simulated>::draw(679, 300).play(false);
+        assert_eq!(outcome.violation, None);
+        assert!(outcome.counts.of("deleted records copied again") > 0);
+    }
+
     #[test]
     fn x1_x2_t1_t4_mirrored_and_tiered_histories_hold() {
         let mut counts = Counts::of_kinds(POLICY_KINDS);

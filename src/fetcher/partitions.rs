@@ -93,7 +93,7 @@ impl Followed {
                     leader_epoch: view.leader_epoch,
                     offset,
                     last_epoch,
-                    log_start: view.log.log_start(),
+                    log_start: view.reported_start,
                 })
             }
             View::Closed => Standing::Closed,

@@ -132,7 +132,7 @@ impl Link {
             matches!(view.as_deref(), Some(View::Followed(view)) if view.is_fetchable
                 && view.leader_epoch == asked.leader_epoch
                 && view.goes_on_at() == (asked.offset, asked.last_epoch)
-                && view.log.log_start() == asked.log_start)
+                && view.reported_start == asked.log_start)
         };
         let outdated = self.asked.iter().find(|(key, asked)| !is_there(key, asked));
         outdated.map(|(key, _)| *key)

@@ -32,6 +32,7 @@ impl Driver {
                 leader_epoch: following.leader_epoch,
                 high_watermark,
                 is_fetchable: !is_being_made,
+                reported_start: ottla_storage::Offset::ZERO,
                 log: self.directories.unwritten(None),
             }),
             (Standing::Leads(state), Log::Open(log)) => {
@@ -56,6 +57,7 @@ impl Driver {
                     leader_epoch: following.leader_epoch,
                     high_watermark,
                     is_fetchable: log.is_ready() && is_flushed,
+                    reported_start: self.damage.reported_start(&log.view()),
                     log: log.view(),
                 })
             }
@@ -74,6 +76,7 @@ impl Driver {
                 leader_epoch: following.leader_epoch,
                 high_watermark,
                 is_fetchable: false,
+                reported_start: self.damage.reported_start(log),
                 log: log.clone(),
             }),
             (Standing::Refuses(Refusal::NotLeader), _) if waits_for_log => View::Closed,

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use ottla_metadata::ids::DIRECTORY_DAMAGED;
+use ottla_storage::LogView;
 use ottla_storage::Offset;
 use ottla_storage::log_dir::Repair;
 use ottla_storage::time::MonoMillis;
@@ -49,7 +50,20 @@ pub(super) struct Damage {
     /// Since when this follower's log has started after its leader's.
     pub(super) short_since: Option<MonoMillis>,
     no_salvage_before: MonoMillis,
+    /// Where the log started before its start was moved back.
+    refills_below: Offset,
     running: Option<Order>,
+}
+
+impl Damage {
+    pub(super) fn reported_start(&self, log: &LogView) -> Offset {
+        let is_refilling = log.log_start() < self.refills_below && log.holes().next().is_some();
+        if is_refilling {
+            self.refills_below
+        } else {
+            log.log_start()
+        }
+    }
 }
 
 impl Driver {
@@ -88,6 +102,9 @@ impl Driver {
             Log::Open(log) => {
                 let view = log.view();
                 let holes: Vec<_> = view.holes().collect();
+                if holes.is_empty() && view.log_start() < self.damage.refills_below {
+                    self.damage.refills_below = Offset::ZERO;
+                }
                 let is_known = |hole: &Range<Offset>| {
                     trouble
                         .holes
@@ -170,6 +187,7 @@ impl Driver {
         // The fetcher repeats the leader's answer until this replica is aligned.
         (self.damage.trouble.aligned, self.damage.is_stale) = (None, true);
         let end = self.bounds().start;
+        self.damage.refills_below = self.damage.refills_below.max(end);
         if now.since(*self.damage.short_since.get_or_insert(now)) >= START_PATIENCE
             && now >= self.damage.no_salvage_before
             && self.begin_repair(Repair::StartEarlier(start))
