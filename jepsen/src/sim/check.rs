@@ -587,7 +587,7 @@ impl Oracle {
     fn check_joined(
         &self,
         scene: &Scene<'_>,
-        after: &MetadataImage,
+        images: [&MetadataImage; 2],
         delta: &MetadataDelta,
     ) -> Result<(), Violation> {
         for ((topic, partition), change) in &delta.partitions {
@@ -603,7 +603,7 @@ impl Oracle {
             };
             // Whoever was elected was in sync before, unless it was let in by the same change.
             if old.leader_epoch != change.new.leader_epoch
-                && !may_let_in_and_elect(after, old, &change.new)
+                && !may_let_in_and_elect(images, old, &change.new)
             {
                 continue;
             }
@@ -787,7 +787,7 @@ impl Oracle {
                 count_move(old, &change.new, counts);
                 check_move(old, &change.new, |ids| self.targets.contains(&(key, ids)))?;
                 self.check_change(
-                    (after, key),
+                    ([before, after], key),
                     (old, &change.new),
                     may_lose || changes_phase(before, after, *topic),
                     |both| alive(key, both),
@@ -812,13 +812,13 @@ impl Oracle {
                 counts.add("controlled shutdown");
             }
         }
-        self.check_joined(scene, after, &delta)
+        self.check_joined(scene, [before, after], &delta)
     }
 
     /// Elections; also counts what kind of change it was.
     fn check_change(
         &mut self,
-        (after, key): (&MetadataImage, ReplicaKey),
+        (images, key): ([&MetadataImage; 2], ReplicaKey),
         (old, new): (&PartitionImage, &PartitionImage),
         may_lose: bool,
         alive: impl Fn((&PartitionImage, &PartitionImage)) -> Option<BrokerId>,
@@ -857,8 +857,8 @@ impl Oracle {
         let winner = new.leader.filter(|_| new.leader_epoch > old.leader_epoch);
         let winner = winner.filter(|id| !old.isr.contains(id) && !old.elr.contains(id));
         // The last one to come into sync may end a move or replace a damaged leader, and lead at once. That it has everything is R4.
-        let is_let_in =
-            may_let_in_and_elect(after, old, new) && new.recovery_state == RecoveryState::Recovered;
+        let is_let_in = may_let_in_and_elect(images, old, new)
+            && new.recovery_state == RecoveryState::Recovered;
         let winner = winner.filter(|_| !is_let_in);
         // Of several changes in one entry only the last is seen: the winner may have come into a set in between.
         let winner = winner.filter(|_| is_one || new.recovery_state == RecoveryState::Recovering);

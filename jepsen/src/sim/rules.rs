@@ -130,14 +130,14 @@ pub(super) fn count_move(old: &PartitionImage, new: &PartitionImage, counts: &mu
 /// Whether one change may have let a replica into the ISR and elected it: at the end of a move, or in place of a damaged or
 /// sidelined leader.
 pub(super) fn may_let_in_and_elect(
-    image: &MetadataImage,
+    images: [&MetadataImage; 2],
     old: &PartitionImage,
     new: &PartitionImage,
 ) -> bool {
     (old.is_reassigning() && !new.is_reassigning())
-        || old
-            .leader
-            .is_some_and(|leader| new.is_damaged(leader) || image.ailment(leader).is_some())
+        || old.leader.is_some_and(|leader| {
+            new.is_damaged(leader) || images.iter().any(|it| it.ailment(leader).is_some())
+        })
 }
 
 /// R12: whether a log's holes are only records that one leader was asked to delete, and that a later leader still has.
