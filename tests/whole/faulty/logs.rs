@@ -39,7 +39,7 @@ fn a_follower_that_has_deleted_too_much_copies_the_records_again() {
         assert!(lab.node(2).says(&["so it copies them again"], PATIENCE));
         lab.run("cluster health --wait --brokers 3", "");
         lab.stop(1);
-        assert_eq!(consumed(&lab), all_but(&Vec::from_iter(0..start)));
+        assert_eq!(consumed(&lab), all_but(&(0..start).collect::<Vec<_>>()));
     }
 }
 
