@@ -4,6 +4,7 @@
 //! - A replica outside the last members comes last if its log diverges from the best of theirs. Its later epoch was then never
 //!   committed, and a leader after it may have committed other records at those offsets without appending any of its own.
 //! - A member, which a snapshot may have restored, comes last if its log diverges below another member's high watermark.
+//!   If that applies to all members, as it can while a mirror is reversed, it decides nothing.
 
 use ottla_storage::epoch_cache::EpochEntry;
 use ottla_storage::{LeaderEpoch, Offset};
@@ -84,11 +85,15 @@ pub fn most_complete<K: Copy>(
     // An imported log that retention had emptied has no epoch to rank it by, but its high watermark says how far the partition had come.
     let reached = emptied.iter().map(|it| it.high_watermark).max();
     let reached = reached.filter(|_| awaits_survivors).unwrap_or_default();
-    // `max_by_key` returns the last of equal logs, which after `rev` is the first.
-    let best = candidates.iter().rev().max_by_key(|(_, log)| {
-        let has_abandoned_epoch = witnesses
+    let is_contradicted = |log: &Candidate<'_>| {
+        witnesses
             .iter()
             .any(|it| log.diverges(it, it.high_watermark))
+    };
+    let has_credible_member = witnesses.iter().any(|it| !is_contradicted(it));
+    // `max_by_key` returns the last of equal logs, which after `rev` is the first.
+    let best = candidates.iter().rev().max_by_key(|(_, log)| {
+        let has_abandoned_epoch = (has_credible_member && is_contradicted(log))
             || (!log.is_member && best_member.is_some_and(|it| log.diverges(it, it.log_end)));
         let is_outdated = log.log_end < reached || (reached > Offset::ZERO && !log.is_member);
         let is_plausible = log.is_plausible(leader_epoch);
@@ -97,4 +102,37 @@ pub fn most_complete<K: Copy>(
         (is_credible, extent(log), is_sound, log.is_wanted)
     });
     best.map(|(key, _)| *key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One member had cut its log for a reversal and the other had not, so a replica that was far behind won.
+    #[test]
+    fn members_that_contradict_each_other_still_come_before_a_shorter_log() {
+        let epoch = |it| LeaderEpoch::from_wire(it).unwrap();
+        let epochs = [(1, 0_u32), (2, 41)].map(|(it, start)| EpochEntry {
+            epoch: epoch(it),
+            start: start.into(),
+        });
+        let logs =
+            [(1, 45_u32, true), (1, 29, false), (2, 46, true)].map(|(count, end, is_member)| {
+                let log = Candidate::new(
+                    Some(epochs[count - 1].epoch),
+                    &epochs[..count],
+                    end.into(),
+                    end.into(),
+                );
+                (
+                    end,
+                    Candidate {
+                        is_intact: true,
+                        is_member,
+                        ..log
+                    },
+                )
+            });
+        assert_eq!(most_complete(&logs, epoch(3), false), Some(46));
+    }
 }
