@@ -95,14 +95,6 @@ pub enum FeatureErrorKind {
         "Share groups would stop working, and their settings would be deleted: remove the groups and their settings first, or ask for an unsafe downgrade."
     )]
     LosesShareGroups,
-    /// Below the level of checkups, each node would delete by its own value.
-    #[error(
-        "The nodes differ in {setting}, and the one that keeps the least would delete data: give them the same value first, or ask for an unsafe downgrade."
-    )]
-    SettingsDiffer {
-        /// The first such setting.
-        setting: &'static str,
-    },
     /// The same for subscriptions to clients' metrics.
     #[error(
         "{count} subscriptions to clients' metrics would be deleted: remove them first, or ask for an unsafe downgrade."
@@ -166,5 +158,13 @@ pub enum FeatureErrorKind {
     Moving {
         /// How many partitions.
         count: usize,
+    },
+    /// Below the level of checkups, each node would delete by its own value.
+    #[error(
+        "The nodes differ in {setting}, and the one that keeps the least would delete data: give them the same value first, or ask for an unsafe downgrade."
+    )]
+    SettingsDiffer {
+        /// The first such setting.
+        setting: &'static str,
     },
 }
