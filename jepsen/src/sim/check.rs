@@ -304,6 +304,10 @@ impl Oracle {
         is_anew && scene.truth.is_tiered(key.topic) && self.has_lost(key)
     }
 
+    pub(super) fn committed_total(&self) -> u64 {
+        self.histories.values().map(|it| it.end).sum()
+    }
+
     /// Where the committed history ends without its last `count` batches.
     pub(super) fn committed_without(&self, key: ReplicaKey, count: usize) -> u64 {
         let last = self

@@ -251,7 +251,7 @@ impl<'p> World<'p> {
         let deadline = self.now + PATIENCE;
         let mut whole_since = None;
         let mut next_skip = self.now;
-        let mut settled_at = self.quorum.image().version();
+        let mut settled_at = (self.quorum.image().version(), 0);
         while self.now < deadline {
             self.step()?;
             for node in 0..self.nodes.len() {
@@ -275,10 +275,10 @@ impl<'p> World<'p> {
                 next_skip = self.now + PATIENCE / 10;
                 self.skip_lost_records();
             }
-            // An election, of a preferred leader for example, takes a while to get around.
-            let version = self.quorum.image().version();
-            if !self.is_whole() || version != settled_at {
-                settled_at = version;
+            // An election, of a preferred leader for example, takes a while to get around. So does a backlog of small fetches.
+            let progress = (self.quorum.image().version(), self.oracle.committed_total());
+            if !self.is_whole() || progress != settled_at {
+                settled_at = progress;
                 whole_since = None;
                 continue;
             }
