@@ -5,6 +5,8 @@ COPY . .
 RUN cargo build --release --locked --bin ottla
 
 FROM debian:bookworm-slim
+# A node needs certificate authorities to reach an object store or a token issuer over HTTPS.
+RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*
 COPY --from=build /src/target/release/ottla /usr/local/bin/ottla
 RUN useradd --system --uid 10001 ottla && install -d -o ottla -g ottla /data
 # Where nobody says otherwise: any other setting, whether of the environment, of a file or of a flag, goes before these.
