@@ -18,5 +18,5 @@ VOLUME /data
 EXPOSE 9092 9093
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["ottla"]
-# One node for clients on this machine: docker run -p 9092:9092 ottla
+# One node for clients on this machine: docker run -p 127.0.0.1:9092:9092 ottla
 CMD ["node", "start"]

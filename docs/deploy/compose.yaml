@@ -5,7 +5,7 @@ x-node: &node
   build:
     context: ../..
     dockerfile: docs/deploy/Dockerfile
-  restart: on-failure
+  restart: unless-stopped
   # A stop hands leaderships over and flushes: give it the time.
   stop_grace_period: 2m
   ulimits:
