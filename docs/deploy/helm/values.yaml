@@ -40,6 +40,29 @@ controllers:
 config: {}
 # More environment variables for every node, in the format of a container's `env`.
 extraEnv: []
+# More volumes for every node, in the formats of a pod's `volumes` and a container's `volumeMounts`.
+extraVolumes: []
+extraVolumeMounts: []
+# More labels for the pod of every node.
+podLabels: {}
+
+serviceAccount:
+  # Whether the chart creates the nodes' service account. Otherwise it must exist.
+  create: true
+  # The default is the name of the brokers' StatefulSet.
+  name: ""
+  annotations: {}
+
+# The pods of the jobs that resize the cluster and create its users.
+jobs:
+  podLabels: {}
+  podAnnotations: {}
+
+maintenance:
+  # Whether pods wait instead of starting their nodes, so that you can restore a backup or recover the quorum in them.
+  enabled: false
+  # The ids of the nodes that start nevertheless.
+  except: []
 
 tls:
   # A Secret with the keys tls.crt, tls.key and ca.crt. It turns on TLS for all ports. Whether TLS is on is fixed.

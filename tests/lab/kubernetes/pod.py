@@ -21,10 +21,10 @@ from lab.containers import USER, Container
 from lab.kubernetes.control import CORE, GATEWAY, ControlPlane, Gone, Object
 from lab.proof import check, output
 
-FOLLOWED = {"name", "image", "command", "args", "env", "ports", "volumeMounts", "startupProbe", "readinessProbe", "livenessProbe"}
+FOLLOWED = {"name", "image", "command", "args", "env", "workingDir", "ports", "volumeMounts", "startupProbe", "readinessProbe", "livenessProbe"}
 IGNORED = {"imagePullPolicy", "resources", "securityContext", "terminationMessagePath", "terminationMessagePolicy"}
 #: The programs on the PATH of each image. Those beside ottla are in Debian's essential packages, which its image has.
-IMAGES = {"ottla": ("ottla", "bash", "sed", "sleep"), "curlimages/curl": ("sh", "cat", "curl")}
+IMAGES = {"ottla": ("ottla", "bash", "sed", "sleep", "tee"), "curlimages/curl": ("sh", "cat", "curl")}
 RESTART_AFTER_S = 2
 
 
@@ -67,6 +67,7 @@ class Pod:
         self.exits: list[int] = []
         self.log = ""
         self.variables: dict[str, str] = {}
+        self.working_directory = "/"
         check(str(self.spec["securityContext"]["runAsUser"]) == USER, f"{self.name} does not run as the user of the image")
         # As with a read-only root file system, only volumes are writable.
         for directory in ("/tmp", "/data"):
@@ -99,7 +100,8 @@ class Pod:
         return list(self.sandbox.command(self.environment(), *map(str, words)))
 
     def environment(self) -> list[str]:
-        return [f"{name}={value}" for name, value in self.variables.items()]
+        """The words that precede a command of the container."""
+        return ["env", f"--chdir={self.working_directory}", *(f"{name}={value}" for name, value in self.variables.items())]
 
     def report(self, phase: str, is_ready: bool = False) -> None:
         self.is_ready = is_ready
@@ -116,16 +118,25 @@ class Pod:
         os.chown(directory, 0, self.spec["securityContext"]["fsGroup"])
         directory.chmod(0o2775)
         for name, text in self.files(kind, source).items():
-            (directory / name).write_text(text)
-            (directory / name).chmod(source["defaultMode"])
+            fresh = directory / f".{name}"
+            fresh.write_text(text)
+            fresh.chmod(source["defaultMode"])
+            fresh.replace(directory / name)
         return directory
 
+    def refresh(self, name: str) -> None:
+        """Updates the files of a mounted volume, which the kubelet does periodically."""
+        self.volume(next(volume for volume in self.spec["volumes"] if volume["name"] == name))
+
     def files(self, kind: str, source: Object) -> dict[str, str]:
+        name = str(source.get("secretName", source.get("name")))
+        if source.get("optional") and not self.plane.answers(f"{CORE}/{kind.lower()}s/{name}"):
+            return {}
         match kind:
             case "secret":
-                return self.plane.secret(source["secretName"])
+                return self.plane.secret(name)
             case "configMap":
-                return dict(self.plane.call("GET", f"{CORE}/configmaps/{source['name']}")["data"])
+                return dict(self.plane.call("GET", f"{CORE}/configmaps/{name}")["data"])
             case "serviceAccountToken":
                 answer = self.plane.call("POST", f"{CORE}/serviceaccounts/{self.spec['serviceAccountName']}/token", {"spec": {}})
                 return {source["path"]: answer["status"]["token"]}
@@ -157,11 +168,11 @@ class Pod:
     def expand(self, text: str) -> str:
         return re.sub(r"\$\$|\$\((\w+)\)", lambda found: self.variables.get(found[1], found[0]) if found[1] else "$", text)
 
-    def value(self, variable: Object) -> str:
+    def value(self, variable: Object) -> str | None:
         if not (source := variable.get("valueFrom")):
             return self.expand(variable.get("value", ""))
         if reference := source.get("configMapKeyRef"):
-            return self.files("configMap", reference)[reference["key"]]
+            return self.files("configMap", reference).get(reference["key"])
         path = source["fieldRef"]["fieldPath"]
         return str({"metadata.name": self.name, "spec.nodeName": self.spec["nodeName"], "status.hostIP": GATEWAY}[path])
 
@@ -170,7 +181,9 @@ class Pod:
         check(not unknown, f"{self.name} has fields that are not supported: {unknown}")
         self.variables = self.unpack(container["image"].partition(":")[0]) | {"KUBERNETES_SERVICE_HOST": GATEWAY, "KUBERNETES_SERVICE_PORT": "443"}
         for variable in container.get("env", []):
-            self.variables[variable["name"]] = self.value(variable)
+            if (value := self.value(variable)) is not None:
+                self.variables[variable["name"]] = value
+        self.working_directory = container.get("workingDir", "/")
         self.sandbox.start(self.environment(), *map(self.expand, container["command"] + container.get("args", [])))
         self.watch(container)
         process = self.sandbox.process

@@ -3,6 +3,12 @@
 # It can be interrupted and repeated. Its arguments are the flags with which it logs in.
 set -euo pipefail
 
+if [[ -v MAINTENANCE ]]; then
+    [[ ${INSTALLED_REPLICAS:-$REPLICAS} != "$REPLICAS" ]] || exit 0
+    echo "error: the cluster cannot be resized during maintenance: keep brokers.replicas=$INSTALLED_REPLICAS" >&2
+    exit 1
+fi
+
 if ! listing=$(ottla broker list --timeout 15s "$@"); then
     # An upgrade that keeps the size may be the one that repairs the cluster. Some tools also run this before the installation.
     if [[ ${INSTALLED_REPLICAS:-$REPLICAS} == "$REPLICAS" ]]; then

@@ -1,5 +1,6 @@
 #!/bin/bash
 # Starts a node with the settings that differ from pod to pod.
+# With arguments such as `quorum recover --dry-run`, it runs that command with the node's settings instead.
 set -euo pipefail
 
 id=$((FIRST_ID + ${POD_NAME##*-}))
@@ -34,4 +35,29 @@ if [[ -v RACK_LABEL ]]; then
     flags+=(--rack "$rack")
 fi
 
-exec ottla node start "${flags[@]}" -c "listeners=$listeners" -c "advertised.listeners=$advertised"
+flags+=(-c "listeners=$listeners" -c "advertised.listeners=$advertised")
+
+if [[ ${1:-} == cluster && ${2:-} == restore ]]; then
+    brokers=0
+    for ((broker = 1; broker < $(</etc/ottla/config/replicas); broker++)); do
+        brokers+=,$broker
+    done
+    flags+=(--nodes "$brokers")
+fi
+(($# == 0)) || exec ottla "$@" "${flags[@]}"
+
+may_start() {
+    local allowed
+    allowed=$(</etc/ottla/config/may-start)
+    [[ $allowed == all || ,$allowed, == *,$id,* ]]
+}
+
+if ! may_start; then
+    echo "Node $id does not start while maintenance.enabled is true, unless maintenance.except lists it."
+    # The first process of a container ignores a signal for which it has no handler.
+    trap 'exit 0' TERM
+    until may_start; do
+        sleep 1
+    done
+fi
+exec ottla node start "${flags[@]}"

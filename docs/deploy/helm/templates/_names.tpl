@@ -3,6 +3,11 @@
 {{ .Release.Name }}{{ if not (contains "ottla" .Release.Name) }}-ottla{{ end }}
 {{- end }}
 
+{{/* The service account of the nodes. After `helm upgrade --reuse-values`, values that the earlier chart did not have are absent. */}}
+{{- define "ottla.serviceAccount" -}}
+{{ (.Values.serviceAccount).name | default (include "ottla.name" .) | quote }}
+{{- end }}
+
 {{/* The host name that clients inside Kubernetes contact first. */}}
 {{- define "ottla.bootstrapHost" -}}
 {{ include "ottla.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}

@@ -37,7 +37,7 @@ command:
   - {{ last . }}
 {{- end }}
 
-{{/* The argument of the next two maps directories in /etc/ottla to the names of Secrets, which may be empty. */}}
+{{/* The argument maps directories in /etc/ottla to the names of Secrets, which may be empty. */}}
 {{- define "ottla.secretMounts" -}}
 {{- range $name, $secret := . }}
 {{- if $secret }}
@@ -46,11 +46,12 @@ command:
 {{- end }}
 {{- end }}
 
+{{/* The arguments are the same map, and whether the pod may start without the Secrets. */}}
 {{- define "ottla.secretVolumes" -}}
-{{- range $name, $secret := . }}
+{{- range $name, $secret := first . }}
 {{- if $secret }}
 - name: {{ $name }}
-  secret: {secretName: {{ quote $secret }}, defaultMode: 0440}
+  secret: {secretName: {{ quote $secret }}, defaultMode: 0440, optional: {{ last $ }}}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -1,3 +1,19 @@
+{{/* The names of the settings in config that hold a secret. The placeholder of a config provider is not a secret. */}}
+{{- define "ottla.secretSettings" -}}
+{{- range $key, $value := .Values.config }}
+  {{- if and (regexMatch `(password|passphrase|secret|jaas\.config|(secret|access|keystore)\.key)$` $key) (not (regexMatch `^\$\{[^}]*\}$` (toString $value))) }}
+    {{- print " " $key }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Not empty if the command line needs a certificate. It presents none otherwise, because the nodes' one may not be valid for clients. */}}
+{{- define "ottla.needsClientCertificate" -}}
+{{- range $key, $value := .Values.config }}
+  {{- if and $.Values.tls.secretName (regexMatch `(?i)^(listener\.name\.internal\.)?ssl\.client\.auth=required$` (print $key "=" $value)) }}true{{ end }}
+{{- end }}
+{{- end }}
+
 {{/* The server.properties of all nodes. scripts/start.sh adds the settings that differ from pod to pod. */}}
 {{- define "ottla.settings" -}}
 {{- $transport := ternary "PLAINTEXT" "SSL" (empty .Values.tls.secretName) }}

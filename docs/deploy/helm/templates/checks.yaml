@@ -22,6 +22,15 @@
       {{- fail "voters=1 allows only one broker: for more, install a cluster with voters=3" }}
     {{- end }}
   {{- end }}
+  {{- range keys (.podLabels | default dict) ((.jobs).podLabels | default dict) }}
+    {{- if has . (list "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" "ottla/node") }}
+      {{- fail (printf "the chart selects pods by the label %s: remove it from podLabels" .) }}
+    {{- end }}
+  {{- end }}
+  {{- /* A list that is left over would let those nodes start during the next maintenance. */}}
+  {{- if and (.maintenance).except (not (.maintenance).enabled) }}
+    {{- fail "maintenance.except applies only during maintenance: empty it with --set-json 'maintenance.except=[]'" }}
+  {{- end }}
   {{- if and .auth.usersSecretName (not .auth.secretName) }}
     {{- fail "auth.usersSecretName has no effect without SCRAM: set auth.secretName too" }}
   {{- end }}

@@ -4,7 +4,8 @@
 {{- range until (int (min 3 .Values.brokers.replicas)) }}
   {{- $bootstrap = append $bootstrap (printf "%s-%d.%s:9092" $name . (include "ottla.domain" $)) }}
 {{- end }}
-{{- range $job := ternary (list "resize") (list "resize" "users") (empty .Values.auth.usersSecretName) }}
+{{- $isMaintenance := not (empty (.Values.maintenance).enabled) }}
+{{- range $job := ternary (list "resize") (list "resize" "users") (or $isMaintenance (empty .Values.auth.usersSecretName)) }}
 {{- $isResize := eq $job "resize" }}
 {{- $secrets := dict "tls" $.Values.tls.secretName "auth" $.Values.auth.secretName "users" (ternary "" $.Values.auth.usersSecretName $isResize) }}
 ---
@@ -23,6 +24,12 @@ spec:
       labels:
         {{- include "ottla.labels" $ | nindent 8 }}
         app.kubernetes.io/component: {{ $job }}
+        {{- with ($.Values.jobs).podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      {{- with ($.Values.jobs).podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
       {{- include "ottla.podSpec" $ | nindent 6 }}
       {{- pick $.Values.brokers "nodeSelector" "tolerations" | toYaml | nindent 6 }}
@@ -37,6 +44,10 @@ spec:
             {{- if $secrets.tls }}
             - --tls-ca=/etc/ottla/tls/ca.crt
             {{- end }}
+            {{- if include "ottla.needsClientCertificate" $ }}
+            - --tls-cert=/etc/ottla/tls/tls.crt
+            - --tls-key=/etc/ottla/tls/tls.key
+            {{- end }}
             {{- if $secrets.auth }}
             - --secret-file=/etc/ottla/auth/cluster-secret
             {{- end }}
@@ -46,6 +57,9 @@ spec:
             - {name: REPLICAS, value: {{ quote $.Values.brokers.replicas }}}
             - {name: INSTALLED_REPLICAS, valueFrom: {configMapKeyRef: {name: {{ $name }}, key: replicas, optional: true}}}
             - {name: THROTTLE, value: {{ quote $.Values.decommissionThrottle }}}
+            {{- if $isMaintenance }}
+            - {name: MAINTENANCE, value: "true"}
+            {{- end }}
           {{- end }}
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -53,5 +67,6 @@ spec:
           volumeMounts:
             {{- include "ottla.secretMounts" $secrets | trim | default "[]" | nindent 12 }}
       volumes:
-        {{- include "ottla.secretVolumes" $secrets | trim | default "[]" | nindent 8 }}
+        {{- /* Argo CD runs the resize job before its first sync, when the Secrets may not exist yet. */}}
+        {{- include "ottla.secretVolumes" (list $secrets $isResize) | trim | default "[]" | nindent 8 }}
 {{- end }}

@@ -49,7 +49,7 @@ spec:
           requests: {storage: {{ quote $values.storage.size }}}
   template:
     metadata:
-      labels: {{ $labels }}
+      labels: {{ merge (fromJson $labels) ($.Values.podLabels | default dict) | toJson }}
       annotations:
         ottla/settings: {{ include "ottla.settings" $ | sha256sum | quote }}
         {{- with $values.podAnnotations }}
@@ -57,7 +57,7 @@ spec:
         {{- end }}
     spec:
       {{- include "ottla.podSpec" $ | nindent 6 }}
-      serviceAccountName: {{ $name }}
+      serviceAccountName: {{ include "ottla.serviceAccount" $ }}
       terminationGracePeriodSeconds: {{ $.Values.terminationGracePeriodSeconds }}
       {{- pick $values "nodeSelector" "tolerations" "affinity" | toYaml | nindent 6 }}
       topologySpreadConstraints:
@@ -91,6 +91,8 @@ spec:
       containers:
         - name: ottla
           {{- include "ottla.script" (list $ "start") | nindent 10 }}
+          # Commands such as `ottla debug bundle` write to the working directory.
+          workingDir: /data
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_HOST, value: "$(POD_NAME).{{ include "ottla.domain" $ }}"}
@@ -115,6 +117,10 @@ spec:
             - {name: OTTLA_BOOTSTRAP, value: "$(POD_HOST):9092"}
             {{- if $secrets.tls }}
             - {name: OTTLA_TLS_CA, value: /etc/ottla/tls/ca.crt}
+            {{- end }}
+            {{- if include "ottla.needsClientCertificate" $ }}
+            - {name: OTTLA_TLS_CERT, value: /etc/ottla/tls/tls.crt}
+            - {name: OTTLA_TLS_KEY, value: /etc/ottla/tls/tls.key}
             {{- end }}
             {{- if $secrets.auth }}
             - {name: OTTLA_USER, value: admin}
@@ -156,9 +162,19 @@ spec:
             - {name: node, mountPath: /etc/ottla/node, readOnly: true}
             {{- end }}
             {{- include "ottla.secretMounts" $secrets | trim | nindent 12 }}
+            {{- with $.Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: config
+          {{- if include "ottla.secretSettings" $ }}
+          projected:
+            sources:
+              - configMap: {name: {{ $name }}}
+              - secret: {name: {{ $name }}-server-properties}
+          {{- else }}
           configMap: {name: {{ $name }}}
+          {{- end }}
         {{- if $rack.enabled }}
         - name: node
           emptyDir: {}
@@ -168,5 +184,8 @@ spec:
               - serviceAccountToken: {path: token}
               - configMap: {name: kube-root-ca.crt}
         {{- end }}
-        {{- include "ottla.secretVolumes" $secrets | trim | nindent 8 }}
+        {{- include "ottla.secretVolumes" (list $secrets false) | trim | nindent 8 }}
+        {{- with $.Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
 {{- end }}

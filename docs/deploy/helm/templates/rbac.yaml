@@ -1,7 +1,17 @@
+{{- if dig "create" true (.Values.serviceAccount | default dict) }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  {{- include "ottla.metadata" (list . "") | nindent 2 }}
+  name: {{ include "ottla.serviceAccount" . }}
+  namespace: {{ quote .Release.Namespace }}
+  labels:
+    {{- include "ottla.labels" . | nindent 4 }}
+  {{- with (.Values.serviceAccount).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
+{{- else if .Values.serviceAccount.annotations }}
+  {{- fail "serviceAccount.annotations has no effect with serviceAccount.create=false: annotate your own service account" }}
+{{- end }}
 {{- if .Values.rack.enabled }}
 {{- $role := printf "%s:%s:rack" .Release.Namespace (include "ottla.name" .) }}
 ---
@@ -22,5 +32,5 @@ metadata:
     {{- include "ottla.labels" . | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ quote $role }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ include "ottla.name" . }}, namespace: {{ quote .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ include "ottla.serviceAccount" . }}, namespace: {{ quote .Release.Namespace }}}
 {{- end }}
