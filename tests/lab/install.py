@@ -29,6 +29,7 @@ RUST_DRIVER = WORK / "rust-driver/debug/ottla-interop"
 #: The same program with optimisation. The benchmarks link against the librdkafka of this build.
 RUST_RELEASE = WORK / "rust/release/ottla-interop"
 TOOLS_ARCHIVE = WORK / "tools.jsa"
+AZURITE = WORK / "azurite/node_modules/azurite/dist/src"
 #: The parts that `lab.clients.drivers` needs.
 DRIVERS = ("rust", "go", "java", "python", "node")
 
@@ -172,6 +173,19 @@ def node() -> None:
     once("node", manifests, fetch)
 
 
+def azurite() -> None:
+    def fetch() -> None:
+        shutil.rmtree(WORK / "azurite", ignore_errors=True)
+        output("npm", "install", "--prefix", WORK / "azurite", "--ignore-scripts", "--no-audit", "--no-fund", package)
+        # Azurite loads its telemetry library even with --disableTelemetry.
+        module, loading = AZURITE / "common/Telemetry.js", 'require("applicationinsights")'
+        check(loading in module.read_text(), f"cannot remove the telemetry library from {module}")
+        module.write_text(module.read_text().replace(loading, "undefined"))
+    need("npm", "nodejs", "npm")
+    package = "azurite@3.37.0"
+    once("azurite", [package], fetch)
+
+
 def rust(program: Path, *options: str, **variables: str) -> None:
     need("make")
     need("c++", "gcc", "g++")
@@ -230,6 +244,7 @@ PARTS: dict[str, Callable[[], None]] = {
     "mirror-maker": lambda: jars(CLIENTS / "mirror-maker/pom.xml", "mirror-maker"),
     "stepwise": stepwise,
     "seaweedfs": lambda: conda("seaweedfs", "seaweedfs=4.18"),
+    "azurite": azurite,
     "kafka-tiered": lambda: jars(CLIENTS / "kafka-tiered/pom.xml", "kafka-tiered"),
     "queues": queues,
 }

@@ -38,6 +38,11 @@ def described(site: Site, topic: str) -> Any:
     return site.json("topic", "describe", topic)["topics"][0]
 
 
+def topic_directory(site: Site, topic: str) -> str:
+    """The name of the topic's directories below `tier` and `copies`."""
+    return base64.urlsafe_b64decode(described(site, topic)["id"] + "==").hex()
+
+
 def wait_until_remote(site: Site, topics: Iterable[str]) -> None:
     """Waits until the records that the topics have now have left the leaders' disks."""
     for (topic, index), end in site.ends(topics).items():
@@ -61,9 +66,9 @@ def check_objects(site: Site, store: Store, topics: Iterable[str]) -> int:
     prefix, count = own_prefix(site, store), 0
     left = set(store.keys(prefix)) - {f"{prefix}owner", max(store.keys(f"{prefix}sweeps/"), default="")}
     for topic in topics:
-        description = described(site, topic)
+        description, name = described(site, topic), topic_directory(site, topic)
         for index, partition in enumerate(description["partitions"]):
-            directory = f"{prefix}tier/{base64.urlsafe_b64decode(description['id'] + '==').hex()}/{index}/"
+            directory = f"{prefix}tier/{name}/{index}/"
             chunks, manifests = (sorted(key for key in left if key.startswith(directory) and key.endswith(kind)) for kind in (".chunk", ".manifest"))
             check(len(manifests) == 1, f"{topic}-{index} has {len(manifests)} manifests: {manifests[:4]}")
             start, end = site.offset((topic, index), EARLIEST), partition["remote_end_offset"]
