@@ -34,6 +34,8 @@ class FaultyProxy(ThreadingHTTPServer):
         self.turns = {kind: itertools.cycle(faults) for kind, faults in PLAN.items()}
         #: The keys that have not been read since their upload.
         self.unread: set[str] = set()
+        #: The key of every GET request for an object.
+        self.fetched: list[str] = []
         #: Uploads whose senders have given up, and that have not reached the store yet.
         self.held: list[tuple[str, bytes]] = []
         self.lock = threading.Lock()
@@ -52,6 +54,7 @@ class FaultyProxy(ThreadingHTTPServer):
             elif method == "GET" and key:
                 kind = READ_BACK if key in self.unread else DOWNLOAD
                 self.unread.discard(key)
+                self.fetched.append(key)
             else:
                 kind = SWEEP
             if self.is_down:
