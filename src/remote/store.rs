@@ -26,6 +26,9 @@ pub enum Error {
     /// Something other than the store has failed.
     #[error("{0}")]
     Local(String),
+    /// The store has refused to delete these objects, for example because they are locked. It has deleted the others.
+    #[error("the store refuses to delete {}: {reason}", names.first().map_or("an object", String::as_str))]
+    Refused { names: Vec<String>, reason: String },
 }
 
 /// An object in a listing.
@@ -49,7 +52,7 @@ pub trait Store {
     /// All objects in and below a directory.
     fn list(&self, directory: &str) -> Listing;
 
-    /// Deletes those of the objects that exist.
+    /// Deletes those of the objects that exist. If the store keeps some, the error is [`Error::Refused`].
     async fn delete(&self, names: Vec<String>) -> Result<()>;
 
     /// Waits before another attempt.
