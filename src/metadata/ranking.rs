@@ -82,9 +82,12 @@ pub fn most_complete<K: Copy>(
     let members = logs.filter(|it| it.is_member && it.is_sound(leader_epoch));
     let (witnesses, emptied): (Vec<_>, Vec<_>) = members.partition(|it| it.last_epoch.is_some());
     let best_member = witnesses.iter().max_by_key(|log| extent(log));
-    // An imported log that retention had emptied has no epoch to rank it by, but its high watermark says how far the partition had come.
+    // A log that retention emptied or that began anew has no epoch to rank it by, but its high watermark says how far the partition had
+    // come. A shorter log would use those offsets a second time.
     let reached = emptied.iter().map(|it| it.high_watermark).max();
-    let reached = reached.filter(|_| awaits_survivors).unwrap_or_default();
+    let reached = reached.unwrap_or_default();
+    // In an imported partition, a longer log outside the members may hold records that were never committed.
+    let needs_member = awaits_survivors && reached > Offset::ZERO;
     let is_contradicted = |log: &Candidate<'_>| {
         witnesses
             .iter()
@@ -95,7 +98,7 @@ pub fn most_complete<K: Copy>(
     let best = candidates.iter().rev().max_by_key(|(_, log)| {
         let has_abandoned_epoch = (has_credible_member && is_contradicted(log))
             || (!log.is_member && best_member.is_some_and(|it| log.diverges(it, it.log_end)));
-        let is_outdated = log.log_end < reached || (reached > Offset::ZERO && !log.is_member);
+        let is_outdated = log.log_end < reached || (needs_member && !log.is_member);
         let is_plausible = log.is_plausible(leader_epoch);
         let is_credible = (is_plausible, !has_abandoned_epoch, !is_outdated);
         let is_sound = log.is_sound(leader_epoch);
@@ -107,6 +110,26 @@ pub fn most_complete<K: Copy>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_that_began_anew_comes_before_a_log_that_ends_below_its_start() {
+        let epoch = LeaderEpoch::from_wire(1).unwrap();
+        let start = Offset::ZERO;
+        let epochs = [EpochEntry { epoch, start }];
+        let member = Candidate {
+            is_intact: true,
+            is_member: true,
+            ..Candidate::new(None, &[], 32_u32.into(), 32_u32.into())
+        };
+        for (end, expected) in [(9_u32, "member"), (40, "other")] {
+            let other = Candidate {
+                is_intact: true,
+                ..Candidate::new(Some(epoch), &epochs, end.into(), end.into())
+            };
+            let logs = [("other", other), ("member", member)];
+            assert_eq!(most_complete(&logs, epoch, false), Some(expected));
+        }
+    }
 
     /// One member had cut its log for a reversal and the other had not, so a replica that was far behind won.
     #[test]
