@@ -57,7 +57,7 @@ pub use node::{
     BrokerConfig, ControllerConfig, NetworkConfig, NodeConfig, QuotaWindows, ReplicaConfig,
     StorageConfig,
 };
-pub use remote::{BackupConfig, LiveRemoteConfig, REMOTE_STORAGE_URL, RemoteConfig};
+pub use remote::{BackupConfig, LiveRemoteConfig, REMOTE_STORAGE_URL, RemoteConfig, RestoreSource};
 pub use security::{Secret, SecurityConfig};
 pub use source::{ConfigError, Origin, Sources, StaticConfig, StaticValue};
 pub use tiering::Tiering;

@@ -14,6 +14,8 @@ pub const REMOTE_STORAGE_URL: &str = "remote.storage.url";
 pub(super) const SYSTEM_ENABLE: &str = "remote.log.storage.system.enable";
 
 const ENDPOINT: &str = "remote.storage.endpoint";
+const SOURCE_URL: &str = "restore.source.url";
+const SOURCE_ENDPOINT: &str = "restore.source.endpoint";
 
 /// The object store behind tiered storage and backups.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +29,7 @@ pub struct RemoteConfig {
     pub access_key: Option<Secret>,
     /// The secret for S3, the key for Azure, or the JSON of a service account for Google.
     pub secret_key: Option<Secret>,
-    /// The deadline of one request to the store.
+    /// How long a request to the store may make no progress.
     pub request_timeout: Duration,
     /// The disk space for downloaded records.
     pub cache_bytes: u64,
@@ -36,6 +38,30 @@ pub struct RemoteConfig {
     /// How often a leader uploads segments and applies retention.
     pub round_interval: Duration,
     pub backup: BackupConfig,
+    /// `ssl.allow.legacy.certificates`.
+    pub allows_legacy_certificates: bool,
+    pub source: RestoreSource,
+}
+
+/// `restore.source.*`: how the store from which the cluster is restored differs from its own.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RestoreSource {
+    url: Option<String>,
+    endpoint: Option<String>,
+    region: Option<String>,
+    access_key: Option<Secret>,
+    secret_key: Option<Secret>,
+}
+
+impl RestoreSource {
+    /// The present URL of the old cluster's directory, which was at `recorded` during the restore.
+    pub fn locate(&self, recorded: &str) -> String {
+        let Some(url) = self.url.as_deref().map(|it| it.trim_end_matches('/')) else {
+            return recorded.to_owned();
+        };
+        let directory = &recorded[recorded.rfind('/').unwrap_or(0)..];
+        format!("{}{directory}", url.strip_suffix(directory).unwrap_or(url))
+    }
 }
 
 /// The schedule of backups.
@@ -67,6 +93,28 @@ pub struct LiveRemoteConfig {
 }
 
 impl RemoteConfig {
+    /// The settings for reading the store from which the cluster is restored. Those of the cluster's own store fill the gaps, unless
+    /// the two URLs name different clouds.
+    #[must_use]
+    pub fn for_source(&self) -> Self {
+        let source = self.source.clone();
+        let clouds = [&self.url, &source.url]
+            .map(|url| Some(url.as_ref()?.split_once("://")?.0).filter(|it| *it != "file"));
+        let own =
+            Some(self).filter(|_| !matches!(clouds, [Some(one), Some(other)] if one != other));
+        // A secret belongs to its access key.
+        let own_keys =
+            own.filter(|it| source.access_key.is_none() || source.access_key == it.access_key);
+        Self {
+            url: source.url.or_else(|| self.url.clone()),
+            endpoint: source.endpoint.or_else(|| own?.endpoint.clone()),
+            region: source.region.or_else(|| own?.region.clone()),
+            access_key: source.access_key.or_else(|| own_keys?.access_key.clone()),
+            secret_key: source.secret_key.or_else(|| own_keys?.secret_key.clone()),
+            ..self.clone()
+        }
+    }
+
     pub(super) fn resolve(typed: &Typed<'_>) -> Result<Self, ConfigError> {
         // Templates and containers give an empty value for a setting that they leave unset.
         let text = |key| typed.text(key).filter(|text| !text.is_empty());
@@ -80,6 +128,14 @@ impl RemoteConfig {
             cache_bytes: typed.number("remote.storage.cache.bytes").unwrap_or(0),
             sweep_interval: typed.millis("remote.storage.sweep.interval.ms"),
             round_interval: typed.millis("remote.log.manager.task.interval.ms"),
+            allows_legacy_certificates: typed.flag("ssl.allow.legacy.certificates"),
+            source: RestoreSource {
+                url: text(SOURCE_URL),
+                endpoint: text(SOURCE_ENDPOINT),
+                region: text("restore.source.region"),
+                access_key: text("restore.source.access.key").map(Secret::from),
+                secret_key: text("restore.source.secret.key").map(Secret::from),
+            },
             backup: BackupConfig {
                 is_enabled: typed.flag("backup.enable"),
                 interval: typed.millis("backup.interval.ms"),
@@ -100,6 +156,12 @@ impl RemoteConfig {
         const NO_STORE: &str = "this needs an object store: set remote.storage.url to s3://BUCKET, gs://BUCKET, az://CONTAINER or file:///PATH";
         if let Some(endpoint) = &self.endpoint {
             check_endpoint(endpoint).map_err(|reason| (ENDPOINT, reason))?;
+        }
+        if let Some(endpoint) = &self.source.endpoint {
+            check_endpoint(endpoint).map_err(|reason| (SOURCE_ENDPOINT, reason))?;
+        }
+        if let Some(url) = &self.source.url {
+            check_url(url).map_err(|reason| (SOURCE_URL, reason))?;
         }
         match (&self.url, switch) {
             (Some(_), Some("false")) => Err((

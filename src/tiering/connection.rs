@@ -216,14 +216,17 @@ impl Agent {
         if let Some(known) = self.connection.borrow().as_ref().filter(|it| it.id == *id) {
             return Ok(known.clone());
         }
-        let open = |url| Cloud::open(url, config, self.traffic.clone());
-        let cloud = open(url)?.below(id);
+        let open = |url: &str, config: &_| Cloud::open(url, config, self.traffic.clone());
+        let cloud = open(url, config)?.below(id);
         let origin = match origin
             .as_ref()
             .filter(|_| image.remote().inherited_bytes() > 0)
         {
             Some(origin) => Some((
-                Rc::new(open(&origin.url)?) as Rc<dyn Store>,
+                Rc::new(open(
+                    &config.source.locate(&origin.url),
+                    &config.for_source(),
+                )?) as Rc<dyn Store>,
                 origin.first_own_generation,
             )),
             None => None,

@@ -114,7 +114,11 @@ error => error.into(),
 
 /// The backups in `--from`, or else in the directories below it. Those of one directory follow each other, with the newest first.
 async fn find(request: &RestoreRequest) -> Result<Vec<Listed>> {
-    let top = Cloud::open(&request.from, &request.config.remote, Rc::default())?;
+    let top = Cloud::open(
+        &request.from,
+        &request.config.remote.for_source(),
+        Rc::default(),
+    )?;
     let mut all = backups_in(&top).await?;
     if all.is_empty() {
         let mut directories = top.directories().await?;
