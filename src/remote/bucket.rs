@@ -17,6 +17,9 @@ use crate::{Error, Result, Store, frame};
 /// The pauses between the attempts of one operation, in milliseconds.
 const PAUSES: [u64; 4] = [20, 100, 400, 1500];
 
+/// While the store throttles, the last pause is repeated up to this many pauses in all, which take about half a minute.
+const THROTTLED_PAUSES: usize = 16;
+
 /// The most that is read of an object whose size no record states.
 const UNLISTED_BYTES_MAX: u64 = 1 << 30;
 
@@ -52,6 +55,12 @@ pub struct Bucket {
     buffers: Buffers,
 }
 
+/// Whether the store has asked for fewer requests, in the words of S3, Azure or Google.
+pub(crate) fn is_throttling(error: &Error) -> bool {
+    const SIGNS: [&str; 3] = ["SlowDown", "ServerBusy", "Too Many Requests"];
+    matches!(error, Error::Store(reason) if SIGNS.iter().any(|it| reason.contains(it)))
+}
+
 /// Counts the attempts of one operation.
 #[derive(Default)]
 pub(crate) struct Attempts(usize);
@@ -59,7 +68,10 @@ pub(crate) struct Attempts(usize);
 impl Attempts {
     /// Waits for the next attempt, or returns the error if that was the last one.
     pub(crate) async fn failed(&mut self, store: &dyn Store, error: Error) -> Result<()> {
-        let pause = *PAUSES.get(self.0).ok_or(error)?;
+        let further = PAUSES
+            .last()
+            .filter(|_| self.0 < THROTTLED_PAUSES && is_throttling(&error));
+        let pause = *PAUSES.get(self.0).or(further).ok_or(error)?;
         self.0 += 1;
         store
             .pause(Duration::from_millis(pause + store.nonce() % pause))

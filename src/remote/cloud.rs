@@ -2,6 +2,7 @@
 
 mod check;
 mod open;
+mod reasons;
 mod witness;
 
 use std::cell::Cell;
@@ -15,9 +16,13 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use object_store::{GetResultPayload, ObjectStore, ObjectStoreExt};
+use tokio::time::Instant;
 
+use self::reasons::{Secrets, is_gone, is_refusal, reason_of, wants_checksum};
+use crate::bucket::{Attempts, is_throttling};
 use crate::name::Name;
-use crate::{Error, Listed, Listing, Result, Store};
+use crate::transport::SILENT;
+use crate::{Error, Listed, Listing, Result, Store, Window};
 
 /// How often `object_store` repeats a request of a listing or a deletion.
 const RETRIES: u32 = 4;
@@ -25,7 +30,12 @@ const RETRIES: u32 = 4;
 /// The objects in one response of a listing.
 const LIST_COUNT: u64 = 1000;
 
-const REASON_LENGTH_MAX: usize = 400;
+/// The most objects that `object_store` deletes with one request.
+const DELETE_COUNT: usize = 1000;
+const DELETE_COUNT_AZURE: usize = 256;
+
+/// A smaller upload hardly burdens a link, and does not wait for the larger ones.
+const LARGE_BYTES: usize = 128 << 10;
 
 /// The requests so far.
 #[derive(Debug, Default)]
@@ -43,6 +53,14 @@ fn add(counter: &Cell<u64>, amount: usize) {
     counter.update(|count| count + amount as u64);
 }
 
+/// What the uploads so far have shown about a store.
+#[derive(Default)]
+struct Uploads {
+    window: Window,
+    need_checksums: Cell<bool>,
+    are_versioned: Cell<bool>,
+}
+
 /// A prefix in S3, Google Cloud Storage, Azure or a file system.
 #[derive(Clone)]
 pub struct Cloud {
@@ -52,17 +70,24 @@ pub struct Cloud {
     once: Rc<dyn ObjectStore>,
     /// The client for listings and deletions, which repeats failed requests.
     retrying: Rc<dyn ObjectStore>,
+    /// Like `once`, for an S3 bucket that demands a checksum with each upload. Other buckets are spared the hashing.
+    checksumming: Option<Rc<dyn ObjectStore>>,
+    uploads: Rc<Uploads>,
     /// The prefix's directory, if the store is a file system.
     files: Option<PathBuf>,
     within: Duration,
-    /// Texts that must not appear in an error, although a store may echo them (A3).
-    secrets: Rc<[String]>,
+    secrets: Rc<Secrets>,
     traffic: Rc<Traffic>,
 }
 
 impl Cloud {
     pub fn url(&self) -> &str {
         &self.url
+    }
+
+    /// Limits the concurrent uploads of chunks, including those that are already waiting or being repeated.
+    pub fn limit_uploads(&self, count: usize) {
+        self.uploads.window.set_limit(count);
     }
 
     /// A directory below this prefix.
@@ -78,15 +103,15 @@ impl Cloud {
 
     /// The names of the directories directly below this prefix.
     pub async fn directories(&self) -> Result<Vec<String>> {
-        add(&self.traffic.lists, 1);
-        let listed = self
-            .call(
-                "list",
-                "",
-                RETRIES,
-                self.retrying.list_with_delimiter(Some(&self.prefix)),
-            )
-            .await?;
+        let mut attempts = Attempts::default();
+        let listed = loop {
+            add(&self.traffic.lists, 1);
+            let listing = self.retrying.list_with_delimiter(Some(&self.prefix));
+            match self.call("list", "", RETRIES, listing).await {
+                Err(error) if is_throttling(&error) => attempts.failed(self, error).await?,
+                listed => break listed?,
+            }
+        };
         Ok(listed
             .common_prefixes
             .iter()
@@ -145,65 +170,105 @@ impl Cloud {
         }
     }
 
+    /// Like [`Self::call`], for the upload or download of an object. Over HTTP, the transport's deadline for silence is the only one.
+    async fn transfer<T>(
+        &self,
+        verb: &str,
+        name: &str,
+        call: LocalBoxFuture<'_, object_store::Result<T>>,
+    ) -> Result<T> {
+        if self.files.is_some() {
+            return self.call(verb, name, 0, call).await;
+        }
+        call.await
+            .map_err(|error| self.failed(verb, name, Some(error)))
+    }
+
     fn failed(&self, verb: &str, name: &str, error: Option<object_store::Error>) -> Error {
         add(&self.traffic.failures, 1);
-        let mut reason = match error {
+        let reason = match error {
             Some(object_store::Error::NotFound { .. }) if verb == "read" => {
                 return Error::Missing(format!("{}/{name}", self.url));
             }
-            Some(error) => reason_of(&error),
-            None => "the store did not answer within remote.storage.request.timeout.ms".to_owned(),
+            Some(error) => self.secrets.hide(reason_of(&error)),
+            None => SILENT.to_owned(),
         };
-        for secret in self.secrets.iter() {
-            reason = reason.replace(secret, "(hidden)");
-        }
-        let reason: String = reason
-            .chars()
-            .filter(|it| !it.is_control())
-            .take(REASON_LENGTH_MAX)
-            .collect();
         Error::Store(format!("cannot {verb} {}: {reason}", self.url))
     }
-}
 
-/// The innermost cause, which does not contain the request's URL. Of an error page only the code and the message are kept, because
-/// the rest may repeat the request's headers.
-fn reason_of(error: &dyn std::error::Error) -> String {
-    if let Some(source) = error.source() {
-        return reason_of(source);
+    async fn upload(&self, name: &str, bytes: Bytes) -> object_store::Result<()> {
+        let (path, uploads) = (self.path(name), &self.uploads);
+        let stored = loop {
+            let has_checksum = uploads.need_checksums.get();
+            let client = self
+                .checksumming
+                .as_ref()
+                .filter(|_| has_checksum)
+                .unwrap_or(&self.once);
+            match client.put(&path, bytes.clone().into()).await {
+                // The store has rejected this attempt, so it cannot land later, and the name may be used again.
+                Err(error) if !has_checksum && wants_checksum(&error) => {
+                    uploads.need_checksums.set(true);
+                }
+                stored => break stored?,
+            }
+        };
+        // Google numbers the generations of objects in every bucket.
+        let has_version =
+            stored.version.is_some_and(|it| it != "null") && !self.url.starts_with("gs:");
+        uploads.are_versioned.set(has_version);
+        Ok(())
     }
-    let text = error.to_string();
-    let element = |name: &str| text.split_once(name)?.1.split(['<', '\n']).next();
-    let parts = [
-        text.split('<').next(),
-        element("<Code>"),
-        element("<Message>"),
-    ];
-    parts
-        .into_iter()
-        .flatten()
-        .map(|it| it.trim_end_matches([':', ' ', '.']))
-        .collect::<Vec<_>>()
-        .join(": ")
+
+    /// Deletes as many objects as fit into one request. Returns for each the reason for which the store keeps it, if it does.
+    async fn delete_batch(&self, names: &[String]) -> Result<Vec<Option<String>>> {
+        let paths: Vec<_> = names.iter().map(|name| Ok(self.path(name))).collect();
+        let mut outcomes = self
+            .retrying
+            .delete_stream(stream::iter(paths).boxed())
+            .map(|outcome| match outcome {
+                Ok(_) => Ok(None),
+                Err(error) if is_gone(&error) => Ok(None),
+                Err(error) if is_refusal(&error) => Ok(Some(reason_of(&error))),
+                Err(error) => Err(error),
+            });
+        let mut refusals = Vec::new();
+        while let Some(refusal) = self
+            .call(
+                "delete from",
+                "",
+                RETRIES,
+                outcomes.try_next().boxed_local(),
+            )
+            .await?
+        {
+            refusals.push(refusal);
+        }
+        // The outcomes are in the order of the names, but a request that fails as a whole has only one.
+        refusals.resize(names.len(), refusals.last().cloned().flatten());
+        Ok(refusals)
+    }
 }
 
 #[async_trait(?Send)]
 impl Store for Cloud {
     async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
-        add(&self.traffic.puts, 1);
         let size = bytes.len();
-        self.call(
-            "write to",
-            name,
-            0,
-            self.once
-                .put(&self.path(name), bytes.into())
-                .map(|it| it.map(drop))
-                .boxed_local(),
-        )
-        .await?;
-        add(&self.traffic.uploaded_bytes, size);
-        Ok(())
+        let turn = if size >= LARGE_BYTES {
+            Some(self.uploads.window.acquire().await)
+        } else {
+            None
+        };
+        add(&self.traffic.puts, 1);
+        let began = Instant::now();
+        let result = self
+            .transfer("write to", name, self.upload(name, bytes).boxed_local())
+            .await;
+        // A quick failure says nothing about the link.
+        if let Some(turn) = turn.filter(|_| result.is_ok() || began.elapsed() >= self.within) {
+            turn.took(began.elapsed(), self.within);
+        }
+        result.inspect(|()| add(&self.traffic.uploaded_bytes, size))
     }
 
     async fn get(&self, name: &str, take: &mut dyn FnMut(Bytes) -> bool) -> Result<()> {
@@ -225,24 +290,32 @@ impl Store for Cloud {
             }
             Ok(())
         };
-        self.call("read", name, 0, read.boxed_local()).await
+        self.transfer("read", name, read.boxed_local()).await
     }
 
     fn list(&self, directory: &str) -> Listing {
-        let first = (
-            self.clone(),
-            self.retrying.list(Some(&self.path(directory))),
-            0_u64,
-        );
-        let listing = stream::try_unfold(first, async |(this, mut objects, count)| {
+        let path = self.path(directory);
+        let first = (self.clone(), self.retrying.list(Some(&path)), path, 0_u64);
+        let listing = stream::try_unfold(first, async |(this, mut objects, path, count)| {
             add(
                 &this.traffic.lists,
                 usize::from(count.is_multiple_of(LIST_COUNT)),
             );
-            let Some(object) = this
-                .call("list", "", RETRIES, objects.try_next().boxed_local())
-                .await?
-            else {
+            let mut attempts = Attempts::default();
+            let next = loop {
+                match this
+                    .call("list", "", RETRIES, objects.try_next().boxed_local())
+                    .await
+                {
+                    // Not every store lists in order, so a listing can start again only while it has returned nothing.
+                    Err(error) if count == 0 && is_throttling(&error) => {
+                        attempts.failed(&this, error).await?;
+                        objects = this.retrying.list(Some(&path));
+                    }
+                    next => break next?,
+                }
+            };
+            let Some(object) = next else {
                 return Ok(None);
             };
             let name: Path = object
@@ -256,7 +329,7 @@ impl Store for Cloud {
                     name: name.into(),
                     size: object.size,
                 },
-                (this, objects, count + 1),
+                (this, objects, path, count + 1),
             )))
         });
         listing.boxed_local()
@@ -264,25 +337,26 @@ impl Store for Cloud {
 
     async fn delete(&self, names: Vec<String>) -> Result<()> {
         add(&self.traffic.deletes, 1);
-        let paths: Vec<_> = names.iter().map(|name| Ok(self.path(name))).collect();
-        let mut outcomes = self
-            .retrying
-            .delete_stream(stream::iter(paths).boxed())
-            .map(|outcome| match outcome {
-                Ok(_) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-                Err(error) => Err(error),
-            });
-        while self
-            .call(
-                "delete from",
-                "",
-                RETRIES,
-                outcomes.try_next().boxed_local(),
-            )
-            .await?
-            .is_some()
-        {}
-        Ok(())
+        let count = if self.url.starts_with("az:") {
+            DELETE_COUNT_AZURE
+        } else {
+            DELETE_COUNT
+        };
+        let (mut refused, mut first_reason) = (Vec::new(), None);
+        for batch in names.chunks(count) {
+            for (name, refusal) in batch.iter().zip(self.delete_batch(batch).await?) {
+                if let Some(reason) = refusal {
+                    refused.push(name.clone());
+                    first_reason.get_or_insert(reason);
+                }
+            }
+        }
+        first_reason.map_or(Ok(()), |reason| {
+            Err(Error::Refused {
+                names: refused,
+                reason: self.secrets.hide(reason),
+            })
+        })
     }
 
     async fn pause(&self, time: Duration) {

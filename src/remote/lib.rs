@@ -27,9 +27,11 @@ pub mod sweep;
 pub mod tier;
 mod transport;
 pub mod upload;
+mod window;
 
 pub use async_trait::async_trait;
 pub use bucket::{Bucket, Limits};
 pub use cloud::{Cloud, Traffic};
 pub use seal::fingerprint;
 pub use store::{Error, Listed, Listing, Result, Store};
+pub use window::{Turn, Window};

@@ -4,6 +4,7 @@
 //! - Files that don't work (a new certificate whose key is not there yet) leave the last good ones in use.
 //! - Sessions are not resumed: every connection shows a certificate that is valid and trusted now.
 
+mod authorities;
 mod inline;
 pub(crate) mod refused;
 pub(crate) mod replacement;
@@ -12,6 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use ottla_config::Secret;
 use ottla_config::tls::{ClientAuth, Store, TlsConfig};
 use ottla_telemetry::clock;
 use rustls::crypto::CryptoProvider;
@@ -24,6 +26,7 @@ use super::keystore::{Contents, Purpose};
 use super::trust::{self, ClientTrust, ServerTrust};
 use super::{SetupError, files};
 
+pub use authorities::client_trusting;
 pub use refused::naming_refused_certificate;
 
 /// The bytes of the stores: those of the identity, and that of the trusted certificates.
@@ -33,12 +36,15 @@ struct Stored {
     trust: Option<Vec<u8>>,
 }
 
+fn read(store: &Store) -> Result<Vec<u8>, SetupError> {
+    match store {
+        Store::File(path) => files::read(path),
+        Store::Text(_, text) => Ok(text.expose().as_bytes().to_vec()),
+    }
+}
+
 impl Stored {
     fn read(config: &TlsConfig) -> Result<Self, SetupError> {
-        let read = |store: &Store| match store {
-            Store::File(path) => files::read(path),
-            Store::Text(_, text) => Ok(text.expose().as_bytes().to_vec()),
-        };
         Ok(Self {
             identity: config.identity.iter().map(read).collect::<Result<_, _>>()?,
             trust: config.trust.as_ref().map(read).transpose()?,
@@ -357,10 +363,17 @@ fn trusted(
     stored: &Stored,
 ) -> Result<Vec<CertificateDer<'static>>, SetupError> {
     let Some((store, bytes)) = config.trust.as_ref().zip(stored.trust.as_ref()) else {
-        return Ok(rustls_native_certs::load_native_certs().certs);
+        return Ok(authorities::of_system());
     };
+    certificates_in(store, bytes, config.trust_password.as_ref())
+}
+
+fn certificates_in(
+    store: &Store,
+    bytes: &[u8],
+    password: Option<&Secret>,
+) -> Result<Vec<CertificateDer<'static>>, SetupError> {
     let mut contents = Contents::default();
-    let password = config.trust_password.as_ref();
     contents
         .add(bytes, Purpose::Trust { password })
         .map_err(|problem| SetupError::content(store, problem))?;
@@ -416,6 +429,12 @@ pub(super) fn hinted(text: String) -> String {
             "the other side does not accept the certificate that it was shown",
         ),
     ];
+    let text = match authorities::PROBLEM.get() {
+        Some(problem) if text.to_ascii_lowercase().contains("issuer") => {
+            format!("{text}; {problem}")
+        }
+        _ => text,
+    };
     match HINTS.iter().find(|(sign, _)| text.contains(sign)) {
         Some((_, hint)) => format!("{hint} ({text})"),
         None => text,

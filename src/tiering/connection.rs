@@ -234,6 +234,7 @@ impl Agent {
         let bucket = Bucket::new(Rc::new(cloud.clone()), origin, Limits::default());
         let uploads = self.broker.live.borrow().remote.uploads;
         bucket.uploads.add_permits(uploads);
+        cloud.limit_uploads(uploads);
         let connection = Rc::new(Connection {
             id: id.clone(),
             cloud,

@@ -154,8 +154,9 @@ async fn serve(agent: &Rc<Agent>, (key, wanted_lineage, at): Place, ahead: usize
 
 async fn download(agent: Rc<Agent>, place @ (key, ..): Place, chunk: Span, evicted: Vec<Stored>) {
     let stored = async {
-        let _permit = agent.transfers.downloads.acquire().await;
+        let turn = agent.transfers.downloads.acquire().await;
         transfers::pace(&agent.transfers.download_rate, chunk.object.size).await;
+        let began = clock::mono();
         let bytes = agent
             .connection()?
             .bucket
@@ -166,6 +167,10 @@ async fn download(agent: Rc<Agent>, place @ (key, ..): Place, chunk: Span, evict
             )
             .await?;
         let broker = agent.broker.clone();
+        turn.took(
+            clock::mono().since(began),
+            broker.config.remote.request_timeout,
+        );
         aside(move || {
             drop(evicted);
             store(&broker, offset(chunk.object.number), &bytes)

@@ -3,37 +3,29 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use ottla_remote::Window;
 use tokio::sync::Semaphore;
 
 use super::{Agent, spawn};
 use crate::clock;
 use crate::throttle::Throttle;
 
+#[derive(Default)]
 pub(super) struct Transfers {
-    pub(super) downloads: Semaphore,
-    download_permits: Cell<usize>,
+    pub(super) downloads: Window,
     pub(super) upload_rate: Throttle,
     pub(super) download_rate: Throttle,
-}
-
-impl Default for Transfers {
-    fn default() -> Self {
-        Self {
-            downloads: Semaphore::new(0),
-            download_permits: Cell::new(0),
-            upload_rate: Throttle::default(),
-            download_rate: Throttle::default(),
-        }
-    }
 }
 
 pub(super) async fn follow_settings(agent: Rc<Agent>) {
     let mut live = agent.broker.live.subscribe();
     loop {
-        let (settings, agent) = (live.borrow_and_update().remote, agent.clone());
+        let settings = live.borrow_and_update().remote;
+        agent.transfers.downloads.set_limit(settings.downloads);
         agent.transfers.upload_rate.set(settings.upload_rate);
         agent.transfers.download_rate.set(settings.download_rate);
         if let Some(connection) = agent.connection.borrow().clone() {
+            connection.cloud.limit_uploads(settings.uploads);
             spawn(async move {
                 resize(
                     &connection.bucket.uploads,
@@ -43,21 +35,13 @@ pub(super) async fn follow_settings(agent: Rc<Agent>) {
                 .await;
             });
         }
-        spawn(async move {
-            resize(
-                &agent.transfers.downloads,
-                &agent.transfers.download_permits,
-                settings.downloads,
-            )
-            .await;
-        });
         if live.changed().await.is_err() {
             return;
         }
     }
 }
 
-/// A reduction waits in line for the permits that it takes away.
+/// Changes how many chunks may be in memory. A reduction waits in line for the permits that it takes away.
 async fn resize(semaphore: &Semaphore, permits: &Cell<usize>, wanted: usize) {
     let before = permits.replace(wanted);
     semaphore.add_permits(wanted.saturating_sub(before));

@@ -31,5 +31,6 @@ mod repair;
 mod restore;
 mod secure;
 mod share;
+mod stores;
 mod testing;
 mod tiering;

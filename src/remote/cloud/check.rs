@@ -30,11 +30,17 @@ impl Cloud {
         }
     }
 
-    /// Writes, reads, lists and deletes an object.
+    /// Writes, reads, lists and deletes an object. A store may refuse the deletion, because a retention policy protects new objects.
     pub async fn probe(&self) -> Result<()> {
         let (mut attempts, mut names) = (Attempts::default(), Vec::new());
         while let Err(error) = self.probe_once(&mut names).await {
             attempts.failed(self, error).await?;
+        }
+        if self.uploads.are_versioned.get() {
+            tracing::warn!(
+                url = self.url,
+                "the bucket is versioned, so sweeps free no space and erase nothing unless a lifecycle rule expires noncurrent versions"
+            );
         }
         Ok(())
     }
@@ -52,7 +58,13 @@ impl Cloud {
             .list(PROBES)
             .try_any(|it| std::future::ready(it.name == name))
             .await?;
-        self.delete(names.clone()).await?;
+        match self.delete(names.clone()).await {
+            Err(error @ Error::Refused { .. }) => tracing::warn!(
+                url = self.url,
+                "{error}. Unless the bucket has a retention policy, allow this node to delete objects"
+            ),
+            deleted => deleted?,
+        }
         is_listed.then_some(()).ok_or_else(|| {
             Error::Store(format!(
                 "{} does not list an object that was just written",
