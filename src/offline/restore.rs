@@ -138,7 +138,7 @@ fn brokers(request: &RestoreRequest) -> Result<Vec<i32>> {
 
 /// The secret facts, or `None` if the old cluster had some that are not restored.
 fn secrets(request: &RestoreRequest, backup: &Backup) -> Result<Option<Vec<Record>>> {
-    const WAY_OUT: &str = "set backup.passphrase as on the old cluster, or add --without-secrets to restore everything except users and passwords";
+    const WAY_OUT: &str = "set backup.passphrase as on the old cluster, including any white space, or add --without-secrets to restore everything except users and passwords";
     if !backup.has_secrets() {
         return Ok((!backup.lacks_secrets).then(Vec::new));
     }

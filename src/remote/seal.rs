@@ -39,8 +39,21 @@ pub(crate) fn seal(passphrase: &str, mut bytes: Vec<u8>) -> Option<Vec<u8>> {
     Some([&salt[..], nonce.as_ref(), &bytes].concat())
 }
 
-/// `None` if the passphrase is wrong.
+/// `None` if the passphrase is wrong. A passphrase from a file has or lacks the file's last line break, depending on how it was
+/// passed on, so each spelling is tried. Sealing and fingerprints use the exact text, on which all releases agree.
 pub(crate) fn open(passphrase: &str, sealed: &[u8]) -> Option<Vec<u8>> {
+    let line = passphrase.trim_end_matches(['\r', '\n']);
+    let spellings = ["", "\n", "\r\n", "\r", "\n\n"].map(|end| format!("{line}{end}"));
+    let others = spellings
+        .iter()
+        .map(String::as_str)
+        .filter(|it| *it != passphrase);
+    std::iter::once(passphrase)
+        .chain(others)
+        .find_map(|it| open_exactly(it, sealed))
+}
+
+fn open_exactly(passphrase: &str, sealed: &[u8]) -> Option<Vec<u8>> {
     let (salt, rest) = sealed.split_at_checked(SALT_BYTES)?;
     let (nonce, rest) = rest.split_first_chunk::<NONCE_LEN>()?;
     let mut bytes = rest.to_vec();
