@@ -50,6 +50,10 @@ pub(crate) fn run(request: &RestoreRequest, progress: Progress) -> Result<Restor
     outcome
         .map(|report| RestoreOutcome::Restored(Box::new(report)))
         .map_err(|error| {
+            if target.suspend() {
+                return error
+                    .context("the restore is incomplete. Repeat the command to continue it");
+            }
             target.undo();
             target::explain(error, "restored")
         })
@@ -87,12 +91,15 @@ async fn restore(
         report.warnings.extend(lack.map(|it| it.to_string()));
         logs::restore(&jobs, &chosen, None, config, progress).await?;
     } else {
+        target.resumable = jobs.iter().map(logs::Job::place).collect();
         target.begin(
             (cluster_of(&chosen.backup.cluster_id), incarnation),
             config.node_id,
             &[],
         )?;
-        let written = logs::restore(&jobs, &chosen, Some(target), config, progress).await?;
+        let written = logs::restore(&jobs, &chosen, Some(target), config, progress)
+            .await
+            .with_context(|| format!("backup {}", chosen.backup.moment_ms))?;
         target.finish(&written.entries, &snapshot::encode(&image)?)?;
         (report.abort_markers, report.done) = (written.abort_markers, true);
     }

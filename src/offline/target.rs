@@ -3,6 +3,7 @@
 //! The first write marks a directory as unfinished, and the last one removes the mark. No node starts on a marked directory, and
 //! only a marked directory is ever emptied.
 
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
@@ -12,6 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use ottla_client::offline::import::Finding;
 use ottla_storage::DirectoryId;
 use ottla_storage::fs::{Fs, StdFs, replace};
+use ottla_storage::import::segments;
 use ottla_storage::journal::{self, Journal, LogKey, LogState};
 use ottla_storage::log_dir::{self, LogDir, StoppedDir};
 use ottla_storage::meta_properties::{self, MetaProperties};
@@ -33,6 +35,8 @@ pub(crate) type JournalEntry = (usize, LogKey, LogState);
 
 pub(crate) struct Target {
     pub(crate) dirs: Vec<TargetDir>,
+    /// The logs that stay if an attempt with the same incarnation has left them, each with the position of its directory.
+    pub(crate) resumable: BTreeSet<(usize, String)>,
     /// The position of the directory for the quorum's log.
     metadata: usize,
     /// The directories that this import has locked and may have written to, with their marked properties.
@@ -79,6 +83,7 @@ impl Target {
         Ok(Self {
             dirs,
             metadata: metadata_position(config)?,
+            resumable: BTreeSet::new(),
             begun: Vec::new(),
         })
     }
@@ -127,7 +132,11 @@ impl Target {
                 // A node that is imported a second time has the same directory id, but has forgotten its votes.
                 notes.insert(QUORUM_VOTER.to_owned(), cluster_id(Uuid::new_v4()));
             }
-            remove_contents(path).with_context(|| {
+            let is_same = LogDir::peek(&StdFs, path).is_some_and(|it| {
+                it.other.get(QUORUM_INCARNATION) == notes.get(QUORUM_INCARNATION)
+            });
+            let stays = |name: &str| is_same && self.resumable.contains(&(at, name.to_owned()));
+            remove(path, &|name| is_content(name) && !stays(name)).with_context(|| {
                 format!(
                     "cannot remove the files of an earlier attempt in {}",
                     path.display()
@@ -165,13 +174,26 @@ impl Target {
         Ok(())
     }
 
+    /// Leaves the directories marked for another attempt. Returns false if they hold no records, or cannot be marked.
+    pub(crate) fn suspend(&self) -> bool {
+        let has_records = self.resumable.iter().any(|(at, name)| {
+            segments(&self.dirs[*at].path.join(name))
+                .is_ok_and(|all| all.iter().any(|(_, size)| *size > 0))
+        });
+        has_records
+            && self
+                .begun
+                .iter()
+                .all(|(dir, marked)| is_marked(dir.path()) || dir.write_properties(marked).is_ok())
+    }
+
     /// Removes what was written. Whatever cannot be removed keeps its mark, and the next import removes it.
     pub(crate) fn undo(&mut self) {
         for ((dir, marked), target) in self.begun.drain(..).zip(&self.dirs) {
             let path = dir.path();
             let is_finished = LogDir::peek(&StdFs, path).is_some() && !is_marked(path);
             if (is_finished && dir.write_properties(&marked).is_err())
-                || remove_contents(path).is_err()
+                || remove(path, &is_content).is_err()
             {
                 continue;
             }
@@ -243,13 +265,11 @@ fn check_empty(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Removes all that an import writes, except for the mark.
-fn remove_contents(dir: &Path) -> io::Result<()> {
-    remove(dir, &|name| {
-        log_name(name).is_some()
-            || name.starts_with(journal::FILE_NAME)
-            || name.starts_with(IMPORTED_METADATA)
-    })
+/// Whether an import writes this name, and it is not the mark.
+fn is_content(name: &str) -> bool {
+    log_name(name).is_some()
+        || name.starts_with(journal::FILE_NAME)
+        || name.starts_with(IMPORTED_METADATA)
 }
 
 fn remove(dir: &Path, is_chosen: &dyn Fn(&str) -> bool) -> io::Result<()> {

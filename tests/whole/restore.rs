@@ -1,5 +1,7 @@
 //! `ottla cluster restore` from the backups of real nodes, in a `file://` store.
 
+mod obstacles;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write as _;

@@ -162,6 +162,11 @@ impl Job<'_> {
         }
     }
 
+    /// The position of the log's data directory, and its name there.
+    pub(super) fn place(&self) -> (usize, String) {
+        (self.directory, self.name())
+    }
+
     fn name(&self) -> String {
         format!("{}-{}", self.options.topic, self.log.partition)
     }
@@ -188,16 +193,31 @@ impl Downloads<'_> {
             .map_err(|error| job.explain(error))?;
         let ((topic, partition), copy) = (job.log.key(), &job.log.copy);
         let directory = Directory::Copies(topic, partition);
-        let chunks = self
-            .bucket
-            .chunks(directory, copy, (copy.start, i64::MIN), usize::MAX)
-            .await
-            .map_err(|error| job.explain(error))?;
         let target = self.target.filter(|_| copy.end > 0);
         let path = target.map(|it| it.dirs[job.directory].path.join(job.name()));
         let options = job.options.clone();
-        let mut log =
-            spawn_blocking(move || RestoredLog::create(path.as_deref(), options)).await??;
+        let mut log = spawn_blocking(move || match path.as_deref() {
+            Some(path) if path.exists() => RestoredLog::resume(path, options),
+            path => RestoredLog::create(path, options),
+        })
+        .await??;
+        let chunks = match log.resumed_at().map(Offset::get) {
+            Some(end) if end == copy.end => Vec::new(),
+            from => self
+                .bucket
+                .chunks(
+                    directory,
+                    copy,
+                    (from.unwrap_or(copy.start), i64::MIN),
+                    usize::MAX,
+                )
+                .await
+                .map_err(|error| job.explain(error))?,
+        };
+        self.count(
+            copy.bytes
+                .saturating_sub(chunks.iter().map(|it| it.extent.bytes).sum()),
+        );
         // Each download is a task, so that it goes on while this one waits for the disk.
         let started = stream::iter(chunks).then(|chunk| {
             let bucket = self.bucket.clone();

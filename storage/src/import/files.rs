@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{ImportError, Replay};
@@ -39,11 +39,16 @@ pub(super) struct NewLog {
 
 impl NewLog {
     pub(super) fn create(dir: &Path, id: LogId) -> Result<Self, ImportError> {
+        fs::create_dir(dir).map_err(|error| ImportError::Write(dir.to_owned(), error))?;
+        Self::open(dir, id)
+    }
+
+    /// Begins a log in a directory that exists.
+    pub(super) fn open(dir: &Path, id: LogId) -> Result<Self, ImportError> {
         let new = Self {
             home: Arc::new(Home::new(Arc::new(StdFs), dir.to_owned())),
             segments: Vec::new(),
         };
-        fs::create_dir(dir).map_err(|error| new.failed(Fault::Call(error)))?;
         let text = partition_metadata::encode(id);
         replace_file(&StdFs, &dir.join(partition_metadata::FILE), text.as_bytes())
             .map_err(|fault| new.failed(fault))?;
@@ -89,8 +94,12 @@ impl NewLog {
         Ok(is_linked)
     }
 
+    pub(super) fn segment_path(&self, base: Offset) -> PathBuf {
+        self.home.path(base, FileKind::Log)
+    }
+
     pub(super) fn create_segment(&self, base: Offset) -> io::Result<File> {
-        File::create_new(self.home.path(base, FileKind::Log))
+        File::create_new(self.segment_path(base))
     }
 
     /// Syncs a complete segment, and writes its indexes.

@@ -3,14 +3,15 @@
 //! B1: the transactions that are open at the end get abort markers. These depend only on the batches and on the caller's arguments, so
 //! every replica gets the same bytes.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
 use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-use super::Replay;
 use super::files::{GAP_MAX, NewLog};
+use super::read::{read_batches, segments};
+use super::{ImportError, Replay};
 use crate::batch::{
     BatchBuilder, BatchHeader, BatchView, Batches, EndTxnMarker, LogOrder, ProducerStamp, SPAN_MAX,
     rest_of_filler,
@@ -45,12 +46,14 @@ pub struct RestoreOptions {
     pub producer_expiry: Duration,
 }
 
-/// A log that is being written. After an error, the caller removes its directory.
+/// A log that is being written. After an error, the caller removes its directory or resumes it.
 pub struct RestoredLog {
     options: RestoreOptions,
     new: Option<NewLog>,
     replay: Replay,
     active: Option<Active>,
+    /// The end of the batches that an earlier attempt has written.
+    resumed_at: Option<Offset>,
 }
 
 struct Active {
@@ -76,16 +79,103 @@ impl RestoredLog {
             new,
             replay: Replay::new(start, start, None),
             active: None,
+            resumed_at: None,
         })
     }
 
-    /// Checks and appends whole batches (S2, S3, S4). Those below the log's start are left out.
+    /// Continues after the intact batches that an earlier attempt with the same backup has left in `dir`. Nothing else there is trusted.
+    ///
+    /// # Errors
+    /// The directory cannot be read or written.
+    pub fn resume(dir: &Path, options: RestoreOptions) -> io::Result<Self> {
+        for entry in fs::read_dir(dir)? {
+            let path = entry?.path();
+            if path.extension().is_none_or(|it| it != "log") {
+                fs::remove_file(path)?;
+            }
+        }
+        let new = NewLog::open(dir, options.id).map_err(io::Error::other)?;
+        let found = segments(dir).map_err(io::Error::other)?;
+        let found: Vec<_> = found
+            .iter()
+            .map(|(base, _)| (*base, new.segment_path(*base)))
+            .collect();
+        let mut log = Self {
+            new: Some(new),
+            ..Self::create(None, options)?
+        };
+        for (base, path) in found {
+            if !log.reuse(base, &path)? {
+                fs::remove_file(path)?;
+            }
+        }
+        Ok(log)
+    }
+
+    /// The offset from which a resumed log needs batches, if it has kept any.
+    pub const fn resumed_at(&self) -> Option<Offset> {
+        self.resumed_at
+    }
+
+    /// Makes the intact beginning of a file the active segment. Returns false if the file does not continue the log.
+    fn reuse(&mut self, base: Offset, path: &Path) -> io::Result<bool> {
+        let order = self.replay.order;
+        match self.resumed_at {
+            Some(end) if base == end => self.expire_producers(),
+            None if base <= self.options.offsets.start => {
+                self.replay.order = LogOrder::new(base, None);
+            }
+            _ => return Ok(false),
+        }
+        let (mut segment, mut first_timestamp) =
+            (Growing::new(base, &SegmentConfig::default()), None);
+        let end = read_batches(path, &mut |batch| {
+            let header = batch.header();
+            // The abort markers are written again.
+            let is_next = header.last_offset() < self.options.offsets.end && self.replay.add(batch);
+            if is_next {
+                first_timestamp.get_or_insert_with(|| header.max_timestamp());
+                observe(&mut segment.index, None, header, segment.size);
+                segment.size += header.size() as u64;
+            }
+            is_next
+        });
+        // The remains of a torn write may look like a message of an old format.
+        if let Err(ImportError::Read(_, error)) = end {
+            return Err(error);
+        }
+        let Some(first_timestamp) = first_timestamp else {
+            self.replay.order = order;
+            return Ok(false);
+        };
+        let file = File::options().append(true).open(path)?;
+        file.set_len(segment.size)?;
+        let file = Some(BufWriter::with_capacity(BUFFER_BYTES, file));
+        if let Some(full) = self.active.replace(Active {
+            base,
+            first_timestamp,
+            file,
+            segment,
+        }) {
+            self.close(full)?;
+        }
+        self.resumed_at = Some(self.replay.order.next_offset());
+        Ok(true)
+    }
+
+    /// Checks and appends whole batches (S2, S3, S4). Those below the log's start, and those that a resumed log has, are left out.
     ///
     /// # Errors
     /// A batch fails a check, or a write fails.
     pub fn append(&mut self, records: &[u8]) -> io::Result<()> {
         for batch in Batches::new(records) {
             let batch = batch.map_err(|_| self.invalid())?;
+            if self
+                .resumed_at
+                .is_some_and(|end| batch.header().last_offset() < end)
+            {
+                continue;
+            }
             if let Some(rest) = rest_of_filler(&batch, self.replay.order.next_offset()) {
                 self.append(&rest)?;
             } else if self.active.is_some()
@@ -180,9 +270,17 @@ impl RestoredLog {
     }
 
     fn seal(&mut self, active: Active) -> io::Result<()> {
+        self.expire_producers();
+        self.close(active)
+    }
+
+    fn expire_producers(&mut self) {
         self.replay
             .producers
             .expire(self.options.moment, self.options.producer_expiry);
+    }
+
+    fn close(&mut self, active: Active) -> io::Result<()> {
         let (Some(new), Some(file)) = (&mut self.new, active.file) else {
             return Ok(());
         };
