@@ -2,6 +2,7 @@
 //!
 //! - The chunks, including those that are being downloaded, fit into the capacity. A single chunk may exceed it.
 //! - A chunk that a reader has asked for stays until that reader has had time for it, so many readers cannot starve each other.
+//! - Readers that outnumber the chunks take turns. Evicting a half-read chunk would cost a whole download for each fetch.
 //! - S9: a chunk is served only for a while after its file was verified.
 
 use std::collections::BTreeMap;
@@ -18,13 +19,17 @@ use ottla_storage::{LogView, Offset};
 /// Each chunk holds a file descriptor.
 const CHUNKS_MAX: usize = 512;
 const WISHES_MAX: usize = 4096;
+const EVICTED_MAX: usize = 4096;
 
 /// How long a verified file is trusted. A chunk that is in use is verified again after half of that.
 const TRUSTED_FOR: Duration = Duration::from_secs(10);
 
-/// How long a chunk waits for its reader's first fetch, and for each further one.
+/// How long a chunk waits for its reader's first fetch, and at least for each further one.
 const FIRST_READ_WITHIN: Duration = Duration::from_secs(20);
 const NEXT_READ_WITHIN: Duration = Duration::from_secs(2);
+
+/// The longest that a chunk waits for a slow reader while others need its room.
+const PATIENCE_MAX: Duration = Duration::from_mins(2);
 
 /// After this time without a reader, a chunk gives its disk space back.
 const IDLE_MAX: Duration = Duration::from_mins(5);
@@ -62,6 +67,8 @@ struct Entry {
     is_busy: bool,
     usage: Use,
     used_at: MonoMillis,
+    /// The offset of the last fetch, if its reader is expected to come back for more of this chunk.
+    unfinished_at: Option<Offset>,
 }
 
 /// What has to be done for a chunk.
@@ -80,6 +87,12 @@ pub struct Cache {
     entries: BTreeMap<Place, Entry>,
     /// The offsets that readers want, each with the number of chunks to read ahead.
     wishes: BTreeMap<Place, usize>,
+    /// The chunks that were evicted before a reader had passed them, without their files.
+    evicted: BTreeMap<Place, Entry>,
+    /// How long chunks wait since a reader came back to an evicted one, and when that last happened.
+    patience: Option<(Duration, MonoMillis)>,
+    /// When a reader last found no room.
+    crowded_at: Option<MonoMillis>,
     arrivals: u64,
     waiting: Vec<Waker>,
 }
@@ -89,12 +102,16 @@ impl Entry {
         self.is_busy || now.since(self.verified_at) < TRUSTED_FOR / 2
     }
 
-    fn yields(&self, now: MonoMillis, is_awaited: bool) -> bool {
+    fn yields(&self, now: MonoMillis, is_awaited: bool, learned: Duration) -> bool {
         let patience = match self.usage {
             Use::Passed => Duration::ZERO,
             Use::Ahead if is_awaited => Duration::ZERO,
-            Use::Read if is_awaited => NEXT_READ_WITHIN,
-            Use::Ahead | Use::Read | Use::Awaited => FIRST_READ_WITHIN,
+            Use::Read if is_awaited && self.unfinished_at.is_none() => NEXT_READ_WITHIN,
+            // A larger chunk costs more to download again, so it waits a second for each MiB.
+            Use::Read if is_awaited => NEXT_READ_WITHIN
+                .max(Duration::from_secs(self.bytes >> 20))
+                .max(learned),
+            Use::Ahead | Use::Read | Use::Awaited => FIRST_READ_WITHIN.max(learned),
         };
         !self.is_busy && now.since(self.used_at) >= patience
     }
@@ -124,24 +141,58 @@ impl Cache {
             .entries
             .range_mut((Excluded(place), Included((key, lineage, Offset::MAX))));
         let (mut view, mut is_news) = (None, true);
-        if let Some((_, entry)) = later.next().filter(|(_, it)| it.start <= offset) {
+        if let Some(((.., end), entry)) = later.next().filter(|(_, it)| it.start <= offset) {
             view = entry
                 .stored
                 .as_ref()
                 .filter(|_| now.since(entry.verified_at) < TRUSTED_FOR)
                 .map(|it| it.view.clone());
             let usage = if view.is_some() {
+                let stride = entry
+                    .unfinished_at
+                    .and_then(|last| offset.since(last))
+                    .unwrap_or(0);
+                entry.unfinished_at =
+                    (reads_on && offset.saturating_add(stride) < *end).then_some(offset);
                 Use::Read
             } else {
                 Use::Awaited
             };
             is_news = std::mem::replace(&mut entry.usage, usage) != usage || !entry.is_fresh(now);
             entry.used_at = now;
+        } else if reads_on {
+            self.learn_patience(now, place);
         }
         if is_news && self.wishes.len() < WISHES_MAX {
             self.wishes.insert(place, ahead);
         }
         view
+    }
+
+    /// If a reader has come back to a chunk that was evicted during its pause, chunks wait for twice that pause from now on.
+    fn learn_patience(&mut self, now: MonoMillis, place @ (key, lineage, offset): Place) {
+        let mut later = self
+            .evicted
+            .range_mut((Excluded(place), Included((key, lineage, Offset::MAX))));
+        if let Some((_, entry)) = later.next()
+            && entry.unfinished_at.take_if(|last| *last < offset).is_some()
+        {
+            let needed = (2 * now.since(entry.used_at)).min(PATIENCE_MAX);
+            self.patience = Some((needed.max(self.learned_patience()), now));
+        }
+    }
+
+    fn learned_patience(&self) -> Duration {
+        self.patience.map_or(Duration::ZERO, |(time, _)| time)
+    }
+
+    fn evict(&mut self, place: Place) -> Option<Stored> {
+        let mut entry = self.entries.remove(&place)?;
+        let stored = entry.stored.take();
+        if entry.usage != Use::Passed && self.evicted.len() < EVICTED_MAX {
+            self.evicted.insert(place, entry);
+        }
+        stored
     }
 
     pub(super) fn has_wishes(&self) -> bool {
@@ -169,10 +220,17 @@ impl Cache {
             entry.is_busy |= stale.is_some();
             return stale.map_or(Need::Nothing, Need::Verification);
         }
+        // A chunk that is read ahead into a crowded cache would be evicted unread.
+        let is_crowded = self
+            .crowded_at
+            .is_some_and(|it| now.since(it) < NEXT_READ_WITHIN);
+        if !is_awaited && (is_crowded || self.evicted.contains_key(&place)) {
+            return Need::Room;
+        }
         let yielding = self
             .entries
             .iter()
-            .filter(|(_, it)| it.yields(now, is_awaited));
+            .filter(|(_, it)| it.yields(now, is_awaited, self.learned_patience()));
         let mut yielding: Vec<_> = yielding
             .map(|(place, it)| (it.usage, it.used_at, *place, it.bytes))
             .collect();
@@ -180,6 +238,9 @@ impl Cache {
         let (mut taken, mut count) = (self.bytes(), 0);
         while taken > 0 && (taken + bytes > capacity || self.entries.len() - count >= CHUNKS_MAX) {
             let Some((.., freed)) = yielding.get(count) else {
+                if is_awaited {
+                    self.crowded_at = Some(now);
+                }
                 return Need::Room;
             };
             (taken, count) = (taken - freed, count + 1);
@@ -187,8 +248,9 @@ impl Cache {
         let evicted = yielding
             .iter()
             .take(count)
-            .filter_map(|(_, _, place, _)| self.entries.remove(place)?.stored)
+            .filter_map(|(_, _, place, _)| self.evict(*place))
             .collect();
+        self.evicted.remove(&place);
         let usage = if is_awaited { Use::Awaited } else { Use::Ahead };
         self.entries.insert(
             place,
@@ -200,6 +262,7 @@ impl Cache {
                 is_busy: true,
                 usage,
                 used_at: now,
+                unfinished_at: None,
             },
         );
         Need::Download(evicted)
@@ -229,6 +292,11 @@ impl Cache {
 
     /// Removes the chunks that nobody has read for a long time.
     pub fn take_idle(&mut self, now: MonoMillis) -> Vec<Stored> {
+        self.evicted
+            .retain(|_, it| now.since(it.used_at) < IDLE_MAX);
+        let crowded_at = self.crowded_at;
+        self.patience
+            .take_if(|(_, at)| now.since(crowded_at.unwrap_or(*at).max(*at)) >= IDLE_MAX);
         let idle = self
             .entries
             .extract_if(.., |_, it| !it.is_busy && now.since(it.used_at) >= IDLE_MAX);
@@ -308,6 +376,36 @@ mod tests {
         assert!(cache.read(at(1), place(10), true).is_none());
         assert!(bring(&mut cache, at(1), 10, true));
         assert!(!bring(&mut cache, at(19), 70, true) && bring(&mut cache, at(20), 70, true));
+    }
+
+    /// A chunk was evicted during each pause of its reader, and downloaded again for the next fetch.
+    #[test]
+    fn slow_readers_that_outnumber_the_chunks_take_turns() {
+        for pause in [3, 8, 45] {
+            let (mut cache, mut downloads) = (Cache::default(), 0);
+            // Each of six readers has four chunks to read. These are its next offset, and the time of its next fetch.
+            let mut readers = [0, 100, 200, 300, 400, 500].map(|offset| (offset, 0));
+            for second in 0..200 * pause {
+                let now = at(second);
+                cache.take_idle(now);
+                for (offset, due) in &mut readers {
+                    if *due > second || *offset % 100 == 40 {
+                        continue;
+                    }
+                    if cache.read(now, place(*offset), true).is_some() {
+                        (*offset, *due) = (*offset + 1, second + pause);
+                        continue;
+                    }
+                    let start = *offset / 10 * 10;
+                    for (start, is_awaited) in [(start, true), (start + 10, false)] {
+                        let is_new = !cache.entries.contains_key(&place(start + 10));
+                        downloads += u32::from(bring(&mut cache, now, start, is_awaited) && is_new);
+                    }
+                }
+            }
+            assert!(readers.iter().all(|it| it.0 % 100 == 40), "{readers:?}");
+            assert!(downloads < 48, "{downloads} downloads of 24 chunks");
+        }
     }
 
     #[test]
