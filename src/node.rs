@@ -307,7 +307,8 @@ impl Node {
         let endpoints = advertised(&config, &listeners);
         let map = Arc::new(ReplicaMap::default());
         let directories = Directories::start(&config, &disks.storage, &map)?;
-        if let Err(error) = crate::tiering::check_new_url(&config, &*disks.storage) {
+        let is_replaced = || identity::has_replaced_disk(&config, &directories, &security, &ending);
+        if let Err(error) = crate::tiering::check_new_url(&config, &*disks.storage, is_replaced) {
             return Err(directories.unused(StartError::RemoteStore(error.to_string())));
         }
         monitor.opened(

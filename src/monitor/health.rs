@@ -179,10 +179,13 @@ fn check(broker: &Broker) -> Result<(), String> {
 }
 
 /// A replica that a reassignment adds is not relied on yet. One that it removes is, until the others make up the replication
-/// factor without it.
+/// factor without it. An only replica has nobody to catch up with, and the restart of another node cannot harm it.
 fn is_behind(partition: &PartitionImage, me: BrokerId) -> bool {
     let is_replaced = partition.removing_replicas.contains(&me) && !partition.is_under_replicated();
-    partition.is_settled(me) && !partition.isr.contains(&me) && !is_replaced
+    partition.is_settled(me)
+        && !partition.isr.contains(&me)
+        && !is_replaced
+        && partition.replicas.len() > 1
 }
 
 #[cfg(test)]

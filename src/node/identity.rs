@@ -8,6 +8,7 @@ use std::net::{TcpListener, ToSocketAddrs};
 use ottla_storage::fs::Fs;
 use ottla_storage::log_dir::LogDir;
 
+use super::directories::Directories;
 use super::{Endings, StartError, hostname, names};
 use crate::config::{Bracketed, Endpoint, NodeConfig};
 use crate::metadata::{BrokerId, Publisher};
@@ -60,6 +61,18 @@ pub(super) fn complete(
         }
         _ => Ok(config),
     }
+}
+
+/// Whether this node's disk is new although a running cluster has the node as a member.
+pub(super) fn has_replaced_disk(
+    config: &NodeConfig,
+    directories: &Directories,
+    security: &Security,
+    endings: &Endings,
+) -> bool {
+    directories.metadata().cluster_id().is_none()
+        && names::unless_ended(endings, Joining::is_member(config, &security.to_quorum))
+            .unwrap_or(false)
 }
 
 /// The node id in the data directories.

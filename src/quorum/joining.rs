@@ -92,6 +92,18 @@ impl Joining {
         }
     }
 
+    /// Whether a running cluster already has this node's id as a member. The question changes nothing in that cluster.
+    pub(crate) async fn is_member(config: &NodeConfig, security: &ClientSecurity) -> bool {
+        let (connections, node) = (Peers::new(None, &[], security), config.node_id);
+        let peers = config.peers.iter().chain(&config.membership.join);
+        for peer in peers.filter(|it| it.id != Some(node)) {
+            if connections.has_member(&peer.address(), node).await {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Keeps this node known to its cluster, for as long as it runs.
     pub(super) async fn run(self, keeper: Arc<Keeper>, admission: watch::Sender<Admission>) {
         let (mut retry, started) = (Retry::default(), Instant::now());

@@ -245,6 +245,28 @@ impl Peers {
         let answer = self.call(Whom::at(address), PrivateApi::Hello, &me, ASK_WITHIN);
         Ok(Hello::decode(&answer.await?)?)
     }
+
+    /// Whether the node at `address` belongs to a quorum that has `node` as a member.
+    pub(super) async fn has_member(&self, address: &str, node: BrokerId) -> bool {
+        let ask = async |question: &[u8]| {
+            let answer = self.call(
+                Whom::at(address.to_owned()),
+                PrivateApi::Hello,
+                question,
+                ASK_WITHIN,
+            );
+            Hello::decode_answer(&answer.await.ok()?).ok()
+        };
+        // A question with an id would keep an empty node from beginning a cluster, so the first one has none.
+        ask(&[])
+            .await
+            .is_some_and(|(hello, _)| hello.is_initialized)
+            && ask(&node.get().to_be_bytes())
+                .await
+                .is_some_and(|(_, expected)| {
+                    expected.members.iter().flatten().any(|(id, _)| *id == node)
+                })
+    }
 }
 
 impl Transport for Peers {

@@ -41,7 +41,13 @@ pub(super) struct Connection {
 
 /// Fails if this node has never used the configured store, and cannot write, read and list it. A store that has worked before
 /// must not keep a node from starting, so [`keep`] checks that one later.
-pub(crate) fn check_new_url(config: &NodeConfig, disk: &dyn Fs) -> Result<()> {
+///
+/// A replaced disk does not remember the store, and the repair of its replicas must not wait for the store either.
+pub(crate) fn check_new_url(
+    config: &NodeConfig,
+    disk: &dyn Fs,
+    has_replaced_disk: impl FnOnce() -> bool,
+) -> Result<()> {
     let Some(url) = config
         .remote
         .url
@@ -71,19 +77,27 @@ pub(crate) fn check_new_url(config: &NodeConfig, disk: &dyn Fs) -> Result<()> {
             cloud.check_parent()?;
             tokio::time::timeout(FIRST_CHECK_WITHIN, cloud.probe())
                 .await
-                .map_err(|_| local(format!("{url} does not answer")))?
+                .map_err(|_| Error::Store(format!("{url} does not answer")))?
         });
         runtime.shutdown_background();
         result
     };
     // A test may start a node from inside a runtime of its own.
-    std::thread::scope(|scope| {
+    let probed = std::thread::scope(|scope| {
         std::thread::Builder::new()
             .spawn_scoped(scope, probe)
             .map_err(local)?
             .join()
             .map_err(|_| local("the check of the store panicked"))?
-    })?;
+    });
+    match probed {
+        Err(error @ Error::Store(_)) if has_replaced_disk() => {
+            tracing::warn!(
+                "{error}. This node starts anyway, because its cluster knows it and only its disk is new"
+            );
+        }
+        probed => probed?,
+    }
     for path in files {
         // Without the file, the next start only checks again.
         let _ = fs::replace(disk, &path, text.as_bytes());

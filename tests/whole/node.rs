@@ -9,3 +9,4 @@ mod foreign_directories;
 mod monitoring;
 mod names;
 mod refused_starts;
+mod replaced_disk;
