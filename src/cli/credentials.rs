@@ -78,6 +78,8 @@ pub(super) struct Credentials {
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     secret_file: Option<PathBuf>,
     #[arg(skip)]
+    is_loopback: bool,
+    #[arg(skip)]
     resolved: OnceLock<Arc<Security>>,
 }
 
@@ -166,6 +168,14 @@ impl Credentials {
         Self { tls: true, ..self }
     }
 
+    /// The same for loopback addresses, which certificates rarely name. With a trust store, any certificate that it vouches for will do.
+    pub(super) fn for_loopback(self) -> Self {
+        Self {
+            is_loopback: true,
+            ..self
+        }
+    }
+
     fn resolve(&self) -> Result<Security> {
         let properties = match &self.command_config {
             Some(path) => properties(path, |key| key != BOOTSTRAP_SERVERS)?,
@@ -188,6 +198,7 @@ impl Credentials {
         if let Some(authorities) = &self.tls_ca {
             config.trust = Some(Store::File(authorities.clone()));
         }
+        config.verifies_host &= !(self.is_loopback && config.trust.is_some());
         if self.tls_cert.is_some() {
             let files = self.tls_cert.iter().chain(&self.tls_key);
             config.identity = files.cloned().map(Store::File).collect();

@@ -38,7 +38,8 @@ pub(super) enum Command {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
-    /// The archive to create [default: ottla-bundle-TIME.tar.gz]
+    /// The archive to create, or - for standard output [default: ottla-bundle-TIME.tar.gz, in the
+    /// temporary directory if the current one is not writable]
     file: Option<PathBuf>,
     /// The HTTP listeners of the nodes; prefix an address with https:// to use TLS
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = DEFAULT_HTTP)]
@@ -66,6 +67,9 @@ pub(super) async fn run(Command::Bundle(options): Command, server: &Server<'_>) 
     let mut credentials = *options.credentials;
     if options.http.iter().any(|url| url.is_https == Some(true)) {
         credentials = credentials.with_tls();
+    }
+    if options.http.iter().all(Url::is_loopback) {
+        credentials = credentials.for_loopback();
     }
     let security = credentials.security()?;
     for url in &options.http {
@@ -111,11 +115,27 @@ pub(super) async fn run(Command::Bundle(options): Command, server: &Server<'_>) 
     files.push(("about.txt".to_owned(), about.into()));
 
     let name = format!("ottla-bundle-{}", now.strftime("%Y%m%dT%H%M%SZ"));
-    let path = options
-        .file
-        .unwrap_or_else(|| format!("{name}.tar.gz").into());
-    write(&path, &name, now, &files).with_context(|| format!("make {}", path.display()))?;
-    let mut out = Stdout::lock();
+    let (packed, mut out) = (pack(&name, now, &files)?, Stdout::lock());
+    let create = |path: PathBuf| {
+        write(&path, &packed)
+            .with_context(|| format!("make {}", path.display()))
+            .map(|()| path)
+    };
+    let path = match options.file {
+        Some(path) if path == Path::new("-") => {
+            return out
+                .write_all(&packed)
+                .and_then(|()| out.flush())
+                .map_err(classify);
+        }
+        Some(path) => create(path)?,
+        None => {
+            let file = format!("{name}.tar.gz");
+            create(PathBuf::from(&file))
+                .or_else(|error| create(std::env::temp_dir().join(file)).map_err(|_| error))
+                .context("name a writable file, or - for standard output")?
+        }
+    };
     writeln!(out, "{}", path.display())
         .and_then(|()| out.flush())
         .map_err(classify)
@@ -134,8 +154,7 @@ fn tail(path: &Path) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Never over a file that exists; readable by its owner only.
-fn write(path: &Path, top: &str, now: jiff::Timestamp, files: &[(String, Vec<u8>)]) -> Result<()> {
+fn pack(top: &str, now: jiff::Timestamp, files: &[(String, Vec<u8>)]) -> Result<Vec<u8>> {
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     for (name, bytes) in files {
         let mut header = tar::Header::new_gnu();
@@ -146,7 +165,11 @@ fn write(path: &Path, top: &str, now: jiff::Timestamp, files: &[(String, Vec<u8>
         header.set_mtime(now.as_second().unsigned_abs());
         archive.append_data(&mut header, format!("{top}/{name}"), &bytes[..])?;
     }
-    let packed = archive.into_inner()?.finish()?;
+    Ok(archive.into_inner()?.finish()?)
+}
+
+/// Never over a file that exists; readable by its owner only.
+fn write(path: &Path, packed: &[u8]) -> Result<()> {
     let mut file = OpenOptions::new()
         .write(true)
         .create_new(true)
@@ -154,6 +177,6 @@ fn write(path: &Path, top: &str, now: jiff::Timestamp, files: &[(String, Vec<u8>
         .open(path)?;
     // Half an archive would be in the way of the next try.
     Ok(file
-        .write_all(&packed)
+        .write_all(packed)
         .inspect_err(|_| drop(std::fs::remove_file(path)))?)
 }

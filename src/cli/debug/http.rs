@@ -26,6 +26,13 @@ pub(super) struct Url {
     pub(super) is_https: Option<bool>,
 }
 
+impl Url {
+    pub(super) fn is_loopback(&self) -> bool {
+        let host = &self.address.host;
+        host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    }
+}
+
 impl FromStr for Url {
     type Err = String;
 
@@ -70,9 +77,7 @@ impl<'a> Site<'a> {
         let Err(error) = site.get(PROBE).await else {
             return Ok(site);
         };
-        let host = &url.address.host;
-        let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        if url.is_https.is_some() || !is_local || !error.is::<NoTls>() {
+        if url.is_https.is_some() || !url.is_loopback() || !error.is::<NoTls>() {
             return Err(error);
         }
         let plain = Self { tls: None, ..site };

@@ -11,6 +11,7 @@ use super::{listen, secured};
 use crate::lab::client::Client;
 use crate::lab::http::{http_address, http_get, http_socket};
 use crate::lab::keys::Identity;
+use crate::lab::run::{against, finish};
 use crate::lab::secured::{AUTHORIZER, PASSWORD};
 use crate::lab::{Lab, assert_says, until};
 
@@ -151,4 +152,22 @@ fn silent_connections_make_room_for_a_probe() {
         "the oldest one is closed"
     );
     logged_in(Client::connect(node.address()), "admin");
+}
+
+/// In a pod, the certificate does not name the loopback address, and the working directory is read-only.
+#[test]
+fn a_bundle_is_made_over_loopback_from_a_read_only_directory() {
+    let lab = secured("SSL", &["http.listener=https://127.0.0.1:0"]);
+    let port = http_socket(lab.node(1)).peer_addr().unwrap().port();
+    let bundle = |authority| {
+        let line = format!(
+            "debug bundle --http https://localhost:{port} --tls-ca {}",
+            lab.path(authority).display()
+        );
+        let mut command = against("", &line);
+        command.current_dir("/proc").env("TMPDIR", lab.path(""));
+        finish(command.spawn().unwrap(), b"")
+    };
+    assert!(std::fs::exists(bundle("ca.pem").succeeded().trim()).unwrap());
+    bundle("other-ca.pem").assert_failed(&["not signed"]);
 }
