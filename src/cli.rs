@@ -6,15 +6,21 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::{Result, bail};
+use rustix::fs::Mode;
+use rustix::process::umask;
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::VERSION;
 use crate::config::NodeConfig;
 use crate::monitor::dump;
 use crate::node::{Disks, Ending, Node, StartError};
 use crate::offline::{import, recovery, restore};
+use crate::telemetry::facts::temporary_data_warning;
 
 /// Runs a command line; a node that it starts works on `disks`.
 pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> ExitCode {
+    // Nearly every file that ottla creates holds records or secrets. The operator's umask still decides about the group.
+    umask(umask(Mode::RWXO) | Mode::RWXO);
     let server = ottla_cli::Server {
         version: VERSION,
         dumps: &dump::all().map(|(name, _)| name).collect::<Vec<_>>(),
@@ -26,7 +32,18 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> Exit
     ottla_cli::run(arguments.into_iter().collect(), &server)
 }
 
+/// Log rotation sends SIGHUP, and systemd does not restart a service that this signal has killed.
+fn ignore_hangups() -> std::io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_io()
+        .build()?;
+    let _entered = runtime.enter();
+    // Tokio's handler stays for the life of the process.
+    signal(SignalKind::hangup()).map(drop)
+}
+
 fn run_node(config: NodeConfig, disks: &Disks) -> Result<()> {
+    ignore_hangups()?;
     let node = match Node::start(config, disks) {
         Ok(node) => node,
         Err(StartError::Ended(Ending::Asked)) => return Ok(()),
@@ -39,6 +56,10 @@ fn run_node(config: NodeConfig, disks: &Disks) -> Result<()> {
             Arc::new(command.relay),
         ))
     });
+    let dirs = node.config().storage.dirs.iter();
+    for warning in dirs.filter_map(|dir| temporary_data_warning(&dir.canonicalize().ok()?)) {
+        tracing::warn!(target: "ottla::cli::node", "{warning}");
+    }
     announce(&node)?;
     match node.wait() {
         ending @ (Ending::Asked | Ending::Decommissioned) => {

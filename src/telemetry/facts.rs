@@ -4,6 +4,7 @@
 //! this file to itself, and the command line applies them to a node that is too old to list its problems.
 
 use std::fs;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
@@ -112,4 +113,14 @@ pub fn space_problem(path: &str, free: u64, total: u64) -> Option<Problem> {
         let message = format!("the disk of {path} has only {} MiB free", free >> 20);
         Problem::new(Code::DiskLow, message).affecting("directory", [path])
     })
+}
+
+/// The warning, if the system may empty this data directory. It is not a [`Problem`], because such a place is right for a test cluster.
+pub fn temporary_data_warning(path: &Path) -> Option<String> {
+    let root = ["/tmp", "/var/tmp", "/dev/shm"]
+        .into_iter()
+        .find(|it| path.starts_with(it))?;
+    Some(format!(
+        "a data directory is below {root}, where the system may delete it at a reboot or when the service stops: to keep the records, move it and change log.dirs"
+    ))
 }

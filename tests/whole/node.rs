@@ -6,6 +6,7 @@ mod counters;
 mod durability;
 mod fail_stop;
 mod foreign_directories;
+mod host;
 mod monitoring;
 mod names;
 mod refused_starts;

@@ -1,6 +1,8 @@
 //! Judges what a broker reports about its machine: clock, names, disks, limits, certificates and settings.
 
-use ottla_telemetry::facts::{Disk, Machine, Unresolved, descriptor_problem, space_problem};
+use ottla_telemetry::facts::{
+    Disk, Machine, Unresolved, descriptor_problem, space_problem, temporary_data_warning,
+};
 use ottla_telemetry::problems::{Code, Problem};
 
 use super::report::{Check, Notes};
@@ -55,6 +57,9 @@ pub(super) fn judge(machine: Machine, now_ms: i64, notes: &mut Notes) {
     }
     for disk in &machine.disks {
         fsync(disk, notes);
+        if let Some(warning) = temporary_data_warning(disk.path.as_ref()) {
+            notes.warn(warning);
+        }
     }
     open_files(machine.open_files, machine.open_files_max, notes);
     for one in &machine.certificates {

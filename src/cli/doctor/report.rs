@@ -103,6 +103,8 @@ pub(super) struct Notes {
     found: BTreeMap<(Check, String, String), BTreeSet<i32>>,
     /// The brokers concerned, by reason and checks.
     skipped: BTreeMap<(String, Vec<Check>), BTreeSet<i32>>,
+    /// The brokers concerned, by message.
+    warnings: BTreeMap<String, BTreeSet<i32>>,
 }
 
 impl Notes {
@@ -148,7 +150,18 @@ impl Notes {
         self.skipped.entry(key).or_default().extend(self.broker);
     }
 
+    /// Notes a risk that may be intended, and therefore fails no check.
+    pub(super) fn warn(&mut self, message: String) {
+        self.warnings
+            .entry(message)
+            .or_default()
+            .extend(self.broker);
+    }
+
     pub(super) fn append(&mut self, other: Self) {
+        for (key, brokers) in other.warnings {
+            self.warnings.entry(key).or_default().extend(brokers);
+        }
         for (key, brokers) in other.found {
             self.found.entry(key).or_default().extend(brokers);
         }
@@ -164,6 +177,13 @@ pub(super) struct Diagnosis {
     not_checked: Vec<Skipped>,
     passed: Vec<Check>,
     problems: Vec<Problem>,
+    warnings: Vec<Warning>,
+}
+
+#[derive(Debug, Serialize)]
+struct Warning {
+    brokers: Vec<i32>,
+    message: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -207,6 +227,14 @@ impl Diagnosis {
             findings,
             not_checked,
             problems: notes.problems,
+            warnings: notes
+                .warnings
+                .into_iter()
+                .map(|(message, brokers)| Warning {
+                    brokers: Vec::from_iter(brokers),
+                    message,
+                })
+                .collect(),
         }
     }
 
@@ -238,6 +266,9 @@ impl Report for Diagnosis {
                 writeln!(out, "  code: {code}, since {since}")?;
             }
             writeln!(out)?;
+        }
+        for one in &self.warnings {
+            writeln!(out, "warning{}: {}", on(&one.brokers), one.message)?;
         }
         for one in &self.not_checked {
             let (checks, place) = (listed(&one.checks), on(&one.brokers));
