@@ -25,6 +25,14 @@ const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
 /// The clouds' metadata services. A proxy would see their credentials, or fetch those of its own machine.
 const NEVER_PROXIED: &str = "169.254.0.0/16,fd00:ec2::/32,metadata.google.internal";
 
+/// The variables that name another local source of credentials.
+const CREDENTIAL_AGENTS: [&str; 4] = [
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    "AWS_METADATA_ENDPOINT",
+    "AZURE_MSI_ENDPOINT",
+    "IDENTITY_ENDPOINT",
+];
+
 #[derive(Clone, Debug)]
 pub(crate) struct Connector {
     silence: Duration,
@@ -139,7 +147,21 @@ fn proxies(options: &ClientOptions) -> Built<Vec<Proxy>> {
     if excluded == "*" {
         return Ok(Vec::new());
     }
-    let excluded = NoProxy::from_string(&format!("{NEVER_PROXIED},{excluded}"));
+    let agents = CREDENTIAL_AGENTS.map(|name| {
+        Some(
+            reqwest::Url::parse(&usual(name)?)
+                .ok()?
+                .host_str()?
+                .trim_matches(['[', ']'])
+                .to_owned(),
+        )
+    });
+    let excluded: Vec<_> = agents
+        .into_iter()
+        .flatten()
+        .chain([NEVER_PROXIED.to_owned(), excluded])
+        .collect();
+    let excluded = NoProxy::from_string(&excluded.join(","));
     let all = [
         given(options, Key::ProxyUrl).map(Proxy::all),
         usual("HTTPS_PROXY").map(Proxy::https),

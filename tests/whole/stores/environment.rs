@@ -86,6 +86,13 @@ fn a_proxy_is_used_unless_the_host_is_excluded() {
     )
     .assert_failed(&REACHED);
     list("s3", &open, &[("HTTP_PROXY", &closed)]).assert_failed(&["NO_PROXY"]);
+    // A host that hands out credentials is never reached through the proxy.
+    list(
+        "s3",
+        &open,
+        &[("HTTP_PROXY", &closed), ("IDENTITY_ENDPOINT", &open)],
+    )
+    .assert_failed(&REACHED);
 
     let variables = [
         ("AWS_PROXY_URL", &*open),
