@@ -10,8 +10,13 @@ mod backup;
 mod connection;
 mod cut;
 mod downloads;
+mod identity;
+mod lending;
+mod losses;
 mod partition;
+mod prefix;
 mod problems;
+mod restore;
 mod rounds;
 mod scheduler;
 mod status;
@@ -19,6 +24,7 @@ mod steps;
 mod sweeps;
 mod transfers;
 mod unreadable;
+mod verification;
 
 use std::cell::RefCell;
 use std::io;
@@ -29,12 +35,12 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use futures_util::FutureExt;
 use ottla_client::remote::RemoteStatus;
-use ottla_remote::{Error, Result, Traffic};
+use ottla_remote::{Error, Quorum, Result, Traffic, async_trait};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 
-pub(crate) use self::connection::check_new_url;
+pub(crate) use self::connection::{CHECKED, check_new_url};
 use crate::broker::Broker;
 use crate::broker::remote::{Answer, Call};
 use crate::metadata::remote::{LogChange, RemoteChange};
@@ -74,6 +80,11 @@ struct Agent {
     lanes: rounds::Lanes,
     cuts: cut::Cuts,
     scheduler: scheduler::Scheduler,
+    identity: identity::Identity,
+    losses: losses::Losses,
+    lender: lending::Lender,
+    restores: restore::Restores,
+    verifier: verification::Verifier,
 }
 
 impl Service {
@@ -118,8 +129,16 @@ impl Service {
             lanes: rounds::Lanes::default(),
             cuts: cut::Cuts::default(),
             scheduler: scheduler::Scheduler::default(),
+            identity: identity::Identity::default(),
+            losses: losses::Losses::default(),
+            lender: lending::Lender::default(),
+            restores: restore::Restores::default(),
+            verifier: verification::Verifier::default(),
         });
         spawn(unreadable::load(agent.clone()).await);
+        spawn(losses::load(agent.clone()).await);
+        spawn(verification::run(agent.clone()));
+        spawn(restore::run(agent.clone()));
         spawn(connection::keep(agent.clone()));
         spawn(rounds::run(agent.clone()));
         spawn(transfers::follow_settings(agent.clone()));
@@ -243,10 +262,39 @@ impl Agent {
                 ))
                 .await,
             ),
+            Call::Lend(key, offsets, is_ordered, answer) => {
+                send(
+                    answer,
+                    Box::pin(lending::lend(&self, key, offsets, is_ordered)).await,
+                );
+            }
             Call::Locate(key, from, answer) => {
                 send(answer, downloads::locate(&self, key, from).await);
             }
         }
+    }
+}
+
+#[async_trait(?Send)]
+impl Quorum for Agent {
+    fn image(&self) -> Arc<MetadataImage> {
+        self.image()
+    }
+
+    async fn catch_up(&self) -> Result<()> {
+        self.current_image(&*self.connection()?).await.map(drop)
+    }
+
+    async fn record(&self, change: RemoteChange) -> Result<()> {
+        self.record(change).await
+    }
+}
+
+/// Joins the first sentences of a list, and counts the others.
+fn listed(all: &[String]) -> String {
+    match all.split_at_checked(10) {
+        Some((first, more @ [_, ..])) => format!("{}; and {} more", first.join("; "), more.len()),
+        _ => all.join("; "),
     }
 }
 

@@ -6,12 +6,14 @@ pub mod cache;
 mod lookup;
 
 use std::borrow::Cow;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Poll, Waker};
 
 use ottla_metadata::remote::RemoteLog;
 use ottla_metadata::{BrokerId, MetadataImage, Publisher};
 use ottla_replica::ReplicaKey;
+use ottla_replica::repair::Lent;
 use ottla_storage::{LeaderEpoch, LogView, Offset};
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
@@ -38,6 +40,9 @@ pub enum Call {
     StartAt(ReplicaKey, LeaderEpoch, Offset, Answer<()>),
     /// Finds the first chunk, from an offset on, that reaches a timestamp. The answer is its first offset and its highest timestamp.
     Locate(ReplicaKey, (i64, i64), Answer<Option<(Offset, i64)>>),
+    /// Looks in the backups for the first records of a hole. Unless the flag says that an operator asks, a search that has found
+    /// nothing is not repeated.
+    Lend(ReplicaKey, Range<Offset>, bool, Answer<Option<Lent>>),
 }
 
 /// What the data cores share with that thread.
@@ -173,6 +178,26 @@ pub(crate) async fn serve(
 }
 
 impl Broker {
+    /// The first records of a hole, if a backup has them. See [`Call::Lend`].
+    pub(crate) async fn lent_by_backup(
+        &self,
+        key: ReplicaKey,
+        offsets: Range<Offset>,
+        is_ordered: bool,
+    ) -> Result<Option<Lent>, String> {
+        if self.metadata.load().remote().store().is_none() {
+            return Ok(None);
+        }
+        let asked = self
+            .remote
+            .ask(|answer| Call::Lend(key, offsets, is_ordered, answer));
+        let answer =
+            tokio::time::timeout(self.config.remote.request_timeout.saturating_mul(4), asked).await;
+        answer
+            .map_err(|_| "the object store does not answer")?
+            .map_err(|(_, reason)| reason)
+    }
+
     /// Has a broker, which may be this one, take a step of a backup or report its state.
     ///
     /// # Errors

@@ -1,5 +1,8 @@
 //! `ottla backup`: backs the cluster up to its object store, and says how recent the backups are (docs/backup.md).
 
+mod restore;
+mod stored;
+
 use std::io::{self, Write};
 use std::time::Duration;
 
@@ -7,17 +10,27 @@ use anyhow::{Context as _, Result};
 use ottla_client::remote::{BACKUP, BackupInfo, BackupStatus, FULL_BACKUP};
 use serde::Serialize;
 
-use crate::output::{Report, print, printable};
+use crate::output::{Report, named, print, printable};
 use crate::remote::{calls, problems};
 use crate::value::{age_ms, bytes, rfc3339, span};
 use crate::{Reporting, say, value};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
-    /// Make a backup, and wait until it is complete
+    /// Make a backup, and wait for it (exit code 1 if it fails or is partial)
     Now(Options),
     /// Show the age of the newest backup (exit code 1 if it is missing, overdue or incomplete, or the store has a problem)
     Status(Reporting),
+    /// List the backups in the store
+    List(Reporting),
+    /// Read all backups and tiered records, and compare them with their checksums (exit code 1 if anything is lost)
+    Verify(stored::Verify),
+    /// Keep a backup beyond backup.retention.ms
+    Pin(stored::Pin),
+    /// Let a pinned backup expire again
+    Unpin(stored::Pin),
+    /// Bring one topic back from a backup, with its offsets
+    Restore(restore::Options),
 }
 
 #[derive(Debug, clap::Args)]
@@ -41,10 +54,16 @@ struct Assessed {
     checking: bool,
     healthy: bool,
     problems: Vec<String>,
+    notes: Vec<String>,
 }
 
 pub(super) async fn run(command: Command) -> Result<()> {
     match command {
+        Command::List(reporting) => stored::list(reporting).await,
+        Command::Verify(options) => stored::verify(options).await,
+        Command::Pin(options) => stored::pin(options, true).await,
+        Command::Unpin(options) => stored::pin(options, false).await,
+        Command::Restore(options) => restore::run(options).await,
         Command::Now(options) => now(options).await,
         Command::Status(reporting) => status(reporting).await,
     }
@@ -64,13 +83,15 @@ async fn now(options: Options) -> Result<()> {
             "warning: a problem with the store may affect this backup: {problem}"
         ));
     }
-    print(&backup, options.reporting.format())
+    print(&backup, options.reporting.format())?;
+    problems::fail_on(job.error.as_slice())
 }
 
 async fn status(reporting: Reporting) -> Result<()> {
     let all = calls::checked_status(&mut reporting.connect.client()?).await?;
     let problems = [problems::of_backups(&all), problems::failures(&all)].concat();
     let report = Assessed {
+        notes: problems::notes(&all),
         url: all.url,
         checking: all.checking,
         age_ms: all.backup.newest.as_ref().map(|it| age_ms(it.moment_ms)),
@@ -85,6 +106,13 @@ async fn status(reporting: Reporting) -> Result<()> {
 impl Report for BackupInfo {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
         let (id, moment, size) = (self.moment_ms, rfc3339(self.moment_ms), bytes(self.bytes));
+        if !self.lacks.is_empty() {
+            return writeln!(
+                out,
+                "backup {id} is partial: it holds the other partitions as of {moment} ({size}), but lacks {}",
+                printable(&named(&self.lacks))
+            );
+        }
         writeln!(
             out,
             "backup {id} holds the records that were acknowledged before {moment} ({size})"
@@ -112,14 +140,24 @@ impl Report for Assessed {
                 writeln!(out, "{label}    {moment} ({age} ago), {size}, id {id}")?;
             }
         }
+        if let Some(at) = status.verified_at_ms {
+            writeln!(out, "last read {} ago, by a verification", span(age_ms(at)))?;
+        }
+        if !status.excluded_topics.is_empty() {
+            writeln!(
+                out,
+                "excluded  {}",
+                printable(&named(&status.excluded_topics))
+            )?;
+        }
+        for note in &self.notes {
+            writeln!(out, "note: {}", printable(note))?;
+        }
         if status.running {
             writeln!(out, "note: a backup is running")?;
         }
         if status.count > 2 {
-            writeln!(
-                out,
-                "note: `ottla cluster restore --list --from STORE` lists all backups"
-            )?;
+            writeln!(out, "note: `ottla backup list` lists all backups")?;
         }
         Ok(())
     }

@@ -5,9 +5,13 @@ pub(super) mod problems;
 mod status;
 mod sweep;
 
+use std::io::{self, Write};
+
 use anyhow::Result;
+use ottla_client::remote::{Action, Receipt};
 
 use crate::Reporting;
+use crate::output::{Report, print};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
@@ -15,11 +19,56 @@ pub(super) enum Command {
     Status(Reporting),
     /// Delete the objects that neither a topic nor a backup needs, without waiting for the next scheduled sweep
     Sweep(sweep::Options),
+    /// Tell a cluster that has lost its metadata which prefix in the store is its own
+    Attach {
+        /// The name of the directory below remote.storage.url, as `ottla remote status` offers it
+        #[arg(required_unless_present = "new")]
+        prefix: Option<String>,
+        /// Begin a new prefix, and leave the earlier tiered records and backups behind
+        #[arg(long, conflicts_with = "prefix")]
+        new: bool,
+        #[command(flatten)]
+        reporting: Reporting,
+    },
 }
 
 pub(super) async fn run(command: Command) -> Result<()> {
     match command {
         Command::Status(reporting) => status::run(reporting).await,
+        Command::Attach {
+            prefix, reporting, ..
+        } => {
+            let receipt = calls::act(
+                &mut reporting.connect.client()?,
+                &Action::Attach { prefix },
+                "attachment",
+                calls::ACTION_WITHIN,
+            )
+            .await?;
+            print(
+                &Done {
+                    receipt,
+                    text: "the prefix is attached; `ottla remote status` shows the next step"
+                        .to_owned(),
+                },
+                reporting.format(),
+            )
+        }
         Command::Sweep(options) => sweep::run(options).await,
+    }
+}
+
+/// The receipt of an action, and a sentence about it.
+#[derive(serde::Serialize)]
+pub(super) struct Done {
+    #[serde(flatten)]
+    pub(super) receipt: Receipt,
+    #[serde(skip)]
+    pub(super) text: String,
+}
+
+impl Report for Done {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        writeln!(out, "{}", self.text)
     }
 }

@@ -17,6 +17,32 @@ pub const SWEEP_AND_RESUME: &str = "sweep-and-resume";
 /// The action that only counts what a sweep would delete.
 pub const SWEEP_DRY_RUN: &str = "sweep-dry-run";
 
+/// The actions that have arguments. `ManageRemote` carries them as JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "action", rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Action {
+    Pin {
+        backup: i64,
+        pinned: bool,
+    },
+    /// Reads one backup, or all backups and tiered records.
+    Verify {
+        backup: Option<i64>,
+    },
+    /// Creates the topic `name` from the `topic` in a backup. [`RemoteStatus::restoring`] lists it until it is complete.
+    Restore {
+        topic: String,
+        name: String,
+        backup: Option<i64>,
+        keep_records: bool,
+    },
+    /// Gives a recovered cluster this prefix, or a new one.
+    Attach {
+        prefix: Option<String>,
+    },
+}
+
 /// Identifies work that an operator has started. [`RemoteStatus::jobs`] shows its outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ticket {
@@ -33,6 +59,52 @@ pub struct Job {
     pub backup: Option<BackupInfo>,
     pub sweep: Option<SweepReport>,
     pub error: Option<String>,
+    pub verification: Option<VerifyReport>,
+    /// The outcome of any other action.
+    pub receipt: Option<Receipt>,
+}
+
+/// What an action has done.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Receipt {
+    /// The id of the backup that it has used.
+    pub backup: Option<i64>,
+    pub warnings: Vec<String>,
+}
+
+/// The outcome of a verification.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VerifyReport {
+    /// The newest backup that was read.
+    pub backup: Option<i64>,
+    /// The number of intact objects.
+    pub objects: u64,
+    pub bytes: u64,
+    pub problems: Vec<String>,
+}
+
+/// A backup in the store, whether or not the metadata record it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StoredBackup {
+    pub moment_ms: i64,
+    pub partial: bool,
+    pub pinned: bool,
+    /// The size of its records, if the metadata record it.
+    pub bytes: Option<u64>,
+}
+
+/// Offsets of one partition that a sweep deletes from the store.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeletedOffsets {
+    /// The topic's name, or its id if the cluster does not know the name.
+    pub topic: String,
+    pub partition: i32,
+    pub first_offset: i64,
+    pub last_offset: i64,
 }
 
 /// The state of a cluster's object store.
@@ -58,6 +130,12 @@ pub struct RemoteStatus {
     /// The live brokers that have not.
     pub silent_brokers: Vec<i32>,
     pub jobs: Vec<Job>,
+    /// Whether `remote.storage.url` is set.
+    pub configured: bool,
+    /// The topics that are being restored from a backup.
+    pub restoring: Vec<String>,
+    /// All backups as of the latest sweep, and those that were made since.
+    pub stored_backups: Vec<StoredBackup>,
 }
 
 /// What one broker does with the store. The counters begin when the broker starts.
@@ -82,6 +160,8 @@ pub struct BrokerStatus {
     pub checksum_failures: u64,
     /// What is failing at the moment, in full sentences.
     pub problems: Vec<String>,
+    /// What delays an upload or a deletion without being a failure.
+    pub notes: Vec<String>,
 }
 
 /// The cluster's backups.
@@ -97,6 +177,12 @@ pub struct BackupStatus {
     pub running: bool,
     /// Why the latest attempt failed, if it did.
     pub error: Option<String>,
+    /// The latest partial backup, unless a complete one has followed it.
+    pub partial: Option<BackupInfo>,
+    /// The topics that have `backup.exclude=true`.
+    pub excluded_topics: Vec<String>,
+    /// When a verification last read all objects.
+    pub verified_at_ms: Option<i64>,
 }
 
 impl BackupStatus {
@@ -110,7 +196,7 @@ impl BackupStatus {
     }
 }
 
-/// One complete backup.
+/// One backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackupInfo {
@@ -120,6 +206,8 @@ pub struct BackupInfo {
     pub bytes: u64,
     /// Whether users or passwords were left out, because `backup.passphrase` is not set.
     pub lacks_secrets: bool,
+    /// The partitions that a partial backup lacks, with the reasons.
+    pub lacks: Vec<String>,
 }
 
 /// The outcome of a sweep.
@@ -139,4 +227,11 @@ pub struct SweepReport {
     pub missing_objects: u64,
     /// Why the sweep left something alone.
     pub problems: Vec<String>,
+    pub deleted_backups: Vec<i64>,
+    /// The offsets that are then neither tiered nor in a backup, for the first 1000 partitions.
+    pub deleted_offsets: Vec<DeletedOffsets>,
+    /// The objects that the store would not delete.
+    pub refused_objects: u64,
+    /// Why something that has expired stays in the store.
+    pub delays: Vec<String>,
 }

@@ -43,6 +43,7 @@ const SETTINGS: &[(&str, Scope, Safest)] = &[
     ("allow.everyone.if.no.acl.found", Scope::All, Safest::Own),
     ("authorizer.class.name", Scope::All, Safest::Own),
     ("auto.create.topics.enable", Scope::Brokers, Safest::Own),
+    ("backup.enable", Scope::Brokers, Safest::Own),
     ("backup.retention.ms", Scope::Brokers, Safest::Largest),
     ("broker.session.timeout.ms", Scope::Given, Safest::Own),
     (SIDELINE_ENABLE, Scope::Given, Safest::Off),
@@ -183,6 +184,24 @@ pub fn topic_overrides(layers: &Layers<'_>, image: &MetadataImage) -> Overrides 
         }
     }
     overrides
+}
+
+/// The defaults of topics and groups that the node with these `layers` uses, by the names of the broker settings.
+pub fn defaults(layers: &Layers<'_>, image: &MetadataImage) -> Overrides {
+    let of_topics = topic_keys::TOPIC_KEYS
+        .iter()
+        .filter_map(|it| Some(it.synonyms.first()?.broker));
+    let names = of_topics.chain(["offsets.retention.minutes"]);
+    names
+        .map(|name| (name.to_owned(), value(layers, image, name)))
+        .collect()
+}
+
+/// Whether a setting deletes, and `value` keeps something that `other` would delete.
+pub fn keeps_more(name: &str, value: &str, other: &str) -> bool {
+    let setting = SETTINGS.iter().find(|it| it.0 == name);
+    let safest = setting.and_then(|(.., safest)| safest.of([value, other].into_iter()));
+    safest.is_some_and(|it| it != other)
 }
 
 /// A setting on which the nodes differ.

@@ -68,6 +68,8 @@ impl RestoreSource {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupConfig {
     pub is_enabled: bool,
+    /// The bytes per second of the background verification. 0 turns it off.
+    pub verify_rate: u64,
     pub interval: Duration,
     /// How long a backup is kept; `None` is for ever.
     pub retention: Option<Duration>,
@@ -138,6 +140,7 @@ impl RemoteConfig {
             },
             backup: BackupConfig {
                 is_enabled: typed.flag("backup.enable"),
+                verify_rate: typed.number("backup.verify.bytes.per.second").unwrap_or(0),
                 interval: typed.millis("backup.interval.ms"),
                 retention: typed
                     .number("backup.retention.ms")

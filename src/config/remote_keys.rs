@@ -45,6 +45,15 @@ pub(super) static REMOTE_KEYS: &[ConfigKey] = &[
         doc: "How long a backup is kept; -1 is for ever. While backup.enable is true, the newest backup is always kept.",
     },
     ConfigKey {
+        name: "backup.verify.bytes.per.second",
+        kind: Kind::Long,
+        default: Some("1048576"),
+        valid: Valid::AtLeast(0),
+        update: Update::ReadOnly,
+        effect: Effect::Used,
+        doc: "The rate at which one broker reads all backups and tiered records once a week, to find damaged objects. 0 turns that off.",
+    },
+    ConfigKey {
         name: "follower.fetch.last.tiered.offset.enable",
         kind: Kind::Boolean,
         default: Some("false"),

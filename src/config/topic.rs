@@ -196,6 +196,11 @@ pub enum TopicConfigError {
          all remote data, please set `remote.storage.enable=false,remote.log.delete.on.disable=true`."
     )]
     TieringTurnedOff,
+    /// Older brokers do not know `backup.exclude`.
+    #[error(
+        "backup.exclude needs feature level 15: upgrade all nodes, and then run `ottla cluster upgrade`."
+    )]
+    ExclusionLevel,
 }
 
 /// `min.insync.replicas`: what was given stands exactly; else 2 of three or more replicas, else 1.

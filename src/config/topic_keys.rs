@@ -64,6 +64,18 @@ pub fn find(name: &str) -> Option<&'static TopicKey> {
 pub static TOPIC_KEYS: &[TopicKey] = &[
     TopicKey {
         key: ConfigKey {
+            name: "backup.exclude",
+            kind: Kind::Boolean,
+            default: Some("false"),
+            valid: Valid::Any,
+            update: Update::Dynamic,
+            effect: Effect::Used,
+            doc: "Whether backups leave out the topic's records. They still hold its settings. Internal topics are always backed up.",
+        },
+        synonyms: &[],
+    },
+    TopicKey {
+        key: ConfigKey {
             name: "cleanup.policy",
             kind: Kind::List,
             default: Some("delete"),

@@ -207,7 +207,9 @@ pub fn decide(
         Command::UpdateMirror(command) => {
             mirrors::update(settings, image, command, draw).map(Outcome::UpdateMirror)
         }
-        Command::UpdateRemote(change) => remote::update(image, change).map(Outcome::UpdateRemote),
+        Command::UpdateRemote(change) => {
+            remote::update(settings, image, change, draw).map(Outcome::UpdateRemote)
+        }
         Command::CreateAcls(acls) => security::create_acls(image, acls).map(Outcome::CreateAcls),
         Command::DeleteAcls(filters) => {
             security::delete_acls(image, filters).map(Outcome::DeleteAcls)

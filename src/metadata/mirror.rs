@@ -16,8 +16,12 @@ pub use crate::epochs::MIRROR_LEAD as EPOCH_MARGIN;
 /// A promotion moves the next producer id this far above every id that the mirror has seen.
 pub const PRODUCER_ID_MARGIN: i64 = 1 << 40;
 
+/// The mirror of a topic that has none. While such a topic is read-only, its leaders copy it from a backup (decision 0047).
+pub const NO_MIRROR: &str = "";
+
 /// The topic settings that describe a cluster and not a topic's records. An operator can change them on a mirrored topic.
-const LOCAL_SETTINGS: [&str; 6] = [
+const LOCAL_SETTINGS: [&str; 7] = [
+    crate::remote::BACKUP_EXCLUDE,
     "delete.protection",
     "flush.on.ack",
     "follower.replication.throttled.replicas",
@@ -139,7 +143,7 @@ impl Mirror {
 /// A topic that a mirror has created or taken over.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MirroredTopic {
-    /// The mirror's name. It is empty if the topic was promoted and the mirror was then deleted.
+    /// The mirror's name. It is [`NO_MIRROR`] if the topic was promoted and the mirror was then deleted, or comes from a backup.
     pub mirror: String,
     /// The topic's id at the source.
     pub source_id: [u8; 16],

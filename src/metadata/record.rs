@@ -17,7 +17,7 @@ use crate::credential::{Credential, ScramHash};
 use crate::mirror::{Mirror, MirroredTopic};
 use crate::node::NodeRecord;
 use crate::quota::{QuotaEntity, QuotaKey, QuotaValue};
-use crate::remote::{BackupRef, RemoteLog, RemoteStore};
+use crate::remote::{BackupRef, RemoteLog, RemoteStore, StoreHistory};
 
 /// For "ottla metadata".
 const MAGIC: [u8; 4] = *b"OTME";
@@ -28,7 +28,7 @@ pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this build works with.
 pub const FEATURE_MIN: u16 = 1;
 /// The highest: the format versions of entries and snapshots are levels of this feature.
-pub const FEATURE_MAX: u16 = 14;
+pub const FEATURE_MAX: u16 = 15;
 /// The level from which on consumer groups can have configs.
 pub const GROUP_CONFIGS_SINCE: u16 = 2;
 /// The first level at which every node can send entries of many MiB when it leads the quorum.
@@ -61,6 +61,10 @@ pub const FINDINGS_SINCE: u16 = 13;
 /// The first level at which all nodes check each other, the controller records what they find, and brokers store their doubts about
 /// logs and clocks.
 pub const CHECKUPS_SINCE: u16 = 14;
+
+/// The first level at which the cluster stamps its object store, and at which there are pins, partial backups, excluded topics and
+/// restores of single topics.
+pub const STAMPS_SINCE: u16 = 15;
 
 /// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -232,6 +236,8 @@ pub enum Record {
     },
     /// The controller has found something out. Since version 14.
     Condition(Box<crate::image::Condition>),
+    /// How far the cluster has written to its object store. Since version 15.
+    StoreHistory(Box<StoreHistory>),
 }
 
 /// A transaction marker that could not be written, because its topic was deleted.
@@ -300,6 +306,7 @@ const NO_DIRECTORY_STATES: EncodeError = EncodeError::Unknown("full or cordoned 
 /// Versions below [`MIRRORS_SINCE`] cannot hold these records.
 const NO_MIRRORS: EncodeError = EncodeError::Unknown("mirrors");
 const NO_CONDITIONS: EncodeError = EncodeError::Unknown("conditions of nodes");
+const NO_STAMPS: EncodeError = EncodeError::Unknown("stamps of the object store");
 const NO_REMOTE: EncodeError = EncodeError::Unknown("tiered storage or backups");
 
 /// Refuses facts that readers of a level's format version do not know. Versions 4 and 6 to 10 only appended variants, so the others have the
@@ -340,6 +347,13 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
     }
     if level < CHECKUPS_SINCE && records.iter().any(|it| matches!(it, Record::Condition(_))) {
         return Err(NO_CONDITIONS);
+    }
+    if level < STAMPS_SINCE
+        && records
+            .iter()
+            .any(|it| matches!(it, Record::StoreHistory(_)))
+    {
+        return Err(NO_STAMPS);
     }
     Ok(())
 }

@@ -7,6 +7,9 @@ use rkyv::{Archive, Deserialize, Serialize, rancor};
 /// The topic setting that switches tiered storage on.
 pub const TIERING: &str = "remote.storage.enable";
 
+/// The topic setting that keeps a topic's records out of the backups.
+pub const BACKUP_EXCLUDE: &str = "backup.exclude";
+
 /// How far the generation jumps in a recovery or a restore, so that it is above every generation of the history that was left.
 pub const GENERATION_MARGIN: u64 = 1 << 32;
 
@@ -132,6 +135,36 @@ pub struct RemoteStore {
     pub origin: Option<Origin>,
 }
 
+/// A token that the metadata record first, and that the store gets afterwards (decision 0046).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct Stamp {
+    pub number: u64,
+    pub nonce: u64,
+}
+
+/// The evidence that no other history of this cluster has written to its directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct StoreHistory {
+    /// The latest stamp. There is none after an upgrade or a recovery of the quorum.
+    pub stamp: Option<Stamp>,
+    /// The partitions for which another history has uploaded later records, in ascending order. They take no writes.
+    pub overtaken: Vec<([u8; 16], i32)>,
+}
+
+/// A topic that comes back from a backup, with a new id.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct TopicRestore {
+    pub backup_ms: i64,
+    /// The topic's id in the backup.
+    pub source_id: [u8; 16],
+    pub name: String,
+    pub partition_count: i32,
+    pub replication_factor: i16,
+    /// The highest leader epoch among the partitions in the backup.
+    pub leader_epoch: i32,
+    pub settings: Vec<(String, String)>,
+}
+
 /// The prefix from which the cluster was restored. The cluster only reads it.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Origin {
@@ -188,6 +221,25 @@ pub enum RemoteChange {
         /// Whether the sweep also covers the current generation. Uploads that are under way then have to be repeated.
         is_thorough: bool,
         ends_hold: bool,
+    },
+    /// Replaces the stamp, if it is still `base`. The broker has found no stamp of another history, so no partition stays overtaken.
+    /// This variant and the following ones need feature level 15.
+    Stamp { base: Option<Stamp>, next: Stamp },
+    /// Stops the writes to these partitions.
+    Overtake(Vec<([u8; 16], i32)>),
+    /// Gives a recovered cluster the directory `id`, in which no object has a higher `generation`, and tiers these topics again.
+    Attach {
+        id: String,
+        generation: u64,
+        tiered: Vec<[u8; 16]>,
+    },
+    /// Creates a topic that stays read-only until its leaders have copied it from the backup.
+    BeginRestore(Box<TopicRestore>),
+    /// Makes such a topic writable. Each partition has a leader epoch and the end that was committed in that epoch.
+    FinishRestore {
+        topic: [u8; 16],
+        ends: Vec<(i32, i64)>,
+        now_ms: i64,
     },
 }
 

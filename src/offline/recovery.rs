@@ -7,12 +7,14 @@ mod error;
 mod others;
 mod plan;
 
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use ottla_client::offline::recovery::{
     Execute, Inventory, Position, RecoveryReport, RecoveryRequest,
 };
 use ottla_raft::{Raft, Remains};
+use ottla_storage::fs::read_all;
 use ottla_storage::journal::LogKey;
 
 use super::incarnation;
@@ -80,10 +82,22 @@ pub(crate) fn prepare(
         .copied()
         .filter_map(broker_id)
         .collect();
-    let (new, plan) = plan::decide(&request, &report.inventory, (&old, &voters), clock::wall())?;
+    let (mut new, plan) =
+        plan::decide(&request, &report.inventory, (&old, &voters), clock::wall())?;
     report
         .warnings
         .extend(plan::warnings(&request, &report.inventory, &old, &plan));
+    let is_marked = |dir: &PathBuf| {
+        read_all(&*disks.storage, &dir.join(crate::tiering::CHECKED), 1 << 16).is_ok()
+    };
+    if config.remote.url.is_some()
+        || config.storage.dirs.iter().any(is_marked)
+        || old.remote().store().is_some()
+    {
+        report
+            .warnings
+            .push(plan::hold_store(&old, &mut new)?.to_owned());
+    }
     let generation = plan::next_generation(&request, &report.inventory);
     let incarnation = incarnation::new(generation, uuid::Uuid::new_v4().into_bytes());
     report

@@ -85,6 +85,9 @@ async fn restore(
     report.restore_id = cluster_id(incarnation);
     report.left_out.extend(skipped);
     report.choices = request.choices();
+    report.warnings.extend(chosen.later_partial.map(|id| {
+        format!("backup {id} is newer, but partial. `--backup {id} --dry-run` shows what it lacks.")
+    }));
 
     if request.is_dry_run {
         let lack = target.lack_of_room(jobs.iter().map(|it| it.log.copy.bytes).sum());

@@ -6,13 +6,16 @@
 
 use std::collections::BTreeSet;
 
+use ottla_metadata::MetadataImage;
 use ottla_metadata::remote::RemoteLog;
+use tokio::sync::OnceCell;
 
 use crate::manifest::{Manifest, Span, above};
+use crate::mend::found;
 use crate::name::{Directory, Kind, Name};
 use crate::plan::Survey;
 use crate::tier::Leader;
-use crate::{Bucket, Error, Result};
+use crate::{Bucket, Error, Result, catalog};
 
 /// The remote log that reaches the local one, and goes back furthest. It may end above the local log, if that was behind.
 pub(crate) async fn adopt(
@@ -64,6 +67,7 @@ async fn search(
             bucket,
             directory,
             chunks,
+            in_backups: OnceCell::new(),
         },
         if survey.is_recorded {
             survey.log.start
@@ -76,17 +80,28 @@ async fn search(
         .segments
         .last()
         .map_or(survey.local_start, |it| it.end.get());
-    let mut best: Option<RemoteLog> = None;
+    let (mut best, mut contradicted): (Option<RemoteLog>, _) = (None, None);
     for name in names.iter().filter(|it| it.number >= joint) {
         let Some(named) = remains.log_of(name).await? else {
             continue;
         };
-        // After an unclean election, a later leader may have replaced the records of an upload that was never recorded.
-        let shared_end = named.end.min(local_end);
-        if shared_end > joint && leader.epoch_at(shared_end - 1) > named.last_epoch {
+        // A backup keeps the expired records of an old manifest, which must not displace later records that only the store has.
+        if best.is_some_and(|it| it.end > local_end.max(named.end))
+            && remains.is_in_backup(name).await?
+        {
             continue;
         }
+        // After an unclean election, a later leader may have replaced the records of an upload that was never recorded.
+        let shared_end = named.end.min(local_end);
         let named = named.starting_at(lowest);
+        if shared_end > joint
+            && remains
+                .is_contradicted(leader, &named, shared_end - 1)
+                .await?
+        {
+            contradicted.get_or_insert(named);
+            continue;
+        }
         let start = remains.whole_from(&named).await?;
         // Missing objects justify the deletion of local records only if the manifest has others that the local log lacks.
         let has_more = named.end > local_end || leader.epoch_at(named.end - 1) != named.last_epoch;
@@ -98,6 +113,9 @@ async fn search(
             break;
         }
     }
+    if let (None, Some(named)) = (best, contradicted) {
+        best = remains.cut_at(leader, survey, named, joint).await?;
+    }
     Ok(best.or_else(|| Some(survey.log).filter(|it| it.start == joint)))
 }
 
@@ -107,6 +125,8 @@ struct Remains<'a> {
     directory: Directory,
     /// The nonces of the listed chunks.
     chunks: BTreeSet<u64>,
+    /// The nonces of the manifests that backups name, once they are needed.
+    in_backups: OnceCell<BTreeSet<u64>>,
 }
 
 impl Remains<'_> {
@@ -132,6 +152,95 @@ impl Remains<'_> {
             lineage: name.nonce,
             ..RemoteLog::empty_at(manifest.start)
         }))
+    }
+
+    async fn is_in_backup(&self, manifest: &Name) -> Result<bool> {
+        let list = async {
+            let mut nonces = BTreeSet::new();
+            for entry in catalog::entries(self.bucket, &MetadataImage::default()).await? {
+                let logs = found(entry.read(self.bucket).await)?
+                    .into_iter()
+                    .flat_map(|(it, _)| it.logs);
+                nonces.extend(
+                    logs.filter(|it| Some(it.key()) == self.directory.partition())
+                        .filter_map(|it| Some(it.tier?.manifest?.nonce)),
+                );
+            }
+            Ok::<_, Error>(nonces)
+        };
+        Ok(self
+            .in_backups
+            .get_or_try_init(|| list)
+            .await?
+            .contains(&manifest.nonce))
+    }
+
+    /// Whether the local log has replaced the uploaded record at `offset`. A node that was put back to a snapshot can do that even
+    /// within one leader epoch.
+    async fn is_contradicted(
+        &self,
+        leader: &dyn Leader,
+        log: &RemoteLog,
+        offset: i64,
+    ) -> Result<bool> {
+        if leader.epoch_at(offset) > log.last_epoch {
+            return Ok(true);
+        }
+        let read = async {
+            match self
+                .bucket
+                .chunks(self.directory, log, (offset, i64::MIN), 1)
+                .await?
+                .pop()
+            {
+                Some(chunk) => {
+                    leader
+                        .contradicts(
+                            &self
+                                .bucket
+                                .get(self.directory, Kind::Chunk, &chunk.object)
+                                .await?,
+                            offset,
+                        )
+                        .await
+                }
+                None => Ok(false),
+            }
+        };
+        Ok(found(read.await)?.unwrap_or(false))
+    }
+
+    /// The part of a log that both histories share. The local log supplies the rest of a chunk that reaches beyond the `joint`.
+    async fn cut_at(
+        &self,
+        leader: &dyn Leader,
+        survey: &Survey,
+        log: RemoteLog,
+        joint: i64,
+    ) -> Result<Option<RemoteLog>> {
+        let (log, place) = (
+            log.starting_at(self.whole_from(&log).await?),
+            (self.directory, survey.generation),
+        );
+        let mut chunks = self.bucket.all_chunks(self.directory, &log).await?;
+        chunks.retain(|it| it.extent.end <= joint);
+        let Some(end) = chunks
+            .last()
+            .map(|it| it.extent.end)
+            .filter(|end| *end >= survey.local_start)
+        else {
+            return Ok(None);
+        };
+        chunks.extend(self.bucket.upload_all(place, end..joint, leader).await?);
+        let last_epoch = if joint == survey.log.end {
+            survey.log.last_epoch
+        } else {
+            -1
+        };
+        self.bucket
+            .rewrite(place, &RemoteLog { last_epoch, ..log }, chunks)
+            .await
+            .map(Some)
     }
 
     /// The offset from which on the store has all objects of the log.

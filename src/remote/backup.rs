@@ -1,10 +1,11 @@
 //! The object that describes one backup: the cluster's metadata, and where the records of each partition are (decision 0040).
 
 use ottla_config::{Secret, broker_keys, key};
-use ottla_metadata::mirror::SourceSecret;
-use ottla_metadata::record::{Entry, Record, Resource};
+use ottla_metadata::image::Condition;
+use ottla_metadata::mirror::{NO_MIRROR, SourceSecret};
+use ottla_metadata::record::{CHECKUPS_SINCE, Entry, Record, Resource};
 use ottla_metadata::remote::{BackupRef, GENERATION_MARGIN, Origin, RemoteLog, RemoteStore};
-use ottla_metadata::{MetadataImage, PartitionIndex, TRANSACTION_TOPIC, TopicId};
+use ottla_metadata::{MetadataImage, Overrides, PartitionIndex, TRANSACTION_TOPIC, TopicId};
 use rkyv::{Archive, Deserialize, Serialize, rancor};
 
 use crate::name::{Directory, Kind, Name};
@@ -66,6 +67,9 @@ pub struct Backup {
     facts: Vec<u8>,
     /// An encrypted entry with the other facts, which apply after those.
     secrets: Option<Vec<u8>>,
+    /// What a partial backup lacks and why, in one sentence for each partition. It is empty in a complete backup.
+    #[rkyv(with = rkyv::with::Skip)]
+    pub lacks: Vec<String>,
 }
 
 impl Backup {
@@ -78,14 +82,7 @@ impl Backup {
         passphrase: Option<&Secret>,
     ) -> Result<Self> {
         let (facts, secrets) = sorted_facts(image)?;
-        let encode = |records| {
-            Entry {
-                decided_on: 0,
-                records,
-            }
-            .encode(image.feature_level())
-            .map_err(|error| Error::Local(error.to_string()))
-        };
+        let encode = |records| encode_facts(records, image.feature_level());
         let lacks_secrets = !secrets.is_empty() && passphrase.is_none();
         let secrets = match passphrase.filter(|_| !secrets.is_empty()) {
             Some(passphrase) => Some(
@@ -102,12 +99,50 @@ impl Backup {
             lacks_secrets,
             facts: encode(facts)?,
             secrets,
+            lacks: Vec::new(),
         })
     }
 
     /// The features, topics, partitions, settings, ACLs, quotas and mirrors.
     pub fn facts(&self) -> Result<Vec<Record>> {
-        decode_facts(&self.facts)
+        let mut facts = decode_facts(&self.facts)?;
+        facts.retain(|it| !matches!(it, Record::Condition(_)));
+        Ok(facts)
+    }
+
+    /// Adds the brokers' defaults for topics and groups. They need feature level 14.
+    pub fn with_defaults(mut self, defaults: Overrides, level: u16) -> Result<Self> {
+        if level >= CHECKUPS_SINCE {
+            let mut records = self.facts()?;
+            records.push(
+                Condition::Settings {
+                    node: i32::MAX,
+                    values: Vec::from_iter(defaults),
+                }
+                .into(),
+            );
+            self.facts = encode_facts(records, level)?;
+        }
+        Ok(self)
+    }
+
+    /// The defaults that were in force, by the names of the broker settings. A backup of an older release has none.
+    pub fn defaults(&self) -> Result<Overrides> {
+        if let Some(Record::Condition(last)) = decode_facts(&self.facts)?.pop()
+            && let Condition::Settings { values, .. } = *last
+        {
+            return Ok(Overrides::from_iter(values));
+        }
+        Ok(Overrides::new())
+    }
+
+    /// The size of its records.
+    pub fn bytes(&self) -> u64 {
+        self.logs
+            .iter()
+            .flat_map(LogBackup::logs)
+            .map(|(_, log)| log.bytes)
+            .sum()
     }
 
     pub const fn has_secrets(&self) -> bool {
@@ -161,11 +196,27 @@ impl Backup {
     }
 
     fn decode(name: &Name, bytes: &[u8]) -> Result<Self> {
-        let backup = rkyv::from_bytes::<Self, rancor::Error>(frame::unwrap(name, bytes)?).ok();
+        let payload = frame::unwrap(name, bytes)?;
+        let backup = if name.kind == Kind::Partial {
+            rkyv::from_bytes::<(Vec<String>, Self), rancor::Error>(payload)
+                .map(|(lacks, rest)| Self { lacks, ..rest })
+        } else {
+            rkyv::from_bytes::<Self, rancor::Error>(payload)
+        };
         backup
+            .ok()
             .filter(|it| it.moment_ms == name.number)
             .ok_or_else(|| Error::Damaged(name.to_string()))
     }
+}
+
+fn encode_facts(records: Vec<Record>, level: u16) -> Result<Vec<u8>> {
+    Entry {
+        decided_on: 0,
+        records,
+    }
+    .encode(level)
+    .map_err(|error| Error::Local(error.to_string()))
 }
 
 fn decode_facts(bytes: &[u8]) -> Result<Vec<Record>> {
@@ -209,6 +260,9 @@ fn sorted_facts(image: &MetadataImage) -> Result<(Vec<Record>, Vec<Record>)> {
                 facts.push(Record::of_mirror(name, &open));
                 secrets.push(record);
             }
+            // The backup lacks the records of a topic that is being restored, and a new cluster could not finish that work.
+            Record::MirroredTopic { value, .. }
+                if value.mirror == NO_MIRROR && value.is_read_only() => {}
             // These belong to the old nodes or to the old prefix, or do not occur in an image without deleted topics.
             Record::Config {
                 resource: Resource::Broker(_),
@@ -220,6 +274,7 @@ fn sorted_facts(image: &MetadataImage) -> Result<(Vec<Record>, Vec<Record>)> {
             | Record::Node { .. }
             | Record::DirectoryStates { .. }
             | Record::Condition(_)
+            | Record::StoreHistory(_)
             | Record::UncleanElection { .. }
             | Record::RemoteStore(_)
             | Record::RemoteLog { .. }
@@ -255,23 +310,25 @@ fn is_secret(name: &str) -> bool {
 impl Bucket {
     /// Stores a backup that was begun in `generation`.
     pub async fn put_backup(&self, generation: u64, backup: &Backup) -> Result<BackupRef> {
+        let (kind, payload) = if backup.lacks.is_empty() {
+            (Kind::Backup, rkyv::to_bytes(backup))
+        } else {
+            (
+                Kind::Partial,
+                rkyv::to_bytes(&(backup.lacks.clone(), backup.clone())),
+            )
+        };
         let object = self
             .put(
                 (Directory::Backups, generation),
-                Kind::Backup,
+                kind,
                 backup.moment_ms,
-                frame::wrap(rkyv::to_bytes(backup))?,
+                frame::wrap(payload)?,
             )
             .await?;
-        let bytes = backup
-            .logs
-            .iter()
-            .flat_map(LogBackup::logs)
-            .map(|(_, log)| log.bytes)
-            .sum();
         Ok(BackupRef {
             object,
-            bytes,
+            bytes: backup.bytes(),
             lacks_secrets: backup.lacks_secrets,
         })
     }

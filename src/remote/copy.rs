@@ -6,18 +6,23 @@ use std::time::Duration;
 use ottla_metadata::remote::RemoteLog;
 use ottla_storage::time::WallMillis;
 
+use crate::mend::found;
 use crate::name::Directory;
 use crate::upload::Source;
 use crate::{Bucket, Result};
 
-/// A compacted log's copy may be this much larger than twice the log, so that small logs are not uploaded again and again.
-const SLACK_BYTES: u64 = 1 << 20;
+/// A copy may have this many chunks more than its size and its segments account for. It then begins anew, which merges them.
+const SPARE_CHUNKS: u64 = 32;
+const SMALL_CHUNK_BYTES: u64 = 64 << 10;
+
+/// After this many small chunks in a row, backups stop adding small chunks to a tier.
+const SMALL_TIER_CHUNKS: usize = 8;
 
 /// A copy, and how far it has come.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
     pub log: RemoteLog,
-    /// A time at which no record that the copy lacks had yet superseded one that it has.
+    /// When the copy was last complete, or when it began.
     pub as_of: WallMillis,
 }
 
@@ -35,18 +40,11 @@ impl Progress {
     /// The part of an earlier copy on which the wanted one can build.
     pub fn towards(earlier: Option<Self>, wanted: &Wanted, source: &dyn Source) -> Self {
         let Range { start, end } = wanted.offsets;
-        let is_usable = |Self { log, as_of }: &Self| {
-            // An unclean election may have replaced the records.
-            let is_prefix = (log.start..log.end).contains(&start)
+        // An unclean election may have replaced the records.
+        let is_usable = |Self { log, .. }: &Self| {
+            (log.start..log.end).contains(&start)
                 && log.end <= end
-                && source.epoch_at(log.end - 1) == log.last_epoch;
-            is_prefix
-                && wanted.compaction.is_none_or(|(bytes, delete_retention)| {
-                    // The cleaner may have dropped a tombstone or a marker that the copy needs. Half the time allows for clocks that differ.
-                    let may_miss_deletes = log.end < end
-                        && as_of.saturating_add(delete_retention / 2) <= wanted.seen_at;
-                    !may_miss_deletes && log.bytes <= 2 * bytes + SLACK_BYTES
-                })
+                && source.epoch_at(log.end - 1) == log.last_epoch
         };
         match earlier.filter(is_usable) {
             Some(earlier) => Self {
@@ -58,6 +56,22 @@ impl Progress {
                 as_of: wanted.seen_at,
             },
         }
+    }
+
+    /// B4: makes the copy hold exactly what the log holds at its offsets. It then neither keeps an erased value, nor misses the
+    /// tombstone for one.
+    pub async fn refresh(
+        &mut self,
+        bucket: &Bucket,
+        place: (Directory, u64),
+        wanted: &Wanted,
+        source: &dyn Source,
+    ) -> Result<()> {
+        let refreshed = found(refreshed(bucket, place, self.log, wanted, source).await)?;
+        self.log = refreshed
+            .flatten()
+            .unwrap_or_else(|| RemoteLog::empty_at(wanted.offsets.start));
+        Ok(())
     }
 
     /// Uploads the next chunks, and returns whether the copy is complete.
@@ -81,4 +95,59 @@ impl Progress {
         }
         Ok(is_complete)
     }
+}
+
+/// Returns `None` if the copy has to begin anew.
+async fn refreshed(
+    bucket: &Bucket,
+    place: (Directory, u64),
+    mut log: RemoteLog,
+    wanted: &Wanted,
+    source: &dyn Source,
+) -> Result<Option<RemoteLog>> {
+    // A log with damaged ranges cannot be compared, and the copy may be all that is left of them.
+    let Some((bytes, segments)) = source.measure(log.start..log.end).await? else {
+        return Ok(Some(log));
+    };
+    if bytes == log.bytes && log.end == wanted.offsets.end && log.start < log.oldest.end {
+        return Ok(Some(log));
+    }
+    let mut chunks = bucket.all_chunks(place.0, &log).await?;
+    // Sizes can be equal by chance, but a tombstone that the copy would miss always leaves a gap.
+    if chunks.len() as u64 > SPARE_CHUNKS + segments as u64 + bytes / SMALL_CHUNK_BYTES
+        || (wanted.compaction.is_some() && source.has_gaps(log.end..wanted.offsets.end).await?)
+    {
+        return Ok(None);
+    }
+    if let Some(trimmed) = chunks
+        .first()
+        .filter(|it| it.object.number < log.start)
+        .map(|it| log.start..it.extent.end)
+    {
+        if source.has_gaps(trimmed.clone()).await? {
+            return Ok(None);
+        }
+        let rest = bucket.upload_all(place, trimmed, source).await?;
+        chunks.splice(..1, rest);
+        log = bucket.rewrite(place, &log, chunks).await?;
+    }
+    Ok(Some(bucket.measured(place.0, log).await?).filter(|it| it.bytes == bytes))
+}
+
+/// Whether a backup should move `bytes` of new records into a partition's tier, instead of copying them. The chunks of a tier are
+/// never merged, so a slow partition must not get one from each backup.
+pub async fn is_worth_tiering(
+    bucket: &Bucket,
+    directory: Directory,
+    log: &RemoteLog,
+    bytes: u64,
+) -> Result<bool> {
+    let manifest = bucket.manifest(directory, log).await?;
+    let sizes = manifest.chunks.iter().rev().map(|it| it.extent.bytes);
+    Ok([bytes]
+        .into_iter()
+        .chain(sizes)
+        .take_while(|it| *it < 16 * SMALL_CHUNK_BYTES)
+        .count()
+        <= SMALL_TIER_CHUNKS)
 }

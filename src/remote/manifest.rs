@@ -172,20 +172,47 @@ impl Bucket {
         Ok(found)
     }
 
+    pub(crate) async fn all_chunks(
+        &self,
+        directory: Directory,
+        log: &RemoteLog,
+    ) -> Result<Vec<Span>> {
+        self.chunks(directory, log, (log.start, i64::MIN), usize::MAX)
+            .await
+    }
+
     /// The names and sizes of all objects that the log needs.
     pub async fn objects(&self, directory: Directory, log: &RemoteLog) -> Result<Vec<(Name, u64)>> {
-        let sized = |kind, object: &ObjectRef| (directory.name(kind, object), object.size);
-        let manifest = self.manifest(directory, log).await?;
-        let pages = above(&manifest.pages, log.start)
+        let all = self.references(directory, log).await?;
+        Ok(all
             .iter()
-            .map(|it| sized(Kind::Page, &it.object));
-        let chunks = self
-            .chunks(directory, log, (log.start, i64::MIN), usize::MAX)
-            .await?;
-        let chunks = chunks.iter().map(|it| sized(Kind::Chunk, &it.object));
+            .map(|(kind, it)| (directory.name(*kind, it), it.size))
+            .collect())
+    }
+
+    pub(crate) async fn pages(
+        &self,
+        directory: Directory,
+        log: &RemoteLog,
+    ) -> Result<Vec<(Kind, ObjectRef)>> {
+        let manifest = self.manifest(directory, log).await?;
+        Ok(above(&manifest.pages, log.start)
+            .iter()
+            .map(|it| (Kind::Page, it.object))
+            .collect())
+    }
+
+    pub(crate) async fn references(
+        &self,
+        directory: Directory,
+        log: &RemoteLog,
+    ) -> Result<Vec<(Kind, ObjectRef)>> {
+        let pages = self.pages(directory, log).await?.into_iter();
+        let chunks = self.all_chunks(directory, log).await?;
+        let chunks = chunks.iter().map(|it| (Kind::Chunk, it.object));
         Ok(pages
             .chain(chunks)
-            .chain(log.manifest.map(|it| sized(Kind::Manifest, &it)))
+            .chain(log.manifest.map(|it| (Kind::Manifest, it)))
             .collect())
     }
 
@@ -236,6 +263,30 @@ impl Bucket {
             object,
             &self.remembered.borrow_mut().add(&object, page).chunks,
         ))
+    }
+
+    /// Stores a manifest with other chunks for offsets that `log` has. It begins a new lineage.
+    pub(crate) async fn rewrite(
+        &self,
+        place: (Directory, u64),
+        log: &RemoteLog,
+        chunks: Vec<Span>,
+    ) -> Result<RemoteLog> {
+        let manifest = Manifest {
+            start: log.start,
+            last_epoch: log.last_epoch,
+            pages: Vec::new(),
+            chunks,
+        };
+        self.write_manifest(
+            place,
+            &RemoteLog {
+                manifest: None,
+                ..*log
+            },
+            manifest,
+        )
+        .await
     }
 
     /// Stores `manifest` as the next one of `log`.

@@ -23,6 +23,8 @@ pub enum Kind {
     Page,
     Manifest,
     Backup,
+    /// A backup that lacks some partitions. Older releases ignore its name.
+    Partial,
 }
 
 /// The name of an object.
@@ -36,8 +38,16 @@ pub struct Name {
 }
 
 impl Directory {
-    /// The directories at the top, in the order in which a sweep visits them. No backup outlasts the objects that it names.
-    pub(crate) const ROOTS: [&str; 3] = ["backups", "tier", "copies"];
+    /// The directories at the top that hold records.
+    pub(crate) const ROOTS: [&str; 2] = ["tier", "copies"];
+
+    /// The partition whose records the directory holds.
+    pub const fn partition(self) -> Option<(TopicId, PartitionIndex)> {
+        match self {
+            Self::Backups => None,
+            Self::Tier(topic, index) | Self::Copies(topic, index) => Some((topic, index)),
+        }
+    }
 
     pub const fn name(self, kind: Kind, object: &ObjectRef) -> Name {
         Name {
@@ -85,6 +95,7 @@ impl Kind {
             Self::Page => "page",
             Self::Manifest => "manifest",
             Self::Backup => "backup",
+            Self::Partial => "partial",
         }
     }
 }
@@ -97,9 +108,15 @@ impl Name {
         let mut parts = stem.split('-');
         let name = Self {
             directory: Directory::parse(directory)?,
-            kind: [Kind::Chunk, Kind::Page, Kind::Manifest, Kind::Backup]
-                .into_iter()
-                .find(|it| it.extension() == extension)?,
+            kind: [
+                Kind::Chunk,
+                Kind::Page,
+                Kind::Manifest,
+                Kind::Backup,
+                Kind::Partial,
+            ]
+            .into_iter()
+            .find(|it| it.extension() == extension)?,
             number: parts.next()?.parse().ok()?,
             generation: parts.next()?.parse().ok()?,
             nonce: u64::from_str_radix(parts.next()?, 16).ok()?,

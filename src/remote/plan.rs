@@ -1,5 +1,6 @@
 //! Decides what a tiered partition uploads, and what retention deletes in each tier. Pure.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_config::Tiering;
@@ -29,6 +30,10 @@ pub struct Survey {
     pub segments: Vec<SegmentOutline>,
     /// The parts of them that are not uploaded.
     pub pending: Vec<SegmentOutline>,
+    /// The objects that were found missing or damaged: their nonces, and their last offsets.
+    pub lost: BTreeMap<u64, i64>,
+    /// Whether this broker knows that the other brokers share its store, and that no other history sweeps it.
+    pub trusts_store: bool,
 }
 
 impl Survey {
@@ -60,8 +65,16 @@ impl Survey {
         &self.pending[..due.count()]
     }
 
+    /// Whether the store has lost records that are still local.
+    fn has_last_copy(&self) -> bool {
+        self.lost.values().any(|last| *last >= self.local_start)
+    }
+
     /// T1: where the local log may start. That is never above the end of the recorded remote log.
     pub fn local_start_due(&self) -> i64 {
+        if !self.trusts_store || self.has_last_copy() {
+            return self.local_start.max(self.log.start);
+        }
         let mut behind = size_of_all(&self.segments);
         let expired = self.segments.iter().take_while(|segment| {
             behind -= segment.bytes;
@@ -148,6 +161,7 @@ impl Survey {
         self.may_have_forgotten
             || self.has_gap()
             || self.has_expired_chunk()
+            || !self.lost.is_empty()
             || self.log.inherited_bytes > 0
             || !self.due().is_empty()
     }

@@ -1,10 +1,15 @@
 //! The port to an object store. Nothing that a store returns is believed, and a call that has failed may still take effect later.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::LocalBoxStream;
+use ottla_metadata::MetadataImage;
+use ottla_metadata::remote::RemoteChange;
+
+use crate::bucket::Attempts;
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -29,6 +34,18 @@ pub enum Error {
     /// The store has refused to delete these objects, for example because they are locked. It has deleted the others.
     #[error("the store refuses to delete {}: {reason}", names.first().map_or("an object", String::as_str))]
     Refused { names: Vec<String>, reason: String },
+    /// T5: the store has a stamp that the metadata do not know.
+    #[error(
+        "the object store is ahead of this cluster's metadata, so uploads, backups and sweeps have stopped. If the disks were put back to an older state, stop the nodes and run `ottla quorum recover`. If a copy of the cluster uses the same prefix, stop the copy and delete the directory `sweeps` in that prefix"
+    )]
+    OtherHistory,
+}
+
+impl Error {
+    /// Whether the store has answered, and the object is missing or damaged.
+    pub const fn is_loss(&self) -> bool {
+        matches!(self, Self::Missing(_) | Self::Damaged(_))
+    }
 }
 
 /// An object in a listing.
@@ -60,4 +77,53 @@ pub trait Store {
 
     /// A random number for a new name.
     fn nonce(&self) -> u64;
+}
+
+/// The cluster's metadata, as one broker reaches them.
+#[async_trait(?Send)]
+pub trait Quorum {
+    /// This broker's image, which may be behind.
+    fn image(&self) -> Arc<MetadataImage>;
+
+    /// Waits until the image has everything that the quorum had committed before this call.
+    async fn catch_up(&self) -> Result<()>;
+
+    /// Has the controller record a change. After a success, the image shows it. After a failure, it may still take effect.
+    async fn record(&self, change: RemoteChange) -> Result<()>;
+}
+
+/// Deletes small objects that hold no records. Those that the store keeps for now are left to a later sweep.
+pub(crate) async fn tidy(store: &dyn Store, names: Vec<String>) -> Result<()> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    match store.delete(names).await {
+        Err(Error::Refused { .. }) => Ok(()),
+        result => result,
+    }
+}
+
+/// Whether an object exists. A listing alone is no evidence of that.
+pub(crate) async fn exists(store: &dyn Store, name: &str) -> Result<bool> {
+    let mut attempts = Attempts::default();
+    loop {
+        match store.get(name, &mut |_| false).await {
+            Ok(()) => return Ok(true),
+            Err(Error::Missing(_)) => return Ok(false),
+            Err(error) => attempts.failed(store, error).await?,
+        }
+    }
+}
+
+/// Creates an object of which only the name counts, and confirms that it exists.
+pub(crate) async fn touch(store: &dyn Store, name: &str) -> Result<()> {
+    let mut attempts = Attempts::default();
+    loop {
+        // A store with a retention policy refuses to replace the object of an earlier attempt.
+        let put = store.put(name, Bytes::new()).await;
+        match store.get(name, &mut |_| false).await {
+            Ok(()) => return Ok(()),
+            Err(error) => attempts.failed(store, put.err().unwrap_or(error)).await?,
+        }
+    }
 }

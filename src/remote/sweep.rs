@@ -2,15 +2,18 @@
 //!
 //! T3: an object is deleted only if its generation is below the fence, and no record of an image with that fence leads to it. No
 //! later record can then name it. Neither clocks nor the store's listings have to be right for that.
+//!
+//! B3: the backups that only the store knows protect their objects too, and so does an expired one that the store will not delete.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use futures_util::TryStreamExt;
-use ottla_metadata::remote::RemoteLog;
-use ottla_metadata::{MetadataImage, TopicId};
+use ottla_metadata::{MetadataImage, PartitionIndex, TopicId};
 
-use crate::backup::LogBackup;
+use crate::catalog::{self, Entry};
 use crate::name::{Directory, Kind, Name};
+use crate::needs::{Named, Needs, Objects};
 use crate::{Bucket, Error, Result};
 
 /// S3 deletes this many objects with one request.
@@ -36,162 +39,281 @@ pub struct Swept {
     pub skipped: BTreeMap<Directory, Error>,
     /// The backups that cannot be read, by their moments. Nothing was deleted, because they may need any object.
     pub unreadable: BTreeMap<i64, Error>,
+    /// The objects that the store would not delete.
+    pub refused: Tally,
+    /// The first of those refusals.
+    pub refusal: Option<String>,
+    /// The backups that stay, and that can be read.
+    pub backups: Vec<Entry>,
+    pub deleted_backups: Vec<i64>,
+    /// The offsets that are then neither in a partition's tier nor in a backup. While sweeps are held, all deleted offsets.
+    pub deleted_offsets: BTreeMap<(TopicId, PartitionIndex), Vec<Range<i64>>>,
+    /// The objects of [`Order::damaged`] that are still needed.
+    pub damaged: BTreeSet<u64>,
 }
 
-/// What the records say about one directory.
-#[derive(Default)]
-struct Named {
-    /// The nonces and sizes of the objects that they name directly.
-    nonces: BTreeMap<u64, u64>,
-    /// Logs that together lead to every other needed object.
-    logs: Vec<RemoteLog>,
-    /// How many objects are needed, once the logs have been read.
-    needed: Option<usize>,
-    seen: usize,
+/// What a sweep knows besides the metadata.
+#[derive(Debug, Default)]
+pub struct Order {
+    /// A dry run counts what a thorough sweep would delete.
+    pub is_dry_run: bool,
+    /// The ids of the backups that have expired.
+    pub expired: BTreeSet<i64>,
+    /// The nonces of the objects that a verification has found damaged. They count as missing.
+    pub damaged: BTreeSet<u64>,
 }
 
-impl Named {
-    /// Adds a log. A log of one lineage need not be read if the one before it and the one after it cover all of its offsets, so
-    /// the cost of a sweep hardly depends on the number of backups.
-    fn add(&mut self, log: RemoteLog) {
-        let Some(manifest) = log.manifest else { return };
-        self.nonces.insert(manifest.nonce, manifest.size);
-        if let [.., first, middle] = self.logs.as_slice()
-            && [first.lineage, middle.lineage] == [log.lineage; 2]
-            && [
-                first.start,
-                middle.start,
-                log.start,
-                first.end,
-                middle.end,
-                log.end,
-            ]
-            .is_sorted()
-        {
-            self.logs.pop();
-        }
-        self.logs.push(log);
-    }
-
-    async fn needed(
-        &mut self,
-        bucket: &Bucket,
-        directory: Directory,
-    ) -> Result<BTreeMap<u64, u64>> {
-        let mut nonces = self.nonces.clone();
-        for log in &self.logs {
-            for (name, size) in bucket.objects(directory, log).await? {
-                if bucket.is_inherited(name.generation) {
-                    nonces.remove(&name.nonce)
-                } else {
-                    nonces.insert(name.nonce, size)
-                };
-            }
-        }
-        self.needed = Some(nonces.len());
-        Ok(nonces)
+impl Tally {
+    fn add(&mut self, bytes: u64) {
+        self.objects += 1;
+        self.bytes = self.bytes.saturating_add(bytes);
     }
 }
 
-/// Sweeps by an image that shows the sweep's beginning. A dry run counts what a thorough sweep would delete.
+/// Like [`sweep_by`], when no backup has expired.
 pub async fn sweep(bucket: &Bucket, image: &MetadataImage, is_dry_run: bool) -> Result<Swept> {
-    let fence = if is_dry_run {
+    sweep_by(
+        bucket,
+        image,
+        &Order {
+            is_dry_run,
+            ..Order::default()
+        },
+    )
+    .await
+}
+
+/// Sweeps by an image that shows the sweep's beginning.
+pub async fn sweep_by(bucket: &Bucket, image: &MetadataImage, order: &Order) -> Result<Swept> {
+    let fence = if order.is_dry_run {
         u64::MAX
     } else {
         image.remote().store().map_or(0, |it| it.fence)
     };
-    let mut swept = Swept::default();
-    let mut all = named(bucket, image, &mut swept).await?;
-    let fence = if swept.unreadable.is_empty() {
-        fence
-    } else {
-        0
+    let mut sweep = Sweep {
+        bucket,
+        image,
+        order,
+        fence,
+        needs: Needs::default(),
+        swept: Swept::default(),
     };
-    // Stores list a directory's objects together, so only one directory's names are in memory at a time.
-    let (mut current, mut needed) = (None, BTreeMap::new());
-    for root in Directory::ROOTS {
-        let (mut listing, mut doomed) = (bucket.store.list(root), Vec::new());
-        while let Some(listed) = listing.try_next().await? {
-            let Some(name) = Name::parse(&listed.name) else {
-                continue;
-            };
-            let named = all.entry(name.directory).or_default();
-            if current.replace(name.directory) != Some(name.directory) {
-                match named.needed(bucket, name.directory).await {
-                    Ok(nonces) => needed = nonces,
-                    Err(error) => drop(swept.skipped.insert(name.directory, error)),
-                }
-            }
-            let is_needed = needed.contains_key(&name.nonce);
-            named.seen += usize::from(needed.get(&name.nonce) == Some(&listed.size));
-            let stays = is_needed
-                || name.generation >= fence
-                || swept.skipped.contains_key(&name.directory);
-            let tally = if stays {
-                &mut swept.kept
-            } else {
-                &mut swept.deleted
-            };
-            tally.objects += 1;
-            tally.bytes = tally.bytes.saturating_add(listed.size);
-            if let Directory::Tier(topic, _) = name.directory
-                && !stays
-                && name.kind == Kind::Chunk
-                && !image.is_tiered(topic)
-            {
-                swept.abandoned.insert(topic);
-            }
-            if !stays && !is_dry_run {
-                doomed.push(listed.name);
-            }
-            if doomed.len() == DELETE_COUNT {
-                bucket.store.delete(std::mem::take(&mut doomed)).await?;
-            }
-        }
-        if !doomed.is_empty() {
-            bucket.store.delete(doomed).await?;
-        }
-    }
-    for (directory, named) in all {
-        let is_own = named.logs.iter().all(|it| it.inherited_bytes == 0)
-            && !swept.skipped.contains_key(&directory);
-        let missing = named
-            .needed
-            .unwrap_or(if is_own { named.nonces.len() } else { 0 })
-            .saturating_sub(named.seen);
-        if missing > 0 {
-            swept.missing.insert(directory, missing);
-        }
-    }
-    Ok(swept)
+    sweep.backups().await?;
+    sweep.needs.add_tiers(image);
+    sweep.records().await?;
+    Ok(sweep.swept)
 }
 
-async fn named(
-    bucket: &Bucket,
-    image: &MetadataImage,
-    swept: &mut Swept,
-) -> Result<BTreeMap<Directory, Named>> {
-    let mut all: BTreeMap<Directory, Named> = BTreeMap::new();
-    for backup in image.remote().backups() {
-        all.entry(Directory::Backups)
-            .or_default()
-            .nonces
-            .insert(backup.object.nonce, backup.object.size);
-        let logs = match bucket.backup(backup).await {
-            Err(error @ (Error::Missing(_) | Error::Damaged(_))) => {
-                swept.unreadable.insert(backup.object.number, error);
-                continue;
-            }
-            read => read?.logs,
+struct Sweep<'a> {
+    bucket: &'a Bucket,
+    image: &'a MetadataImage,
+    order: &'a Order,
+    fence: u64,
+    needs: Needs,
+    swept: Swept,
+}
+
+impl Sweep<'_> {
+    /// Deletes the expired backups, and notes what the others need. No backup outlasts the objects that it names.
+    async fn backups(&mut self) -> Result<()> {
+        let is_expired = |it: &Entry| {
+            self.order.expired.contains(&it.id)
+                && it.generation < self.fence
+                && (self.order.is_dry_run || it.recorded.is_none())
         };
-        for (directory, log) in logs.iter().flat_map(LogBackup::logs) {
-            all.entry(directory).or_default().add(log);
+        let (expired, kept): (Vec<_>, Vec<_>) = catalog::entries(self.bucket, self.image)
+            .await?
+            .into_iter()
+            .partition(is_expired);
+        let mut spare = Vec::new();
+        for entry in kept {
+            let read = self.keep(&entry).await?;
+            for (name, size) in entry.objects {
+                if read.is_some_and(|it| it != name)
+                    && name.generation < self.fence
+                    && entry.recorded.is_some()
+                {
+                    spare.push((name, size));
+                } else {
+                    self.swept.kept.add(size);
+                }
+            }
         }
+        if self.swept.unreadable.is_empty() {
+            self.delete(spare).await?;
+            for entry in expired {
+                if self.delete(entry.objects.clone()).await?.len() < entry.objects.len() {
+                    self.keep(&entry).await?;
+                } else {
+                    self.swept.deleted_backups.push(entry.id);
+                }
+            }
+        }
+        Ok(())
     }
-    for ((topic, partition), log) in image.remote().logs() {
-        all.entry(Directory::Tier(topic, partition))
-            .or_default()
-            .add(*log);
+
+    /// Notes what a backup needs, and returns the object from which it was read.
+    async fn keep(&mut self, entry: &Entry) -> Result<Option<Name>> {
+        match entry.read(self.bucket).await {
+            Ok((backup, name)) => {
+                self.needs.add_backup(entry, &backup);
+                self.swept.backups.push(entry.clone());
+                return Ok(Some(name));
+            }
+            // The listing was out of date.
+            Err(Error::Missing(_)) if entry.recorded.is_none() => {}
+            Err(error) if error.is_loss() => {
+                *self.swept.missing.entry(Directory::Backups).or_default() += 1;
+                self.swept.unreadable.insert(entry.id, error);
+                self.fence = 0;
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(None)
     }
-    Ok(all)
+
+    async fn records(&mut self) -> Result<()> {
+        // Stores list a directory's objects together, so only one directory's names are in memory at a time.
+        let (mut current, mut needed, mut doomed) = (None, Objects::new(), Vec::new());
+        let mut unseen: BTreeMap<Directory, usize> = BTreeMap::new();
+        let bucket = self.bucket;
+        let count_own = |objects: &Objects| {
+            objects
+                .values()
+                .filter(|(_, it)| !bucket.is_inherited(it.generation))
+                .count()
+        };
+        for root in Directory::ROOTS {
+            let mut listing = bucket.store.list(root);
+            while let Some(listed) = listing.try_next().await? {
+                let Some(name @ Name { directory, .. }) = Name::parse(&listed.name) else {
+                    continue;
+                };
+                if current.replace(directory) != Some(directory) {
+                    let result;
+                    (needed, result) = self
+                        .needs
+                        .0
+                        .entry(directory)
+                        .or_default()
+                        .objects(bucket, directory)
+                        .await;
+                    self.swept
+                        .skipped
+                        .extend(result.err().map(|error| (directory, error)));
+                }
+                let (unseen, object) = (
+                    unseen
+                        .entry(directory)
+                        .or_insert_with(|| count_own(&needed)),
+                    needed.get(&name.nonce),
+                );
+                if object.is_some() && self.order.damaged.contains(&name.nonce) {
+                    self.swept.damaged.insert(name.nonce);
+                } else if object.is_some_and(|(_, it)| it.size == listed.size) {
+                    *unseen = unseen.saturating_sub(1);
+                }
+                if object.is_some()
+                    || name.generation >= self.fence
+                    || self.swept.skipped.contains_key(&directory)
+                {
+                    self.swept.kept.add(listed.size);
+                } else {
+                    doomed.push((name, listed.size));
+                }
+                if doomed.len() == DELETE_COUNT {
+                    self.delete(std::mem::take(&mut doomed)).await?;
+                }
+            }
+        }
+        self.delete(doomed).await?;
+        for (directory, named) in &self.needs.0 {
+            let missing = unseen
+                .get(directory)
+                .copied()
+                .unwrap_or_else(|| count_own(&named.manifests));
+            if missing > 0 && !self.swept.skipped.contains_key(directory) {
+                self.swept.missing.insert(*directory, missing);
+            }
+        }
+        self.subtract_kept_offsets();
+        Ok(())
+    }
+
+    /// Deletes the objects that the store lets go, and returns them.
+    async fn delete(&mut self, objects: Vec<(Name, u64)>) -> Result<Vec<Name>> {
+        let (mut refused, mut deleted) = (BTreeSet::new(), Vec::new());
+        if !self.order.is_dry_run && !objects.is_empty() {
+            let result = self
+                .bucket
+                .store
+                .delete(objects.iter().map(|(name, _)| name.to_string()).collect())
+                .await;
+            if let Err(error @ Error::Refused { names, .. }) = &result {
+                refused.extend(names.iter().cloned());
+                self.swept.refusal.get_or_insert_with(|| error.to_string());
+            } else {
+                result?;
+            }
+        }
+        for (name, size) in objects {
+            if refused.contains(&name.to_string()) {
+                self.swept.refused.add(size);
+            } else {
+                self.swept.deleted.add(size);
+                self.note_offsets(name);
+                deleted.push(name);
+            }
+        }
+        Ok(deleted)
+    }
+
+    /// A chunk is named after its first offset, and a manifest after its end.
+    fn note_offsets(&mut self, name: Name) {
+        let Some(key) = name.directory.partition() else {
+            return;
+        };
+        let is_chunk = name.kind == Kind::Chunk;
+        if is_chunk && matches!(name.directory, Directory::Tier(..)) && !self.image.is_tiered(key.0)
+        {
+            self.swept.abandoned.insert(key.0);
+        }
+        let (start, end) = if is_chunk {
+            (name.number, name.number.saturating_add(1))
+        } else {
+            (i64::MAX, name.number)
+        };
+        let ranges = self.swept.deleted_offsets.entry(key).or_default();
+        let known = ranges.pop().unwrap_or(start..end);
+        ranges.push(known.start.min(start)..known.end.max(end));
+    }
+
+    /// While sweeps are held, the deleted objects may be those of another history, with other records at the kept offsets.
+    fn subtract_kept_offsets(&mut self) {
+        let is_held = self.image.remote().store().is_some_and(|it| it.is_held);
+        self.swept
+            .deleted_offsets
+            .retain(|&(topic, index), ranges| {
+                let directories = [
+                    Directory::Tier(topic, index),
+                    Directory::Copies(topic, index),
+                ];
+                ranges.retain(|it| !it.is_empty());
+                for kept in directories
+                    .iter()
+                    .filter_map(|it| self.needs.0.get(it))
+                    .flat_map(Named::logs)
+                    .filter(|_| !is_held)
+                {
+                    let parts = ranges.iter().flat_map(|it| {
+                        [
+                            it.start..it.end.min(kept.start),
+                            it.start.max(kept.end)..it.end,
+                        ]
+                    });
+                    *ranges = parts.filter(|it| !it.is_empty()).collect();
+                }
+                !ranges.is_empty()
+            });
+    }
 }

@@ -23,6 +23,11 @@ pub trait Leader: Source {
 
     /// Moves the start of the local log. The followers then move theirs.
     fn start_locally_at(&self, offset: i64);
+
+    /// Whether the local log has acknowledged another record at `offset` than this chunk of a lost history holds.
+    async fn contradicts(&self, _chunk: &[u8], _offset: i64) -> Result<bool> {
+        Ok(false)
+    }
 }
 
 /// Deletes what can be deleted without asking the store, and returns the survey on which the last decision was made.
@@ -64,6 +69,10 @@ pub async fn advance(bucket: &Bucket, leader: &dyn Leader, forced_end: i64) -> R
     let mut log = survey.log;
     if survey.may_have_forgotten || survey.has_gap() {
         log = adopt(bucket, leader, &survey).await?;
+    } else if !survey.lost.is_empty()
+        && let Some(mended) = bucket.mend(directory, &survey, leader).await?
+    {
+        log = mended;
     } else {
         if survey.has_expired_chunk() {
             let extents: Vec<_> = bucket

@@ -125,7 +125,7 @@ impl Transport {
         }
         // The reader of these objects has a limit of its own.
         let is_large = request.method() == Method::GET
-            && [".chunk", ".backup"]
+            && [".chunk", ".backup", ".partial"]
                 .iter()
                 .any(|it| request.uri().path().ends_with(it));
         let (head, body) = request.into_parts();

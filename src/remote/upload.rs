@@ -29,6 +29,16 @@ pub trait Source {
     async fn pace(&self, bytes: u64);
 
     fn now(&self) -> WallMillis;
+
+    /// The size of the batches at these offsets and the number of their segments, if the log can tell.
+    async fn measure(&self, _offsets: Range<i64>) -> Result<Option<(u64, usize)>> {
+        Ok(None)
+    }
+
+    /// Whether the cleaner has removed any record at these offsets.
+    async fn has_gaps(&self, _offsets: Range<i64>) -> Result<bool> {
+        Ok(false)
+    }
 }
 
 impl Bucket {
@@ -41,10 +51,23 @@ impl Bucket {
         end: i64,
     ) -> Result<RemoteLog> {
         let mut manifest = self.manifest(place.0, log).await?.starting_at(log.start);
-        let began = source.now();
-        let uploads = stream::try_unfold(log.end, async |start| {
-            if start >= end
-                || (start > log.end && source.now().millis_since(began) > STEP_MILLIS_MAX)
+        manifest
+            .chunks
+            .extend(self.upload(place, log.end..end, source).await?);
+        manifest.last_epoch = source.epoch_at(manifest.end() - 1);
+        self.write_manifest(place, log, manifest).await
+    }
+
+    /// Uploads the first chunks of these offsets.
+    pub(crate) async fn upload(
+        &self,
+        place: (Directory, u64),
+        Range { start: first, end }: Range<i64>,
+        source: &dyn Source,
+    ) -> Result<Vec<Span>> {
+        let (began, mut chunks) = (source.now(), Vec::new());
+        let uploads = stream::try_unfold(first, async |start| {
+            if start >= end || (start > first && source.now().millis_since(began) > STEP_MILLIS_MAX)
             {
                 return Ok(None);
             }
@@ -86,14 +109,12 @@ impl Bucket {
         let mut uploaded = Box::pin(uploads.buffered(self.limits.step_chunks));
         while let Some(chunk) = uploaded.next().await {
             match chunk {
-                Ok(chunk) => manifest.chunks.push(chunk),
-                Err(error) if manifest.end() == log.end => return Err(error),
+                Ok(chunk) => chunks.push(chunk),
+                Err(error) if chunks.is_empty() => return Err(error),
                 Err(_) => break,
             }
         }
-        drop(uploaded);
-        manifest.last_epoch = source.epoch_at(manifest.end() - 1);
-        self.write_manifest(place, log, manifest).await
+        Ok(chunks)
     }
 
     /// Copies some of the chunks that lie under the prefix from which the cluster was restored, and returns the log that names the copies.

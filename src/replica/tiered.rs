@@ -55,7 +55,10 @@ impl Replica {
             .topics()
             .by_id(topic)
             .and_then(|it| it.partition(partition));
-        let held = state.filter(|_| image.may_have_forgotten_uploads(topic, partition));
+        let held = state.filter(|_| {
+            image.may_have_forgotten_uploads(topic, partition)
+                || image.remote().is_overtaken(topic, partition)
+        });
         self.tell(Told::Policy(Tier {
             floor: image.remote().log(topic, partition).map(Floor::of),
             no_writes_until: held.map(|it| it.leader_epoch),

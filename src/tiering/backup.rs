@@ -7,23 +7,31 @@
 //! 3. They note the high watermarks of the internal topics, and then those of all others. No committed offset is then ahead.
 //! 4. They let the markers go on, and upload the rest. The store plays no part while markers are held.
 //!
-//! The cut counts only if an image from after it confirms that every leader and coordinator was the current one.
+//! The cut counts only if an image from after it confirms that every leader and coordinator was the current one. If the last
+//! attempt still lacks some partitions, it stores the others as a partial backup.
 
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::remote::BackupInfo;
 use ottla_remote::backup::{Backup, LogBackup};
+use ottla_remote::name::{Directory, Kind, Name};
+use ottla_remote::sweep::Swept;
 use ottla_remote::{Error, Result};
 use ottla_storage::time::WallMillis;
 use tokio::time::sleep;
 
 use super::cut::{Anew, Outcome, Step};
 use super::steps::{self, parsed};
-use super::{Agent, aside, local};
+use super::{Agent, aside, listed, local, status};
 use crate::clock;
-use crate::metadata::remote::{BackupRef, RemoteChange};
-use crate::metadata::{BrokerId, MetadataImage, TRANSACTION_TOPIC};
+use crate::config::agreement;
+use crate::metadata::remote::{RemoteChange, RemoteLog};
+use crate::metadata::{
+    BrokerId, MetadataImage, PartitionImage, PartitionIndex, TRANSACTION_TOPIC, TopicImage,
+};
 
 /// The pauses between attempts, in milliseconds. A failover or a new topic spoils an attempt, and the next one reuses its uploads.
 const PAUSES: [u64; 3] = [200, 1000, 3000];
@@ -39,13 +47,40 @@ pub(super) fn awaits_copies(image: &MetadataImage) -> bool {
         })
 }
 
-pub(super) async fn make(agent: &Agent, anew: &Anew) -> Result<BackupRef> {
+/// The partial backup that this process has made last, and the generation in which its objects are known to exist.
+#[derive(Default)]
+pub(super) struct Basis(Cell<Option<(Name, u64)>>);
+
+impl Basis {
+    /// Carries it over this broker's own sweep, which has begun `generation`.
+    pub(super) fn survive(&self, swept: &Swept, generation: u64) {
+        let stays = |(name, before): &(Name, u64)| {
+            before + 1 == generation && swept.backups.last().is_some_and(|it| it.id == name.number)
+        };
+        self.0.set(
+            self.0
+                .get()
+                .filter(stays)
+                .map(|(name, _)| (name, generation)),
+        );
+    }
+
+    /// T3: the object on which the next backup may build, instead of the newest recorded backup.
+    fn usable(&self, generation: u64, newest: Option<i64>) -> Option<String> {
+        let (name, known_in) = self.0.get()?;
+        (known_in == generation && Some(name.number) > newest).then(|| name.to_string())
+    }
+}
+
+pub(super) async fn make(agent: &Agent, anew: &Anew, may_be_partial: bool) -> Result<BackupInfo> {
     let mut pauses = PAUSES.into_iter();
     loop {
         let attempt = Attempt {
             agent,
             id: uuid::Uuid::new_v4().as_u64_pair().0,
             brokers: agent.live_brokers(),
+            may_be_partial: may_be_partial && pauses.len() == 0,
+            failed: RefCell::default(),
         };
         let result = attempt.run(anew).await;
         // A broker that misses this forgets the attempt by itself.
@@ -63,57 +98,179 @@ struct Attempt<'a> {
     agent: &'a Agent,
     id: u64,
     brokers: Vec<BrokerId>,
+    may_be_partial: bool,
+    /// The brokers that have dropped out of a partial backup, with the reasons.
+    failed: RefCell<BTreeMap<BrokerId, String>>,
 }
 
 impl Attempt<'_> {
-    async fn run(&self, anew: &Anew) -> Result<BackupRef> {
+    async fn run(&self, anew: &Anew) -> Result<BackupInfo> {
         let (agent, connection, first) = (self.agent, self.agent.connection()?, self.agent.image());
-        let generation = first.remote().store().map_or(0, |it| it.generation);
-        check_ready(&first)?;
+        let generation_of =
+            |image: &MetadataImage| image.remote().store().map_or(0, |it| it.generation);
+        let (generation, basis) = (
+            generation_of(&first),
+            first.remote().backups().last().map(|it| it.object.number),
+        );
+        self.tolerate(&lacks_of(&first, |topic, index, state| {
+            check_ready(&first, topic, index, state)
+        }))?;
         agent.confirm(&connection).await?;
+        agent.check_identity(&connection).await?;
+        let partial = agent.scheduler.basis.usable(generation, basis);
         self.work(Step::Prepare {
             version: first.version().0,
             generation,
             anew: anew.clone(),
+            partial,
+            may_be_partial: self.may_be_partial,
         })
         .await?;
-
         let moment_ms = self.moment_ms(&first, anew)?;
         let coordinators = self.ask(Step::Hold).await?.coordinators;
         self.ask(Step::Cut { is_internal: true }).await?;
         self.ask(Step::Cut { is_internal: false }).await?;
-        self.ask(Step::Release).await?;
+        let released = self.ask(Step::Release).await?;
         let image = agent.current_image(&connection).await?;
-        check_ready(&image)?;
-
         self.work(Step::Finish).await?;
-        let logs = confirmed(&image, self.ask(Step::Collect).await?.logs, &coordinators)?;
+        let mut outcome = self.ask(Step::Collect).await?;
+        outcome.coordinators = coordinators
+            .into_iter()
+            .filter(|it| !released.coordinators.contains(it))
+            .collect();
+        let (logs, lacks) = self.confirmed(&first, &image, outcome);
+        self.tolerate(&lacks)?;
         let broker = Arc::clone(&agent.broker);
-        let backup = aside(move || {
+        let mut backup = aside(move || {
+            let (passphrase, defaults) = (
+                broker.config.remote.backup.passphrase.as_ref(),
+                agreement::defaults(&broker.config_layers(&image, None), &image),
+            );
             Backup::new(
                 moment_ms,
                 broker.admin.cluster_id.to_string(),
                 &image,
                 logs,
-                broker.config.remote.backup.passphrase.as_ref(),
-            )
+                passphrase,
+            )?
+            .with_defaults(defaults, image.feature_level())
         })
         .await?;
+        backup.lacks = lacks;
+        agent.stamp(&connection).await?;
+        // T3: a sweep since the beginning may have deleted its objects. Any later one finds the backup in the store.
+        let is_unswept = |image: &MetadataImage| {
+            (generation_of(image) == generation)
+                .then_some(())
+                .ok_or(Error::Outdated)
+        };
+        is_unswept(&agent.image())?;
         let stored = connection.bucket.put_backup(generation, &backup).await?;
-        agent
-            .record(RemoteChange::AddBackup {
-                backup: stored,
-                basis: first.remote().backups().last().map(|it| it.object.number),
-            })
-            .await?;
-        tracing::info!(
-            id = moment_ms,
-            partitions = backup.logs.len(),
-            bytes = stored.bytes,
-            lacks_secrets = stored.lacks_secrets,
-            "completed a backup"
+        if backup.lacks.is_empty() {
+            agent
+                .record(RemoteChange::AddBackup {
+                    backup: stored,
+                    basis,
+                })
+                .await?;
+            tracing::info!(
+                id = moment_ms,
+                partitions = backup.logs.len(),
+                bytes = stored.bytes,
+                lacks_secrets = stored.lacks_secrets,
+                "completed a backup"
+            );
+        } else {
+            is_unswept(&*agent.current_image(&connection).await?)?;
+            agent.scheduler.basis.0.set(Some((
+                Directory::Backups.name(Kind::Partial, &stored.object),
+                generation,
+            )));
+            tracing::warn!(
+                id = moment_ms,
+                lacks = listed(&backup.lacks),
+                "stored a partial backup"
+            );
+        }
+        Ok(status::described(&backup))
+    }
+
+    fn tolerate(&self, lacks: &[String]) -> Result<()> {
+        (lacks.is_empty() || self.may_be_partial)
+            .then_some(())
+            .ok_or_else(|| local(format!("a complete backup needs {}", listed(lacks))))
+    }
+
+    /// The logs that the current leaders have cut, and what is lacking. The attempt began with the image `first`.
+    fn confirmed(
+        &self,
+        first: &MetadataImage,
+        image: &MetadataImage,
+        outcome: Outcome,
+    ) -> (Vec<LogBackup>, Vec<String>) {
+        let mut cut: BTreeMap<_, _> = outcome
+            .logs
+            .into_iter()
+            .map(|it| ((it.topic, it.partition, it.leader_epoch), it))
+            .collect();
+        let (failures, ends, mut logs) = (
+            BTreeMap::from_iter(outcome.failures),
+            BTreeMap::from_iter(outcome.excluded),
+            Vec::new(),
         );
-        Ok(stored)
+        let lacks = lacks_of(image, |topic, index, state| {
+            let (key, leader_epoch) = (
+                (topic.id().to_bytes(), index.get()),
+                state.leader_epoch.get(),
+            );
+            let empty = |end| LogBackup {
+                topic: key.0,
+                partition: key.1,
+                leader_epoch,
+                tier: None,
+                copy: RemoteLog::empty_at(end),
+            };
+            if image.is_excluded_from_backups(topic.id()) {
+                logs.push(empty(ends.get(&key).copied().unwrap_or(0)));
+                return Ok(());
+            }
+            check_ready(image, topic, index, state)?;
+            if let Some(reason) = failures
+                .get(&key)
+                .cloned()
+                .or_else(|| self.failed.borrow().get(&state.leader?).cloned())
+            {
+                return Err(reason);
+            }
+            if &**topic.name() == TRANSACTION_TOPIC {
+                return outcome
+                    .coordinators
+                    .contains(&(key.1, leader_epoch))
+                    .then_some(())
+                    .ok_or_else(|| "its transactions may be incomplete".to_owned());
+            }
+            let is_own = |it: &LogBackup| {
+                it.tier
+                    .is_none_or(|tier| image.is_tiered(topic.id()) && tier.inherited_bytes == 0)
+            };
+            // The first leader of a new partition had not heard of it at the cut, so it had no records.
+            let was_empty = leader_epoch == 0
+                && !ends.contains_key(&key)
+                && state.leader.is_some_and(|it| self.brokers.contains(&it))
+                && first
+                    .existing_or_kept(topic.id())
+                    .and_then(|it| it.partition(index))
+                    .is_none();
+            let log = cut
+                .remove(&(key.0, key.1, leader_epoch))
+                .or_else(|| was_empty.then(|| empty(0)));
+            logs.push(
+                log.filter(is_own)
+                    .ok_or("it changed while the backup was being made")?,
+            );
+            Ok(())
+        });
+        (logs, lacks)
     }
 
     /// N2: the controller drops the backups that are dated after a new one. That takes other nodes' clocks, or an operator's order.
@@ -133,7 +290,7 @@ impl Attempt<'_> {
         } else {
             Err(local(format!(
                 "the clock of broker {} is behind the newest backup: correct it. If it is right, `ottla backup now --full` \
-                 replaces the backups that are dated in the future",
+                 makes a backup anyway",
                 self.agent.broker.id
             )))
         }
@@ -142,12 +299,26 @@ impl Attempt<'_> {
     /// Has all brokers take a step, and joins their answers.
     async fn ask(&self, step: Step) -> Result<Outcome> {
         let mut all = Outcome::default();
-        for answer in self
-            .agent
-            .ask(&self.brokers, &steps::Step::Backup(self.id, step))
-            .await
-        {
-            let mut one: Outcome = parsed(&answer?)?;
+        let brokers: Vec<_> = self
+            .brokers
+            .iter()
+            .copied()
+            .filter(|it| !self.failed.borrow().contains_key(it))
+            .collect();
+        for (id, answer) in brokers.iter().zip(
+            self.agent
+                .ask(&brokers, &steps::Step::Backup(self.id, step))
+                .await,
+        ) {
+            let mut one: Outcome = match answer {
+                Err(error) if self.may_be_partial && *id != self.agent.broker.id => {
+                    self.failed.borrow_mut().insert(*id, error.to_string());
+                    continue;
+                }
+                answer => parsed(&answer?)?,
+            };
+            all.failures.append(&mut one.failures);
+            all.excluded.append(&mut one.excluded);
             all.is_working |= one.is_working;
             all.coordinators.append(&mut one.coordinators);
             all.logs.append(&mut one.logs);
@@ -166,69 +337,52 @@ impl Attempt<'_> {
     }
 }
 
-fn check_ready(image: &MetadataImage) -> Result<()> {
-    if awaits_copies(image) {
-        return Err(local(
-            "the cluster is still copying tiered records from the prefix that it was restored from: see `ottla remote status`",
-        ));
-    }
-    for topic in image.topics().iter() {
-        if let Some((index, _)) = topic.partitions().find(|(_, it)| it.leader.is_none()) {
-            return Err(local(format!(
-                "{}-{index} has no leader, and a backup needs every partition",
-                topic.name()
-            )));
-        }
-        if image
-            .deletions()
-            .find(topic.id())
-            .is_some_and(|it| it.unwritten().next().is_some())
-        {
-            return Err(local(format!(
-                "the restored topic {} still lacks transaction markers",
-                topic.name()
-            )));
-        }
-    }
-    Ok(())
-}
-
-/// The logs of the image's partitions, if their current leaders have cut all of them and held all coordinators.
-fn confirmed(
+/// Names each partition for which `check` gives a reason.
+fn lacks_of(
     image: &MetadataImage,
-    logs: Vec<LogBackup>,
-    coordinators: &[(i32, i32)],
-) -> Result<Vec<LogBackup>> {
-    let mut cut: BTreeMap<_, _> = logs
-        .into_iter()
-        .map(|it| ((it.key(), it.leader_epoch), it))
-        .collect();
-    let mut logs = Vec::new();
+    mut check: impl FnMut(&TopicImage, PartitionIndex, &PartitionImage) -> Result<(), String>,
+) -> Vec<String> {
+    let mut lacks = Vec::new();
     for topic in image.topics().iter() {
         for (index, state) in topic.partitions() {
-            let changed = || {
-                local(format!(
-                    "{}-{index} was created or changed while the backup was being made",
-                    topic.name()
-                ))
-            };
-            if &**topic.name() == TRANSACTION_TOPIC {
-                coordinators
-                    .contains(&(index.get(), state.leader_epoch.get()))
-                    .then_some(())
-                    .ok_or_else(changed)?;
-            } else {
-                let log = cut.remove(&((topic.id(), index), state.leader_epoch.get()));
-                logs.push(
-                    log.filter(|it| {
-                        it.tier.is_none_or(|tier| {
-                            image.is_tiered(topic.id()) && tier.inherited_bytes == 0
-                        })
-                    })
-                    .ok_or_else(changed)?,
-                );
-            }
+            lacks.extend(
+                check(topic, index, state)
+                    .err()
+                    .map(|reason| format!("{}-{index} ({reason})", topic.name())),
+            );
         }
     }
-    Ok(logs)
+    lacks
+}
+
+/// Fails if the metadata show that a partition cannot be backed up.
+fn check_ready(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    index: PartitionIndex,
+    state: &PartitionImage,
+) -> Result<(), String> {
+    let id = topic.id();
+    let reason = if image.is_excluded_from_backups(id) {
+        return Ok(());
+    } else if state.leader.is_none() {
+        "it has no leader"
+    } else if image
+        .remote()
+        .log(id, index)
+        .is_some_and(|it| it.inherited_bytes > 0)
+    {
+        "the cluster is still copying tiered records from the prefix that it was restored from"
+    } else if image
+        .deletions()
+        .find(id)
+        .is_some_and(|it| it.unwritten().next().is_some())
+    {
+        "the restored topic still lacks transaction markers"
+    } else if image.mirrors().writer_of(id) == Some(crate::metadata::mirror::NO_MIRROR) {
+        "it is being restored from a backup"
+    } else {
+        return Ok(());
+    };
+    Err(reason.to_owned())
 }

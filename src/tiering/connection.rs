@@ -9,19 +9,18 @@ use std::time::Duration;
 
 use ottla_remote::{Bucket, Cloud, Error, Limits, Result, Store};
 use ottla_storage::fs::{self, Fs};
-use uuid::Uuid;
 
 use super::problems::Subject;
-use super::{Agent, has_store, local};
+use super::{Agent, has_store, local, prefix};
 use crate::clock;
 use crate::config::NodeConfig;
 use crate::controller::command::RemoteError;
 use crate::metadata::MetadataImage;
-use crate::metadata::record::REMOTE_SINCE;
+use crate::metadata::record::{REMOTE_SINCE, STAMPS_SINCE};
 use crate::metadata::remote::RemoteChange;
 
 /// The file in each data directory that names the store which has passed its check.
-const CHECKED: &str = "remote-store";
+pub(crate) const CHECKED: &str = "remote-store";
 
 const FIRST_CHECK_WITHIN: Duration = Duration::from_mins(1);
 const CHECK_EVERY: Duration = Duration::from_secs(15);
@@ -143,43 +142,28 @@ pub(super) async fn keep(agent: Rc<Agent>) {
 
 async fn check(agent: &Agent, candidate: &mut Option<String>, is_probed: &mut bool) -> Result<()> {
     let (image, config) = (agent.image(), &agent.broker.config.remote);
-    let Some(url) = &config.url else {
+    if config.url.is_none() {
         return if image.remote().is_in_use() {
             agent.connection().map(drop)
         } else {
             Ok(())
         };
-    };
+    }
     if image.feature_level() < REMOTE_SINCE {
         // A new cluster raises its level by itself, once all of its nodes are there.
-        return Err(if clock::uptime() < CHECK_EVERY {
-            Error::Outdated
-        } else {
-            local(RemoteError::Level)
-        });
+        return Err(unless_starting(RemoteError::Level));
     }
-    if image.remote().store().is_none_or(|it| it.id.is_none()) {
-        // The mark comes first, so every broker that learns the name can find it.
-        let id = candidate
-            .get_or_insert_with(|| Uuid::new_v4().simple().to_string())
-            .clone();
-        Cloud::open(url, config, agent.traffic.clone())?
-            .below(&id)
-            .mark(agent.broker.cluster_id(&image))
-            .await?;
-        agent
-            .record(RemoteChange::Claim {
-                id,
-                now_ms: clock::wall().as_millis(),
-            })
-            .await?;
+    let store = image.remote().store().cloned().unwrap_or_default();
+    let is_recovered = store.is_held && image.feature_level() >= STAMPS_SINCE;
+    match &store.id {
+        None if is_recovered => prefix::find(agent).await?,
+        None => prefix::claim(agent, candidate.get_or_insert_with(prefix::new_id).clone()).await?,
+        Some(id) if is_recovered && !*is_probed => prefix::attach(agent, id).await?,
+        Some(_) => {}
     }
     let connection = agent.connection()?;
     if let Some(unused) = candidate.take().filter(|it| *it != connection.id) {
-        Cloud::open(url, config, agent.traffic.clone())?
-            .below(&unused)
-            .unmark()
-            .await?;
+        agent.top()?.below(&unused).unmark().await?;
     }
     let marked = connection.cloud.check_mark().await;
     if matches!(marked, Err(Error::Missing(_)))
@@ -193,6 +177,7 @@ async fn check(agent: &Agent, candidate: &mut Option<String>, is_probed: &mut bo
         return Err(Error::Outdated);
     }
     marked.map_err(explained)?;
+    Box::pin(agent.check_identity(&connection)).await?;
     if !*is_probed {
         connection.cloud.probe().await?;
         *is_probed = true;
@@ -202,6 +187,23 @@ async fn check(agent: &Agent, candidate: &mut Option<String>, is_probed: &mut bo
         );
     }
     Ok(())
+}
+
+/// An error that is not reported in the first seconds, while the other nodes may still be starting.
+pub(super) fn unless_starting(reason: impl std::fmt::Display) -> Error {
+    if clock::uptime() < CHECK_EVERY {
+        Error::Outdated
+    } else {
+        local(reason)
+    }
+}
+
+/// Passes over a store that has just answered a read, and now fails a write.
+pub(super) fn unless_full(result: Result<()>) -> Result<()> {
+    match result {
+        Err(Error::Store(_)) => Ok(()),
+        result => result,
+    }
 }
 
 fn explained(error: Error) -> Error {
@@ -274,9 +276,17 @@ impl Agent {
         Ok(self.image())
     }
 
+    /// Like [`Self::confirm`], for work that uploads nothing. A store that is full takes no object for the proof, and must still be
+    /// read and swept.
+    pub(super) async fn confirm_without_upload(&self, connection: &Connection) -> Result<()> {
+        connection.cloud.check_mark().await.map_err(explained)?;
+        unless_full(Box::pin(self.prove_shared(connection)).await)
+    }
+
     /// Confirms that what was uploaded over `connection` lies where the other brokers will look for it.
     pub(super) async fn confirm(&self, connection: &Connection) -> Result<()> {
         connection.cloud.check_mark().await.map_err(explained)?;
+        Box::pin(self.prove_shared(connection)).await?;
         (self.connection()?.id == connection.id)
             .then_some(())
             .ok_or(Error::Outdated)

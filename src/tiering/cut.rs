@@ -6,11 +6,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{AbortHandle, LocalBoxFuture, abortable};
+use futures_util::future::{AbortHandle, LocalBoxFuture, abortable, join_all};
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
-use ottla_remote::backup::LogBackup;
+use ottla_remote::backup::{Backup, LogBackup};
 use ottla_remote::copy::{Progress, Wanted};
-use ottla_remote::name::Directory;
+use ottla_remote::name::{Directory, Name};
 use ottla_remote::{Error, Result};
 use ottla_storage::fs::File;
 use ottla_storage::time::{MonoMillis, WallMillis};
@@ -21,8 +21,9 @@ use super::{Agent, local, rounds, spawn};
 use crate::broker::apply::topic_config;
 use crate::broker::transactions::HeldMarkers;
 use crate::clock;
+use crate::metadata::mirror::NO_MIRROR;
 use crate::metadata::remote::{BackupRef, GENERATION_MARGIN, RemoteLog};
-use crate::metadata::{TRANSACTION_TOPIC, is_internal};
+use crate::metadata::{MetadataImage, TRANSACTION_TOPIC, TopicId, is_internal};
 use crate::replica::ReplicaKey;
 
 /// An attempt is dropped if its director has been silent for this long.
@@ -30,8 +31,11 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 const PARTITIONS_AT_ONCE: usize = 16;
 
-/// The generation, the newest backup, and the copies that start anew.
-type Basis = (u64, Option<BackupRef>, Anew);
+/// How long a cut waits for the logs of topics that were created during the attempt.
+const OPEN_WITHIN: Duration = Duration::from_millis(500);
+
+/// The generation, the newest complete and partial backups, and the copies that start anew.
+type Basis = (u64, Option<BackupRef>, Option<String>, Anew);
 
 /// The copies that must not build on those of the last backup.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -48,6 +52,12 @@ pub(super) enum Step {
         version: u64,
         generation: u64,
         anew: Anew,
+        /// The object of a partial backup that is newer than the recorded ones.
+        #[serde(default)]
+        partial: Option<String>,
+        /// Whether the steps go on without the partitions that fail.
+        #[serde(default)]
+        may_be_partial: bool,
     },
     /// Asks whether `Prepare` or `Finish` has ended.
     Poll,
@@ -63,12 +73,17 @@ pub(super) enum Step {
 }
 
 #[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Outcome {
     pub(super) is_working: bool,
-    /// After `Hold`: see [`HeldMarkers::coordinators`].
+    /// After `Hold`: see [`HeldMarkers::coordinators`]. After `Release`: those whose hold had run out.
     pub(super) coordinators: Vec<(i32, i32)>,
     /// After `Collect`.
     pub(super) logs: Vec<LogBackup>,
+    /// After `Collect`: the partitions that have failed, with the reasons.
+    pub(super) failures: Vec<(([u8; 16], i32), String)>,
+    /// After `Collect`: the ends of the excluded partitions.
+    pub(super) excluded: Vec<(([u8; 16], i32), i64)>,
 }
 
 #[derive(Default)]
@@ -89,7 +104,8 @@ struct Attempt {
     failure: RefCell<Option<Error>>,
     held: RefCell<Option<HeldMarkers>>,
     cuts: RefCell<Vec<Cut>>,
-    logs: RefCell<Vec<LogBackup>>,
+    may_be_partial: bool,
+    collected: RefCell<Outcome>,
 }
 
 /// One partition at one moment.
@@ -121,10 +137,16 @@ impl Cuts {
 }
 
 pub(super) async fn take(agent: &Rc<Agent>, id: u64, step: Step) -> Result<Outcome> {
-    if let Step::Prepare { generation, .. } = step {
+    if let Step::Prepare {
+        generation,
+        may_be_partial,
+        ..
+    } = step
+    {
         agent.cuts.replace(Some(Rc::new(Attempt {
             id,
             generation,
+            may_be_partial,
             ..Attempt::default()
         })));
     }
@@ -136,38 +158,38 @@ pub(super) async fn take(agent: &Rc<Agent>, id: u64, step: Step) -> Result<Outco
     match step {
         Step::Prepare {
             version,
-            generation,
             anew,
-        } => attempt.start(prepare(agent.clone(), version, generation, anew).boxed_local()),
+            partial,
+            ..
+        } => attempt
+            .start(prepare(agent.clone(), attempt.clone(), version, anew, partial).boxed_local()),
         Step::Poll => attempt.failure.take().map_or(Ok(()), Err)?,
-        Step::Hold => {
-            let held = agent.broker.hold_markers().await.ok_or_else(|| {
-                local("its transactions have not completed in time: see `ottla txn list`")
-            })?;
-            outcome.coordinators.clone_from(&held.coordinators);
-            attempt.held.replace(Some(held));
-        }
-        Step::Cut {
-            is_internal: wanted,
-        } => {
-            for partition in agent.led(&|topic| {
-                &**topic.name() != TRANSACTION_TOPIC && is_internal(topic.name()) == wanted
-            }) {
-                attempt
-                    .cuts
-                    .borrow_mut()
-                    .push(Cut::of(agent, &partition).map_err(about(agent, partition.key()))?);
+        Step::Hold => match agent.broker.hold_markers().await {
+            Some(held) => {
+                outcome.coordinators.clone_from(&held.coordinators);
+                attempt.held.replace(Some(held));
             }
-        }
-        Step::Release => drop(
-            attempt
-                .held
-                .take()
-                .filter(HeldMarkers::is_held)
-                .ok_or_else(|| local("the brokers have taken too long to cut their partitions"))?,
-        ),
+            None if attempt.may_be_partial => {}
+            None => {
+                return Err(local(
+                    "its transactions have not completed in time: see `ottla txn list`",
+                ));
+            }
+        },
+        Step::Cut { is_internal } => cut_all(agent, &attempt, is_internal).await?,
+        Step::Release => match attempt.held.take() {
+            Some(held) if held.is_held() => {}
+            held if attempt.may_be_partial => {
+                outcome.coordinators = held.map(|it| it.coordinators.clone()).unwrap_or_default();
+            }
+            _ => {
+                return Err(local(
+                    "the brokers have taken too long to cut their partitions",
+                ));
+            }
+        },
         Step::Finish => attempt.start(finish(agent.clone(), attempt.clone()).boxed_local()),
-        Step::Collect => outcome.logs = attempt.logs.take(),
+        Step::Collect => outcome = attempt.collected.take(),
         Step::Forget => agent.cuts.replace(None),
     }
     outcome.is_working = attempt.work.borrow().is_some();
@@ -175,6 +197,20 @@ pub(super) async fn take(agent: &Rc<Agent>, id: u64, step: Step) -> Result<Outco
 }
 
 impl Attempt {
+    /// The failure of one partition ends the attempt, unless the backup may be partial.
+    fn note(&self, agent: &Agent, key: ReplicaKey, result: Result<()>) -> Result<()> {
+        match result {
+            Err(error) if self.may_be_partial && !matches!(error, Error::Store(_)) => {
+                self.collected.borrow_mut().failures.push((
+                    (key.topic.to_bytes(), key.partition.get()),
+                    error.to_string(),
+                ));
+                Ok(())
+            }
+            result => result.map_err(|error| local(format!("{}: {error}", agent.name_of(key)))),
+        }
+    }
+
     fn start(self: &Rc<Self>, work: LocalBoxFuture<'static, Result<()>>) {
         let ((work, handle), attempt) = (abortable(work), self.clone());
         self.work.replace(Some(handle));
@@ -187,8 +223,42 @@ impl Attempt {
     }
 }
 
-fn about(agent: &Agent, key: ReplicaKey) -> impl FnOnce(Error) -> Error {
-    move |error| local(format!("{}: {error}", agent.name_of(key)))
+/// Whether a topic's records go into the backup.
+fn is_copied(image: &MetadataImage, topic: TopicId) -> bool {
+    !image.is_excluded_from_backups(topic) && image.mirrors().writer_of(topic) != Some(NO_MIRROR)
+}
+
+async fn cut_all(agent: &Rc<Agent>, attempt: &Attempt, internal: bool) -> Result<()> {
+    let (image, led) = (
+        agent.image(),
+        agent.led(&|topic| {
+            &**topic.name() != TRANSACTION_TOPIC && is_internal(topic.name()) == internal
+        }),
+    );
+    let opened = join_all(
+        led.iter()
+            .filter(|it| it.view().is_err())
+            .map(Partition::open),
+    );
+    drop(tokio::time::timeout(OPEN_WITHIN, opened).await);
+    for partition in led {
+        let key = partition.key();
+        if is_copied(&image, key.topic) {
+            attempt.note(
+                agent,
+                key,
+                Cut::of(agent, &partition).map(|cut| attempt.cuts.borrow_mut().push(cut)),
+            )?;
+        } else {
+            let end = partition.view().map_or(0, |it| it.high_watermark().get());
+            attempt
+                .collected
+                .borrow_mut()
+                .excluded
+                .push(((key.topic.to_bytes(), key.partition.get()), end));
+        }
+    }
+    Ok(())
 }
 
 impl Cut {
@@ -217,6 +287,15 @@ impl Cut {
                 "its new leader does not know yet which records are committed and uploaded",
             ));
         }
+        if tier.is_some_and(|tier| {
+            agent
+                .unreadable
+                .of(partition.key())
+                .values()
+                .any(|last| *last >= tier.start)
+        }) {
+            return Err(local("the store has lost some of its tiered records"));
+        }
         let mut partition = partition.clone();
         partition.frozen = Some(led.log.clone());
         Ok(Self {
@@ -232,7 +311,7 @@ impl Cut {
     }
 
     /// The part of the latest copy on which this cut can build. Reading the settings is too slow for the time when markers are held.
-    fn begin(&mut self, agent: &Agent) -> Progress {
+    async fn begin(&mut self, agent: &Agent, generation: u64) -> Result<Progress> {
         let config = topic_config(
             agent.broker.here(),
             &agent.image(),
@@ -244,16 +323,24 @@ impl Cut {
             .as_ref()
             .filter(|_| config.cleanup.compact);
         self.wanted.compaction = log.map(|it| (it.size_bytes(), config.delete_retention));
-        Progress::towards(
-            agent
-                .cuts
-                .copies
-                .borrow()
-                .get(&self.partition.key())
-                .copied(),
+        let key = self.partition.key();
+        let mut progress = Progress::towards(
+            agent.cuts.copies.borrow().get(&key).copied(),
             &self.wanted,
             &self.partition,
-        )
+        );
+        if progress.log.manifest.is_some() {
+            let place = (Directory::Copies(key.topic, key.partition), generation);
+            Box::pin(progress.refresh(
+                &agent.connection()?.bucket,
+                place,
+                &self.wanted,
+                &self.partition,
+            ))
+            .await?;
+            agent.cuts.copies.borrow_mut().insert(key, progress);
+        }
+        Ok(progress)
     }
 
     /// Uploads the next chunks, and returns whether the copy is complete.
@@ -278,24 +365,39 @@ impl Cut {
     }
 }
 
-async fn prepare(agent: Rc<Agent>, version: u64, generation: u64, anew: Anew) -> Result<()> {
+async fn prepare(
+    agent: Rc<Agent>,
+    attempt: Rc<Attempt>,
+    version: u64,
+    anew: Anew,
+    partial: Option<String>,
+) -> Result<()> {
+    let generation = attempt.generation;
     agent.reach(version).await?;
     let (connection, newest) = (
         agent.connection()?,
         agent.image().remote().backups().last().copied(),
     );
     agent.confirm(&connection).await?;
-    let basis = Some((generation, newest, anew.clone()));
+    let basis = Some((generation, newest, partial.clone(), anew.clone()));
     if *agent.cuts.basis.borrow() != basis {
-        let mut copies = BTreeMap::new();
+        let (mut copies, mut earlier) = (BTreeMap::new(), Vec::new());
         // A history that was lost with the quorum may have swept the objects of the backups before it.
         if let Some(newest) =
             newest.filter(|it| it.object.generation + GENERATION_MARGIN > generation)
         {
-            let logs = match connection.bucket.backup(&newest).await {
-                Err(Error::Missing(_) | Error::Damaged(_)) => Vec::new(),
-                backup => backup?.logs,
-            };
+            earlier.push(connection.bucket.backup(&newest).await);
+        }
+        if let Some(name) = partial.as_deref().and_then(Name::parse) {
+            earlier.push(connection.bucket.listed_backup(&name).await);
+        }
+        for backup in earlier
+            .into_iter()
+            .filter(|it| !it.as_ref().is_err_and(Error::is_loss))
+        {
+            let Backup {
+                logs, moment_ms, ..
+            } = backup?;
             for log in logs.iter().filter(|it| {
                 it.copy.manifest.is_some()
                     && anew.all.is_none()
@@ -306,7 +408,7 @@ async fn prepare(agent: Rc<Agent>, version: u64, generation: u64, anew: Anew) ->
                     ReplicaKey { topic, partition },
                     Progress {
                         log: log.copy,
-                        as_of: WallMillis::from_millis(newest.object.number),
+                        as_of: WallMillis::from_millis(moment_ms),
                     },
                 );
             }
@@ -319,7 +421,7 @@ async fn prepare(agent: Rc<Agent>, version: u64, generation: u64, anew: Anew) ->
         match upload_bulk(&agent, generation, &partition).await {
             // The cut shows whether that matters.
             Err(Error::Outdated) => Ok(()),
-            result => result.map_err(about(&agent, partition.key())),
+            result => attempt.note(&agent, partition.key(), result),
         }
     })
     .await
@@ -327,7 +429,11 @@ async fn prepare(agent: Rc<Agent>, version: u64, generation: u64, anew: Anew) ->
 
 /// Uploads what the partition has now, unless that is too little to be worth requests of its own.
 async fn upload_bulk(agent: &Agent, generation: u64, partition: &Partition) -> Result<()> {
-    let led = partition.open().await?;
+    let led = partition.open().await;
+    if !is_copied(&agent.image(), partition.key().topic) {
+        return Ok(());
+    }
+    let led = led?;
     if partition.replica.is_tiered() {
         rounds::flush(agent, partition).await?;
     }
@@ -343,7 +449,7 @@ async fn upload_bulk(agent: &Agent, generation: u64, partition: &Partition) -> R
     while size > CHUNK_BYTES && reached < goal {
         // Each step takes a new view, so that a long upload does not keep deleted segments on the disk.
         let mut cut = Cut::of(agent, partition)?;
-        let mut progress = cut.begin(agent);
+        let mut progress = cut.begin(agent, generation).await?;
         let is_little = u64::try_from(goal - progress.log.end)
             .unwrap_or(0)
             .saturating_mul(bytes_each.max(1))
@@ -361,20 +467,20 @@ async fn upload_bulk(agent: &Agent, generation: u64, partition: &Partition) -> R
 async fn finish(agent: Rc<Agent>, attempt: Rc<Attempt>) -> Result<()> {
     let cuts = stream::iter(attempt.cuts.take()).map(Ok);
     cuts.try_for_each_concurrent(PARTITIONS_AT_ONCE, async |mut cut| {
-        let (key, mut progress) = (cut.partition.key(), cut.begin(&agent));
-        while !cut
-            .step(&agent, attempt.generation, &mut progress)
-            .await
-            .map_err(about(&agent, key))?
-        {}
-        attempt.logs.borrow_mut().push(LogBackup {
-            topic: key.topic.to_bytes(),
-            partition: key.partition.get(),
-            leader_epoch: cut.partition.epoch.get(),
-            tier: cut.tier,
-            copy: progress.log,
-        });
-        Ok::<_, Error>(())
+        let key = cut.partition.key();
+        let copied = async {
+            let mut progress = cut.begin(&agent, attempt.generation).await?;
+            while !cut.step(&agent, attempt.generation, &mut progress).await? {}
+            attempt.collected.borrow_mut().logs.push(LogBackup {
+                topic: key.topic.to_bytes(),
+                partition: key.partition.get(),
+                leader_epoch: cut.partition.epoch.get(),
+                tier: cut.tier,
+                copy: progress.log,
+            });
+            Ok(())
+        };
+        attempt.note(&agent, key, copied.await)
     })
     .await?;
     agent.confirm(&*agent.connection()?).await

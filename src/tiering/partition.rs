@@ -10,6 +10,7 @@ use ottla_remote::plan::Survey;
 use ottla_remote::tier::Leader;
 use ottla_remote::upload::Source;
 use ottla_remote::{Error, Result, async_trait};
+use ottla_storage::batch::{BatchView, Batches};
 use ottla_storage::time::WallMillis;
 use ottla_storage::{Excerpt, LeaderEpoch, LogView, Offset, ReadError};
 
@@ -17,8 +18,8 @@ use super::connection::Connection;
 use super::{Agent, aside, local, transfers};
 use crate::broker::apply::topic_config;
 use crate::clock;
-use crate::metadata::TopicImage;
 use crate::metadata::remote::{LogChange, RemoteChange, RemoteLog};
+use crate::metadata::{TopicId, TopicImage};
 use crate::replica::view::{Led, View};
 use crate::replica::{Replica, ReplicaKey};
 
@@ -85,11 +86,17 @@ impl Agent {
 
     /// A partition as operators know it.
     pub(super) fn name_of(&self, ReplicaKey { topic, partition }: ReplicaKey) -> String {
-        let name = self
-            .image()
+        format!("{}-{partition}", self.topic_name(topic))
+    }
+
+    /// The name of a topic that exists or was deleted lately, or else its id.
+    pub(super) fn topic_name(&self, topic: TopicId) -> String {
+        let image = self.image();
+        let name = image
             .existing_or_kept(topic)
-            .map_or_else(|| topic.to_string(), |it| it.name().to_string());
-        format!("{name}-{partition}")
+            .map(TopicImage::name)
+            .or_else(|| Some(&image.deletions().find(topic)?.name));
+        name.map_or_else(|| topic.to_string(), ToString::to_string)
     }
 }
 
@@ -145,6 +152,20 @@ impl Source for Partition {
     fn now(&self) -> WallMillis {
         clock::wall()
     }
+
+    async fn measure(&self, offsets: Range<i64>) -> Result<Option<(u64, usize)>> {
+        let log = self.log()?;
+        aside(move || Ok(log.measure(offset(offsets.start)..offset(offsets.end)))).await
+    }
+
+    async fn has_gaps(&self, offsets: Range<i64>) -> Result<bool> {
+        let log = self.log()?;
+        aside(move || {
+            log.has_gaps(offset(offsets.start)..offset(offsets.end))
+                .map_err(unreadable)
+        })
+        .await
+    }
 }
 
 #[async_trait(?Send)]
@@ -177,6 +198,8 @@ impl Leader for Partition {
             high_watermark: led.high_watermark().get(),
             segments: Vec::new(),
             pending: Vec::new(),
+            lost: self.agent.unreadable.of(self.key()),
+            trusts_store: self.agent.trusts_store(),
         };
         if local_start == led.log.log_end() {
             return Ok(survey);
@@ -196,12 +219,44 @@ impl Leader for Partition {
     }
 
     async fn record(&self, wanted: LogChange) -> Result<()> {
-        if let (LogChange::Replace { .. }, Some(connection)) = (&wanted, &self.connection) {
-            self.agent.confirm(connection).await?;
+        if let (LogChange::Replace { base, log, .. }, Some(connection)) =
+            (&wanted, &self.connection)
+        {
+            if log.manifest.is_some_and(|it| Some(it) != *base) {
+                self.agent.confirm(connection).await?;
+                self.agent.stamp(connection).await?;
+            } else {
+                self.agent.confirm_without_upload(connection).await?;
+            }
         }
         self.agent
             .record(change(self.key(), self.epoch, wanted))
             .await
+    }
+
+    async fn contradicts(&self, chunk: &[u8], at: i64) -> Result<bool> {
+        fn batch_at(excerpt: &[u8], at: i64) -> Option<BatchView<'_>> {
+            Batches::new(Excerpt::records(excerpt)?)
+                .map_while(Result::ok)
+                .find(|it| it.header().last_offset().get() >= at)
+        }
+        // A damaged local record proves nothing.
+        let own = self
+            .excerpt(at..i64::MAX)
+            .await
+            .map(|it| it.bytes)
+            .unwrap_or_default();
+        let Some((own, uploaded)) = batch_at(&own, at).zip(batch_at(chunk, at)) else {
+            return Ok(false);
+        };
+        // A record of an earlier epoch was never committed, unless the node went on from a snapshot.
+        let was_acknowledged = own.header().leader_epoch() >= uploaded.header().leader_epoch()
+            || self
+                .agent
+                .image()
+                .remote()
+                .is_overtaken(self.key().topic, self.key().partition);
+        Ok(was_acknowledged && own.bytes() != uploaded.bytes())
     }
 
     fn start_locally_at(&self, start: i64) {

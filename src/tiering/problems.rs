@@ -8,8 +8,9 @@ use ottla_client::remote::RemoteStatus;
 use ottla_remote::{Error, Result};
 use ottla_storage::time::MonoMillis;
 
-use super::Agent;
+use super::{Agent, listed};
 use crate::clock;
+use crate::metadata::TopicId;
 use crate::replica::ReplicaKey;
 use crate::telemetry::problems::{Code, Problem};
 
@@ -29,6 +30,7 @@ pub(super) enum Subject {
     Read(ReplicaKey),
     Upload(ReplicaKey),
     Retention(ReplicaKey),
+    Restore(ReplicaKey),
 }
 
 #[derive(Default)]
@@ -95,12 +97,19 @@ pub(super) fn entries(agent: &Agent, status: &RemoteStatus) -> Vec<Problem> {
             Subject::Settings => (Code::BackupSettingsDiffer, None),
             Subject::Backup => (Code::BackupFailed, None),
             Subject::Sweep => (Code::SweepFailed, None),
-            Subject::Read(key) | Subject::Upload(key) | Subject::Retention(key) => {
-                (Code::TieringFailed, Some(key))
-            }
+            Subject::Read(key)
+            | Subject::Upload(key)
+            | Subject::Retention(key)
+            | Subject::Restore(key) => (Code::TieringFailed, Some(key)),
         };
-        found
-            .push(Problem::new(code, text).affecting("partition", key.map(|it| agent.name_of(it))));
+        let problem =
+            Problem::new(code, text).affecting("partition", key.map(|it| agent.name_of(it)));
+        let is_behind = text.ends_with(&Error::OtherHistory.to_string());
+        found.push(if is_behind {
+            problem.with_cure("see \"After a return to a disk snapshot\" in docs/tiered-storage.md")
+        } else {
+            problem
+        });
     }
     if !agent.is_in_charge() {
         return found;
@@ -120,6 +129,31 @@ pub(super) fn entries(agent: &Agent, status: &RemoteStatus) -> Vec<Problem> {
                 .affecting("partition", names),
         );
     }
+    let image = agent.image();
+    let overtaken = image
+        .remote()
+        .history()
+        .overtaken
+        .iter()
+        .filter_map(|&(topic, index)| {
+            Some(format!(
+                "{}-{index}",
+                image.topics().by_id(TopicId::from_wire(topic)?)?.name()
+            ))
+        });
+    if overtaken.clone().next().is_some() {
+        found.push(of_store(Code::StoreAhead, &format!("these partitions refuse writes, because the object store has records at their next offsets: {}", listed(&overtaken.clone().collect::<Vec<_>>()))).affecting("partition", overtaken));
+    }
+    let delays = agent.scheduler.delays.borrow();
+    found.extend((!delays.is_empty()).then(|| of_store(Code::DeletionDelayed, &listed(&delays))));
+    found.extend(
+        agent
+            .scheduler
+            .earlier_backups
+            .borrow()
+            .iter()
+            .map(|it| of_store(Code::StoreHasBackups, it)),
+    );
     if status.sweeps_held {
         found.push(of_store(
             Code::SweepsHeld,

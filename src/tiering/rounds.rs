@@ -2,25 +2,27 @@
 //!
 //! A round never waits for the store. It applies what retention can do without it, and starts a task for each partition that needs it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use futures_util::{StreamExt, stream};
 use ottla_client::remote::BrokerStatus;
 use ottla_remote::Result;
+use ottla_remote::copy::is_worth_tiering;
 use ottla_remote::plan::Survey;
 use ottla_remote::tier::{self, Leader};
 use tokio::sync::{Mutex, Semaphore};
 
 use super::partition::Partition;
 use super::problems::Subject;
-use super::{Agent, spawn};
+use super::{Agent, spawn, unreadable};
 use crate::replica::ReplicaKey;
 
 /// The partitions that are visited at once, and those that use the store at once.
 const VISITS_MAX: usize = 8;
 const STEPS_MAX: usize = 32;
+const NOTES_MAX: usize = 10;
 
 const URGENT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
 
@@ -36,6 +38,8 @@ struct Lane {
     turn: Mutex<()>,
     /// The segments that are due, by their ends: their sizes, and since when they have been due.
     waiting: RefCell<BTreeMap<i64, (u64, i64)>>,
+    /// The first offset of an open transaction that holds some of them up.
+    held_at: Cell<Option<i64>>,
 }
 
 impl Default for Lanes {
@@ -52,8 +56,15 @@ impl Lanes {
         self.all.borrow_mut().entry(key).or_default().clone()
     }
 
-    pub(super) fn report(&self, status: &mut BrokerStatus) {
-        for lane in self.all.borrow().values() {
+    pub(super) fn report(&self, agent: &Agent, status: &mut BrokerStatus) {
+        for (key, lane) in &*self.all.borrow() {
+            if let Some(offset) = lane
+                .held_at
+                .get()
+                .filter(|_| status.notes.len() < NOTES_MAX)
+            {
+                status.notes.push(format!("an open transaction at offset {offset} holds up the uploads of {}: see `ottla txn list`", agent.name_of(*key)));
+            }
             for (bytes, since) in lane.waiting.borrow().values() {
                 status.waiting_segments += 1;
                 status.waiting_bytes += bytes;
@@ -66,7 +77,13 @@ impl Lanes {
 impl Lane {
     fn note(&self, survey: &Survey) {
         let (before, mut start) = (self.waiting.take(), survey.log.end);
-        let due = survey.due().iter().map(|segment| {
+        let unheld = Survey {
+            stable_end: survey.high_watermark,
+            ..survey.clone()
+        };
+        self.held_at
+            .set((unheld.due().len() > survey.due().len()).then_some(survey.stable_end));
+        let due = unheld.due().iter().map(|segment| {
             // An active segment has grown since it became due.
             let known = before.range(start + 1..=segment.end.get()).next();
             start = segment.end.get();
@@ -157,7 +174,7 @@ async fn step(agent: &Agent, partition: &Partition, forced_end: i64) -> Result<b
     Ok(has_stepped && (survey.needs_store() || survey.log.end < forced_end))
 }
 
-/// Moves all stable records of a partition into its tier, so that a backup does not need a second copy of them.
+/// Replaces lost objects, and moves the stable records of a partition into its tier, so that a backup does not need a second copy of them.
 pub(super) async fn flush(agent: &Agent, partition: &Partition) -> Result<()> {
     let survey = partition.survey().await?;
     let is_left = || {
@@ -167,7 +184,28 @@ pub(super) async fn flush(agent: &Agent, partition: &Partition) -> Result<()> {
             .log(partition.key())
             .is_none_or(|it| it.end < survey.stable_end)
     };
-    if survey.log.end < survey.stable_end || survey.may_have_forgotten {
+    if !survey.lost.is_empty() {
+        step(agent, partition, 0).await?;
+        unreadable::recheck(agent, partition.key()).await;
+    }
+    let (log, bytes) = (
+        agent
+            .broker
+            .remote
+            .log(partition.key())
+            .unwrap_or(survey.log),
+        survey.pending.iter().map(|it| it.bytes).sum(),
+    );
+    if survey.may_have_forgotten
+        || (log.end < survey.stable_end
+            && is_worth_tiering(
+                &agent.connection()?.bucket,
+                partition.directory(),
+                &log,
+                bytes,
+            )
+            .await?)
+    {
         while step(agent, partition, survey.stable_end).await? && is_left() {}
     }
     Ok(())

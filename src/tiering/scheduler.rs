@@ -8,20 +8,22 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ottla_client::remote::{self as orders, Job, RemoteStatus, SweepReport, Ticket};
-use ottla_remote::Result;
+use ottla_client::remote::{
+    self as orders, Action, Job, Receipt, RemoteStatus, StoredBackup, SweepReport, Ticket,
+};
+use ottla_remote::{Result, catalog};
 use ottla_storage::pace::Backoff;
 use ottla_storage::time::{MonoMillis, WallMillis};
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
 
 use super::cut::Anew;
 use super::problems::Subject;
 use super::steps::Step;
-use super::{Agent, backup, local, status, sweeps};
+use super::{Agent, backup, listed, local, prefix, restore, spawn, sweeps, verification};
 use crate::clock;
 use crate::controller::command::RemoteError;
 use crate::duty::broker_in_charge;
-use crate::metadata::record::REMOTE_SINCE;
+use crate::metadata::record::{REMOTE_SINCE, STAMPS_SINCE};
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const CLAIM_WITHIN: Duration = Duration::from_secs(5);
@@ -33,26 +35,37 @@ const RETRY_AFTER: Duration = Duration::from_mins(1);
 const JOBS_MAX: usize = 16;
 
 const PUT_OFF_INTERVALS: u32 = 24;
+const UNKNOWN: &str = "this broker does not know the action";
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Work {
+/// A new cluster that has topics mentions the backups of other clusters for this long.
+const NEW_FOR: Duration = Duration::from_hours(24);
+
+#[derive(Clone, PartialEq, Eq)]
+enum Work {
+    PeriodicBackup,
     Backup,
     FullBackup,
-    PeriodicSweep,
-    Sweep { ends_hold: bool },
-    DryRun,
+    Sweep(sweeps::Kind),
+    Other(Action),
 }
 
 #[derive(Default)]
 pub(super) struct Scheduler {
-    /// The operators' jobs. The first one may be running.
-    waiting: RefCell<VecDeque<(String, Work)>>,
+    /// The operators' jobs. The work of those that have begun is `None`.
+    waiting: RefCell<VecDeque<(String, Option<Work>)>>,
     done: RefCell<VecDeque<Job>>,
     ordered: Notify,
     is_backing_up: Cell<bool>,
     pub(super) last_sweep: RefCell<Option<SweepReport>>,
     /// `None` until this broker, while it is in charge, has looked for missing objects.
     pub(super) findings: RefCell<Option<sweeps::Findings>>,
+    /// Held by a backup and by a sweep.
+    pub(super) turn: Mutex<()>,
+    /// Why something that has expired stays in the store.
+    pub(super) delays: RefCell<Vec<String>>,
+    /// See [`prefix::earlier_backups`].
+    pub(super) earlier_backups: RefCell<Option<String>>,
+    pub(super) basis: backup::Basis,
 }
 
 impl Scheduler {
@@ -67,12 +80,49 @@ impl Scheduler {
         status.backup.running = self.is_backing_up.get();
         status.last_sweep.clone_from(&self.last_sweep.borrow());
         let findings = self.findings.borrow();
+        if let Some(findings) = &*findings {
+            status.backup.partial.clone_from(&findings.partial);
+            status
+                .stored_backups
+                .extend(findings.unrecorded.iter().cloned());
+            status.stored_backups.sort_by_key(|it| it.moment_ms);
+            for backup in &mut status.stored_backups {
+                backup.pinned = findings.pins.contains(&backup.moment_ms);
+            }
+        }
+        for own in &mut status.brokers {
+            own.notes.extend(
+                self.delays
+                    .borrow()
+                    .iter()
+                    .chain(&*self.earlier_backups.borrow())
+                    .cloned(),
+            );
+        }
         let found = findings.iter().flat_map(|it| it.problems.clone());
         match (&mut status.last_sweep, status.brokers.first_mut()) {
             (Some(sweep), _) => sweep.problems = found.collect(),
             (None, Some(own)) => own.problems.extend(found),
             (None, None) => {}
         }
+    }
+
+    fn finish(&self, job: Job) {
+        self.waiting.borrow_mut().retain(|(id, _)| *id != job.id);
+        self.done.borrow_mut().push_front(job);
+        self.done.borrow_mut().truncate(JOBS_MAX);
+    }
+
+    /// Whether the newest backup is a partial one from within the last interval.
+    fn has_fresh_partial(&self, interval: Duration) -> bool {
+        let moment = self
+            .findings
+            .borrow()
+            .as_ref()
+            .and_then(|it| Some(it.partial.as_ref()?.moment_ms));
+        moment.is_some_and(|it| {
+            Duration::from_millis(it.abs_diff(clock::wall().as_millis())) < interval
+        })
     }
 }
 
@@ -97,17 +147,24 @@ impl Agent {
         let work = match action {
             orders::BACKUP => Work::Backup,
             orders::FULL_BACKUP => Work::FullBackup,
-            orders::SWEEP => Work::Sweep { ends_hold: false },
-            orders::SWEEP_AND_RESUME => Work::Sweep { ends_hold: true },
-            orders::SWEEP_DRY_RUN => Work::DryRun,
-            _ => return Err(local("this broker does not know the action")),
+            orders::SWEEP | orders::SWEEP_AND_RESUME => Work::Sweep(sweeps::Kind::Ordered {
+                ends_hold: action == orders::SWEEP_AND_RESUME,
+            }),
+            orders::SWEEP_DRY_RUN => Work::Sweep(sweeps::Kind::DryRun),
+            _ => Work::Other(serde_json::from_str(action).map_err(|_| local(UNKNOWN))?),
         };
-        // A new cluster gets its directory just after its start.
-        let mut versions = self.broker.metadata.versions();
-        let claimed = versions
-            .wait_for(|_| self.broker.config.remote.url.is_none() || self.connection().is_ok());
-        drop(tokio::time::timeout(CLAIM_WITHIN, claimed).await);
-        self.connection()?;
+        if !matches!(work, Work::Other(Action::Attach { .. })) {
+            // A broker gets its directory, and checks it, just after its start.
+            let deadline = clock::uptime() + CLAIM_WITHIN;
+            while self.broker.config.remote.url.is_some()
+                && !self.trusts_store()
+                && self.problems.of(Subject::Store).is_none()
+                && clock::uptime() < deadline
+            {
+                tokio::time::sleep(LOOK_EVERY / 25).await;
+            }
+            self.connection()?;
+        }
         let mut waiting = self.scheduler.waiting.borrow_mut();
         if waiting.len() >= JOBS_MAX {
             return Err(local(
@@ -115,7 +172,7 @@ impl Agent {
             ));
         }
         let id = uuid::Uuid::new_v4().to_string();
-        waiting.push_back((id.clone(), work));
+        waiting.push_back((id.clone(), Some(work)));
         self.scheduler.ordered.notify_one();
         Ok(Ticket {
             id,
@@ -127,11 +184,26 @@ impl Agent {
 pub(super) async fn run(agent: Rc<Agent>) {
     let (scheduler, config) = (&agent.scheduler, &agent.broker.config.remote);
     let mut periodic = [
-        (Work::Backup, config.backup.interval, MonoMillis::ZERO),
-        (Work::PeriodicSweep, config.sweep_interval, MonoMillis::ZERO),
+        (
+            Work::PeriodicBackup,
+            config.backup.interval,
+            MonoMillis::ZERO,
+        ),
+        (
+            Work::Sweep(sweeps::Kind::Periodic),
+            config.sweep_interval,
+            MonoMillis::ZERO,
+        ),
     ];
     let (mut backoff, mut check_at) = (Backoff::new(LOOK_EVERY, RETRY_AFTER), MonoMillis::ZERO);
+    let mut has_greeted = false;
     loop {
+        if agent.is_in_charge()
+            && agent.connection().is_ok()
+            && !std::mem::replace(&mut has_greeted, true)
+        {
+            spawn(mention_earlier_backups(agent.clone()));
+        }
         if check_at <= clock::mono() && agent.problems.of(Subject::Store).is_none() {
             if sweeps::check(&agent).await {
                 backoff.reset();
@@ -139,21 +211,33 @@ pub(super) async fn run(agent: Rc<Agent>) {
                 check_at = clock::mono().saturating_add(backoff.fail());
             }
         }
-        let next = scheduler.waiting.borrow().front().cloned();
+        let next = scheduler
+            .waiting
+            .borrow_mut()
+            .iter_mut()
+            .find_map(|(id, work)| Some((id.clone(), work.take()?)));
         if let Some((id, work)) = next {
-            let job = Job {
-                id,
-                ..carry_out(&agent, work).await
+            let (agent, is_long) = (
+                agent.clone(),
+                matches!(work, Work::Other(Action::Verify { .. })),
+            );
+            let job = async move {
+                agent.scheduler.finish(Job {
+                    id,
+                    ..carry_out(&agent, work).await
+                });
             };
-            scheduler.waiting.borrow_mut().pop_front();
-            scheduler.done.borrow_mut().push_front(job);
-            scheduler.done.borrow_mut().truncate(JOBS_MAX);
+            if is_long {
+                spawn(job);
+            } else {
+                job.await;
+            }
             continue;
         }
         for (work, interval, not_before) in &mut periodic {
             if *not_before <= clock::mono()
-                && is_due(&agent, *work, *interval)
-                && carry_out(&agent, *work).await.error.is_some()
+                && is_due(&agent, work, *interval)
+                && carry_out(&agent, work.clone()).await.error.is_some()
             {
                 *not_before = clock::mono().saturating_add(RETRY_AFTER.min(*interval));
             }
@@ -163,12 +247,13 @@ pub(super) async fn run(agent: Rc<Agent>) {
             agent.problems.clear(Subject::Sweep);
             scheduler.last_sweep.take();
             scheduler.findings.take();
+            scheduler.delays.take();
         }
         let _ = tokio::time::timeout(LOOK_EVERY, scheduler.ordered.notified()).await;
     }
 }
 
-fn is_due(agent: &Agent, work: Work, interval: Duration) -> bool {
+fn is_due(agent: &Agent, work: &Work, interval: Duration) -> bool {
     let (image, config, now) = (agent.image(), &agent.broker.config.remote, clock::wall());
     let Some(store) = image
         .remote()
@@ -178,7 +263,7 @@ fn is_due(agent: &Agent, work: Work, interval: Duration) -> bool {
         return false;
     };
     let has_passed = |last: i64| WallMillis::from_millis(last).saturating_add(interval) <= now;
-    if work == Work::Backup {
+    if *work == Work::PeriodicBackup {
         // A clock that was wrong must not put off all further backups.
         let past = image
             .remote()
@@ -187,10 +272,14 @@ fn is_due(agent: &Agent, work: Work, interval: Duration) -> bool {
             .filter(|it| *it <= now.saturating_add(interval).as_millis());
         config.backup.is_enabled
             && past.last().is_none_or(has_passed)
-            && !backup::awaits_copies(&image)
+            && (!backup::awaits_copies(&image)
+                || (clock::uptime() > interval && image.feature_level() >= STAMPS_SINCE))
     } else {
         // A sweep would delete the uploads of a failed backup, on which the next attempt can build.
         let is_put_off = agent.problems.of(Subject::Backup).is_some()
+            && !agent
+                .scheduler
+                .has_fresh_partial(config.backup.interval.saturating_mul(2))
             && now
                 < WallMillis::from_millis(store.swept_at_ms)
                     .saturating_add(interval.saturating_mul(PUT_OFF_INTERVALS));
@@ -201,56 +290,163 @@ fn is_due(agent: &Agent, work: Work, interval: Duration) -> bool {
     }
 }
 
+async fn mention_earlier_backups(agent: Rc<Agent>) {
+    let is_empty = || agent.image().topics().count() == 0;
+    let is_new = is_empty()
+        || agent
+            .image()
+            .remote()
+            .store()
+            .is_some_and(|it| it.generation == 0);
+    // The brokers may have no right to list other prefixes.
+    if is_new
+        && !agent.image().is_recovered()
+        && let Ok(Some(found)) = prefix::earlier_backups(&agent).await
+    {
+        tracing::warn!("{found}");
+        agent.scheduler.earlier_backups.replace(Some(found));
+        while is_empty() || clock::uptime() < NEW_FOR {
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+        agent.scheduler.earlier_backups.take();
+    }
+}
+
 async fn carry_out(agent: &Agent, work: Work) -> Job {
-    let scheduler = &agent.scheduler;
-    let job = if matches!(work, Work::Backup | Work::FullBackup) {
-        sweeps::check(agent).await;
-        let anew = Anew {
-            all: (work == Work::FullBackup).then(|| clock::wall().as_millis()),
-            partitions: scheduler
-                .findings
-                .borrow()
-                .iter()
-                .flat_map(|it| it.broken.clone())
-                .collect(),
-        };
-        scheduler.is_backing_up.set(true);
-        let made = Box::pin(backup::make(agent, &anew)).await.map_err(local);
-        scheduler.is_backing_up.set(false);
-        // Nothing repeats a failed `ottla backup now`, and its operator has seen the error.
-        if agent.broker.config.remote.backup.is_enabled {
-            agent.problems.note(
-                Subject::Backup,
-                || "the latest backup has failed: ".to_owned(),
-                &made,
-            );
-        }
-        made.map(|backup| {
-            if let Some(findings) = &mut *scheduler.findings.borrow_mut() {
-                findings.broken.clear();
+    let job = match work {
+        Work::Sweep(kind) => {
+            let swept = Box::pin(sweeps::run(agent, kind)).await;
+            if kind == sweeps::Kind::Periodic || swept.is_ok() {
+                agent.problems.note(
+                    Subject::Sweep,
+                    || "the latest sweep has failed: ".to_owned(),
+                    &swept,
+                );
             }
-            Job {
-                backup: Some(status::info(&backup)),
+            swept.map(|report| Job {
+                sweep: Some(report),
                 ..Job::default()
-            }
-        })
-    } else {
-        let swept = Box::pin(sweeps::run(agent, work)).await;
-        if work == Work::PeriodicSweep || swept.is_ok() {
-            agent.problems.note(
-                Subject::Sweep,
-                || "the latest sweep has failed: ".to_owned(),
-                &swept,
-            );
+            })
         }
-        swept.map(|report| Job {
-            sweep: Some(report),
+        Work::Other(Action::Verify { backup }) => Box::pin(verification::at_once(agent, backup))
+            .await
+            .map(|report| Job {
+                verification: Some(report),
+                ..Job::default()
+            }),
+        Work::Other(action) => Box::pin(act(agent, action)).await.map(|receipt| Job {
+            receipt: Some(receipt),
             ..Job::default()
-        })
+        }),
+        _ => Ok(Box::pin(back_up(agent, work)).await),
     };
     agent.publish();
     job.unwrap_or_else(|error| Job {
         error: Some(error.to_string()),
         ..Job::default()
+    })
+}
+
+async fn back_up(agent: &Agent, work: Work) -> Job {
+    let (scheduler, config) = (&agent.scheduler, &agent.broker.config.remote.backup);
+    sweeps::check(agent).await;
+    let _turn = scheduler.turn.lock().await;
+    let anew = Anew {
+        all: (work == Work::FullBackup).then(|| clock::wall().as_millis()),
+        partitions: scheduler
+            .findings
+            .borrow()
+            .iter()
+            .flat_map(|it| it.broken.clone())
+            .collect(),
+    };
+    // The cluster keeps trying for a complete backup, but stores only one partial backup in each interval.
+    let may_be_partial = agent.image().feature_level() >= STAMPS_SINCE
+        && !(work == Work::PeriodicBackup && scheduler.has_fresh_partial(config.interval));
+    scheduler.is_backing_up.set(true);
+    let made = backup::make(agent, &anew, may_be_partial).await;
+    scheduler.is_backing_up.set(false);
+    let partial = made.as_ref().ok().filter(|it| !it.lacks.is_empty());
+    if let (Ok(made), Some(findings)) = (&made, &mut *scheduler.findings.borrow_mut()) {
+        findings.partial = partial.cloned();
+        if partial.is_some() {
+            findings.unrecorded.push(StoredBackup {
+                moment_ms: made.moment_ms,
+                partial: true,
+                ..StoredBackup::default()
+            });
+        } else {
+            findings.broken.clear();
+        }
+    }
+    // A partial backup counts as a failure, so that older tools do not take it for a complete one.
+    let lack = partial.map(|it| {
+        format!(
+            "only the partial backup {} was stored, which lacks {}",
+            it.moment_ms,
+            listed(&it.lacks)
+        )
+    });
+    let error = lack.or_else(|| made.as_ref().err().map(ToString::to_string));
+    // Nothing repeats a failed `ottla backup now`, and its operator has seen the error.
+    if config.is_enabled {
+        agent.problems.note(
+            Subject::Backup,
+            || "the latest backup has failed: ".to_owned(),
+            &error.as_ref().map_or(Ok(()), |it| Err(local(it))),
+        );
+    }
+    Job {
+        backup: made.ok(),
+        error,
+        ..Job::default()
+    }
+}
+
+async fn act(agent: &Agent, action: Action) -> Result<Receipt> {
+    if agent.image().feature_level() < STAMPS_SINCE {
+        return Err(local(RemoteError::StampsLevel));
+    }
+    match action {
+        Action::Restore {
+            topic,
+            name,
+            backup,
+            keep_records,
+        } => return restore::begin(agent, &topic, name, backup, keep_records).await,
+        Action::Pin { backup, pinned } => return pin(agent, backup, pinned).await,
+        Action::Attach { prefix: Some(id) } => prefix::attach(agent, &id).await?,
+        Action::Attach { prefix: None } if agent.connection().is_ok() => {
+            return Err(local(
+                "the cluster has a prefix already: see `ottla remote status`",
+            ));
+        }
+        Action::Attach { prefix: None } => prefix::claim(agent, prefix::new_id()).await?,
+        _ => return Err(local(UNKNOWN)),
+    }
+    agent.scheduler.findings.take();
+    Ok(Receipt::default())
+}
+
+async fn pin(agent: &Agent, id: i64, is_pinned: bool) -> Result<Receipt> {
+    let (_turn, connection) = (agent.scheduler.turn.lock().await, agent.connection()?);
+    agent.confirm_without_upload(&connection).await?;
+    if !catalog::entries(&connection.bucket, &agent.image())
+        .await?
+        .iter()
+        .any(|it| it.id == id)
+    {
+        return Err(local(format!(
+            "there is no backup {id}: see `ottla backup list`"
+        )));
+    }
+    catalog::set_pin(&connection.bucket, id, is_pinned).await?;
+    if let Some(findings) = &mut *agent.scheduler.findings.borrow_mut() {
+        findings.pins.remove(&id);
+        findings.pins.extend(is_pinned.then_some(id));
+    }
+    Ok(Receipt {
+        backup: Some(id),
+        warnings: Vec::new(),
     })
 }

@@ -1,8 +1,10 @@
 //! Builds the answer to `DescribeRemote`, which the metrics and the health check use too.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ottla_client::remote::{BackupInfo, BackupStatus, BrokerStatus, RemoteStatus};
+use ottla_client::remote::{BackupInfo, BackupStatus, BrokerStatus, RemoteStatus, StoredBackup};
+use ottla_remote::backup::Backup;
 
 use super::problems::Subject;
 use super::steps::{Step, parsed};
@@ -11,12 +13,26 @@ use crate::duty::broker_in_charge;
 use crate::metadata::record::REMOTE_SINCE;
 use crate::metadata::remote::BackupRef;
 
-pub(super) const fn info(backup: &BackupRef) -> BackupInfo {
+const fn info(backup: &BackupRef) -> BackupInfo {
     BackupInfo {
         moment_ms: backup.object.number,
         bytes: backup.bytes,
         lacks_secrets: backup.lacks_secrets,
+        lacks: Vec::new(),
     }
+}
+
+pub(super) fn described(backup: &Backup) -> BackupInfo {
+    BackupInfo {
+        moment_ms: backup.moment_ms,
+        bytes: backup.bytes(),
+        lacks_secrets: backup.lacks_secrets,
+        lacks: backup.lacks.clone(),
+    }
+}
+
+pub(super) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// What the metadata and this broker know.
@@ -47,8 +63,7 @@ pub(super) fn of_broker(agent: &Agent) -> RemoteStatus {
     let unreadable = agent.unreadable.problems(agent);
     own.problems
         .extend(unreadable.into_iter().map(|it| it.message));
-    agent.lanes.report(&mut own);
-    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    agent.lanes.report(agent, &mut own);
     let mut status = RemoteStatus {
         url: config
             .url
@@ -70,10 +85,24 @@ pub(super) fn of_broker(agent: &Agent) -> RemoteStatus {
             count: remote.backups().count() as u64,
             oldest: remote.backups().next().map(info),
             newest: remote.backups().last().map(info),
-            running: false,
+            verified_at_ms: agent.verifier.ended_ms.get(),
             error: agent.problems.of(Subject::Backup),
+            ..BackupStatus::default()
         },
         brokers: vec![own],
+        configured: config.url.is_some(),
+        restoring: image
+            .restoring_topics()
+            .map(|(it, _)| it.name().to_string())
+            .collect(),
+        stored_backups: remote
+            .backups()
+            .map(|it| StoredBackup {
+                moment_ms: it.object.number,
+                bytes: Some(it.bytes),
+                ..StoredBackup::default()
+            })
+            .collect(),
         ..RemoteStatus::default()
     };
     agent.scheduler.report(&mut status);
@@ -87,6 +116,8 @@ pub(super) async fn of_cluster(agent: &Agent) -> RemoteStatus {
         return status;
     }
     let (mut brokers, mut jobs, mut silent_brokers) = (Vec::new(), Vec::new(), Vec::new());
+    // A topic takes writes only once its leaders know that it is complete.
+    let mut restoring = BTreeSet::from_iter(status.restoring.clone());
     for (id, answer) in ids.iter().zip(agent.ask(&ids, &Step::Status).await) {
         let Ok(mut other) = answer.and_then(|json| parsed::<RemoteStatus>(&json)) else {
             silent_brokers.push(id.get());
@@ -94,14 +125,22 @@ pub(super) async fn of_cluster(agent: &Agent) -> RemoteStatus {
         };
         brokers.append(&mut other.brokers);
         jobs.append(&mut other.jobs);
+        restoring.extend(other.restoring.drain(..));
         if broker_in_charge(&agent.image()) == Some(*id) && other.url.is_some() {
             status = other;
         }
     }
+    let image = agent.image();
+    let excluded = image
+        .topics()
+        .iter_by_name()
+        .filter(|it| image.is_excluded_from_backups(it.id()));
+    status.backup.excluded_topics = excluded.map(|it| it.name().to_string()).collect();
     RemoteStatus {
         brokers,
         silent_brokers,
         jobs,
+        restoring: Vec::from_iter(restoring),
         ..status
     }
 }

@@ -7,7 +7,7 @@ use ottla_remote::Result;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{Agent, cut, local, status};
+use super::{Agent, cut, local, losses, status, sweeps};
 use crate::metadata::BrokerId;
 
 #[derive(Serialize, Deserialize)]
@@ -20,6 +20,18 @@ pub(super) enum Step {
     Order(String),
     /// A step of the attempt at a backup that has this id.
     Backup(u64, cut::Step),
+    /// Returns whether the broker's store has the object with this nonce. Older releases refuse this step and the following ones.
+    Find(u64),
+    /// Returns what the broker's clock and settings say about the expiry of backups.
+    Retention,
+    /// Tells the broker which objects are lost.
+    Lost(losses::Report),
+    /// Tells the broker in charge that the object of this name cannot be read.
+    Unreadable(String),
+    /// Returns the objects that the broker knows to be damaged.
+    Damaged,
+    /// Returns the partitions of this topic that the broker has restored.
+    Restored([u8; 16]),
 }
 
 pub(super) fn json(value: &impl Serialize) -> Result<Vec<u8>> {
@@ -35,6 +47,22 @@ pub(super) async fn take(agent: &Rc<Agent>, step: &[u8]) -> Result<Vec<u8>> {
     match parsed(step)? {
         Step::Status => json(&status::of_broker(agent)),
         Step::Settings => json(&super::agreement::settings(agent).await?),
+        Step::Find(nonce) => {
+            let connection = agent.connection()?;
+            connection.cloud.check_mark().await?;
+            json(&connection.cloud.has_token(nonce).await?)
+        }
+        Step::Damaged => json(&*agent.losses.0.borrow()),
+        Step::Unreadable(name) => {
+            losses::hear_of(agent, &name);
+            Ok(Vec::new())
+        }
+        Step::Retention => json(&sweeps::retention(agent)),
+        Step::Lost(report) => {
+            losses::accept(agent, report);
+            Ok(Vec::new())
+        }
+        Step::Restored(topic) => json(&agent.restores.finished(topic)),
         Step::Order(action) => json(&agent.order(&action).await?),
         Step::Backup(id, step) => json(&cut::take(agent, id, step).await?),
     }

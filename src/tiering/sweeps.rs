@@ -2,47 +2,60 @@
 //!
 //! The findings are not stored. A broker that takes charge finds them again with a dry run, before it makes a backup.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
-use ottla_client::remote::SweepReport;
+use ottla_client::remote::{BackupInfo, DeletedOffsets, StoredBackup, SweepReport};
+use ottla_remote::catalog::{self, Expiry, Retention};
 use ottla_remote::name::Directory;
-use ottla_remote::sweep::{Swept, sweep};
-use ottla_remote::{Error, Result};
-use ottla_storage::time::WallMillis;
+use ottla_remote::sweep::{Order, Swept, sweep_by};
+use ottla_remote::{Error, Result, stamp};
 
-use super::Agent;
+use super::connection::{Connection, unless_full};
+use super::losses::{self, key_of};
 use super::problems::Subject;
-use super::scheduler::Work;
+use super::steps::{Step, parsed};
+use super::{Agent, status};
 use crate::clock;
 use crate::config::agreement;
-use crate::metadata::MetadataImage;
-use crate::metadata::remote::RemoteChange;
+use crate::metadata::remote::{RemoteChange, RemoteStore};
 use crate::replica::ReplicaKey;
 
 const NAMED_MAX: usize = 20;
+const RANGES_MAX: usize = 1000;
+const RETENTION: &str = "backup.retention.ms";
 
-/// What the latest sweep or dry run has found missing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Periodic,
+    Ordered { ends_hold: bool },
+    DryRun,
+}
+
+/// What the latest sweep or dry run has found.
 #[derive(Default)]
 pub(super) struct Findings {
     pub(super) problems: Vec<String>,
     pub(super) partitions: Vec<ReplicaKey>,
-    /// The partitions whose copies are incomplete. The next backup does not build on them.
+    /// The partitions whose latest copies are incomplete. The next backup does not build on them.
     pub(super) broken: Vec<([u8; 16], i32)>,
+    /// The backups that the metadata do not record.
+    pub(super) unrecorded: Vec<StoredBackup>,
+    pub(super) pins: BTreeSet<i64>,
+    /// The newest backup, if it is partial.
+    pub(super) partial: Option<BackupInfo>,
 }
 
 /// Whether this broker is in charge, and does not know yet whether the store lacks objects.
 pub(super) fn is_check_due(agent: &Agent) -> bool {
     agent.scheduler.findings.borrow().is_none()
         && agent.is_in_charge()
-        && agent.image().remote().is_in_use()
+        && (agent.image().remote().is_in_use() || agent.connection().is_ok())
 }
 
 /// Makes the findings if they are due, and returns whether they are known now.
 pub(super) async fn check(agent: &Agent) -> bool {
-    if !agent.image().remote().is_in_use() {
-        agent.scheduler.findings.replace(Some(Findings::default()));
-    } else if is_check_due(agent) {
-        let checked = Box::pin(run(agent, Work::DryRun)).await;
+    if is_check_due(agent) {
+        let checked = look(agent).await;
         let introduction = || "the store cannot be checked for missing objects: ".to_owned();
         agent.problems.note(Subject::Sweep, introduction, &checked);
         agent.publish();
@@ -50,55 +63,120 @@ pub(super) async fn check(agent: &Agent) -> bool {
     !is_check_due(agent)
 }
 
-pub(super) async fn run(agent: &Agent, work: Work) -> Result<SweepReport> {
-    let (connection, dry_run) = (agent.connection()?, work == Work::DryRun);
-    agent.confirm(&connection).await?;
-    if !dry_run {
-        let witnesses = connection.cloud.witnesses().await?;
-        let store_of =
-            |image: Arc<MetadataImage>| image.remote().store().cloned().unwrap_or_default();
-        connection
-            .cloud
-            .check_witnesses(
-                &witnesses,
-                &store_of(agent.current_image(&connection).await?),
-            )
-            .await?;
-        let (now, config) = (clock::wall(), &agent.broker.config.remote.backup);
-        let retained_from = retained_from(agent).as_millis().max(0);
-        let newest = agent
-            .image()
-            .remote()
-            .backups()
-            .last()
-            .map_or(0, |it| it.object.number);
+/// Renews the findings, and deletes nothing.
+pub(super) async fn look(agent: &Agent) -> Result<Swept> {
+    let (_turn, connection) = (agent.scheduler.turn.lock().await, agent.connection()?);
+    agent.confirm_without_upload(&connection).await?;
+    Box::pin(pass(agent, &connection, Kind::DryRun, BTreeSet::new())).await
+}
+
+fn store_of(agent: &Agent) -> RemoteStore {
+    agent.image().remote().store().cloned().unwrap_or_default()
+}
+
+/// A periodic sweep that is held by a doubt fails with [`Error::Outdated`], because the cause is reported as a problem of its own.
+pub(super) async fn run(agent: &Agent, kind: Kind) -> Result<SweepReport> {
+    let (_turn, connection) = (agent.scheduler.turn.lock().await, agent.connection()?);
+    let (cloud, bucket) = (&connection.cloud, &connection.bucket);
+    agent.confirm_without_upload(&connection).await?;
+    let agreed = agreed(agent).await;
+    let mut delays =
+        Vec::from_iter(agreed.as_ref().err().map(|doubt| {
+            format!("no backup expires and the scheduled sweeps wait, because {doubt}")
+        }));
+    if kind == Kind::Periodic && agreed.is_err() {
+        agent.scheduler.delays.replace(delays);
+        return Err(Error::Outdated);
+    }
+    if kind != Kind::DryRun {
+        let witnesses = cloud.witnesses().await?;
+        agent.current_image(&connection).await?;
+        cloud.check_witnesses(&witnesses, &store_of(agent)).await?;
+        stamp::before_sweep(bucket, agent).await?;
+        let (is_thorough, ends_hold) = (
+            kind != Kind::Periodic,
+            kind == Kind::Ordered { ends_hold: true },
+        );
         agent
             .record(RemoteChange::BeginSweep {
-                now_ms: now.as_millis(),
-                backups_from_ms: if config.is_enabled {
-                    retained_from.min(newest)
-                } else {
-                    retained_from
-                },
-                is_thorough: work != Work::PeriodicSweep,
-                ends_hold: work == Work::Sweep { ends_hold: true },
+                now_ms: clock::wall().as_millis(),
+                backups_from_ms: 0,
+                is_thorough,
+                ends_hold,
             })
             .await?;
-        connection
-            .cloud
-            .replace_witnesses(witnesses, &store_of(agent.image()))
-            .await?;
+        cloud.replace_witnesses(witnesses, &store_of(agent)).await?;
     }
+    let expiry = match agreed {
+        Ok(retention) => Expiry::of(bucket, &agent.image(), &retention).await?,
+        Err(_) => Expiry::default(),
+    };
+    if kind != Kind::DryRun {
+        expiry.record(agent).await?;
+    }
+    let swept = Box::pin(pass(agent, &connection, kind, expiry.expired)).await?;
+    delays.extend(swept.refusal.iter().map(|first| {
+        format!(
+            "{} unneeded objects stay until the store lets them go; {first}",
+            swept.refused.objects
+        )
+    }));
+    delays.extend(
+        expiry
+            .spared
+            .iter()
+            .map(|(id, reason)| format!("backup {id} stays beyond {RETENTION}, because {reason}")),
+    );
+    let future = swept
+        .backups
+        .iter()
+        .filter(|it| it.id > clock::wall().saturating_add(clock::TOLERANCE).as_millis());
+    delays.extend(future.map(|it| {
+        format!(
+            "backup {} expires late, because it is dated in the future",
+            it.id
+        )
+    }));
+    delays.truncate(NAMED_MAX);
+    let report = report(agent, &swept, kind == Kind::DryRun, delays);
+    if kind != Kind::DryRun {
+        cloud.remove_unfinished(store_of(agent).fence).await;
+        tracing::info!(objects = swept.deleted.objects, bytes = swept.deleted.bytes, backups = ?swept.deleted_backups, refused = swept.refusal, "swept the object store");
+        agent.scheduler.delays.replace(report.delays.clone());
+        agent.scheduler.last_sweep.replace(Some(report.clone()));
+        agent
+            .scheduler
+            .basis
+            .survive(&swept, store_of(agent).generation);
+        cloud.remove_probes().await?;
+    }
+    Ok(report)
+}
+
+/// Goes through the store's objects once, and notes the findings.
+async fn pass(
+    agent: &Agent,
+    connection: &Connection,
+    kind: Kind,
+    expired: BTreeSet<i64>,
+) -> Result<Swept> {
+    if is_check_due(agent) {
+        losses::gather(agent).await;
+    }
+    let order = Order {
+        is_dry_run: kind == Kind::DryRun,
+        expired,
+        damaged: agent.losses.nonces(),
+    };
     let (image, mut swept) = loop {
         let image = agent.image();
-        let swept = sweep(&connection.bucket, &image, dry_run).await?;
-        let gone: Vec<_> = swept
+        let swept = sweep_by(&connection.bucket, &image, &order).await?;
+        let gone = swept
             .unreadable
             .iter()
-            .filter(|(_, error)| matches!(error, Error::Missing(_)))
-            .map(|(moment, _)| *moment)
-            .collect();
-        if gone.is_empty() || !matches!(work, Work::Sweep { .. }) {
+            .filter(|(_, error)| matches!(error, Error::Missing(_)));
+        let gone: Vec<_> = gone.map(|(moment, _)| *moment).collect();
+        if gone.is_empty() || !matches!(kind, Kind::Ordered { .. }) {
             break (image, swept);
         }
         for id in gone {
@@ -106,7 +184,7 @@ pub(super) async fn run(agent: &Agent, work: Work) -> Result<SweepReport> {
             tracing::warn!(id, "gave up a backup whose object is gone");
         }
     };
-    if dry_run {
+    if order.is_dry_run {
         // After a recovery, a partition's record may name a manifest that was replaced, until its leader has searched the store.
         let is_current = |it: &Directory| !matches!(*it, Directory::Tier(topic, index) if image.may_have_forgotten_uploads(topic, index));
         swept.missing.retain(|it, _| is_current(it));
@@ -119,80 +197,150 @@ pub(super) async fn run(agent: &Agent, work: Work) -> Result<SweepReport> {
         if let Some(error) = failed.filter(|_| is_check_due(agent)) {
             return Err(error.clone());
         }
+        // The same holds for metadata that are behind the store.
+        if !(swept.missing.is_empty() && swept.skipped.is_empty()) {
+            unless_full(agent.check_identity(connection).await)?;
+        }
     }
-    let report = report(agent, &swept, dry_run);
-    remember(agent, &swept, &report);
-    if !dry_run {
-        connection
-            .cloud
-            .remove_unfinished(image.remote().store().map_or(0, |it| it.fence))
-            .await;
-        tracing::info!(
-            objects = swept.deleted.objects,
-            bytes = swept.deleted.bytes,
-            "swept the object store"
-        );
-        agent.scheduler.last_sweep.replace(Some(report.clone()));
-        connection.cloud.remove_probes().await?;
-    }
-    Ok(report)
-}
-
-/// The moment before which backups have expired. Time that the clock has jumped over does not count.
-fn retained_from(agent: &Agent) -> WallMillis {
-    let (broker, image, now) = (&agent.broker, agent.image(), clock::expiry());
-    let retention = agreement::duration(
-        &broker.config_layers(&image, None),
-        &image,
-        "backup.retention.ms",
-    );
-    broker.clock_jumps.borrow().rewind(now, retention)
-}
-
-fn remember(agent: &Agent, swept: &Swept, report: &SweepReport) {
-    let mut findings = Findings {
-        problems: report.problems.clone(),
-        ..Findings::default()
-    };
+    losses::announce(agent, &connection.bucket, &swept, &order.damaged).await?;
+    let findings = findings(agent, connection, &swept).await?;
     for problem in &findings.problems {
         tracing::error!(problem, "the sweep has found a problem in the object store");
     }
-    for directory in swept.missing.keys().chain(swept.skipped.keys()) {
-        if let Directory::Tier(topic, partition) | Directory::Copies(topic, partition) = *directory
-        {
-            findings.partitions.push(ReplicaKey { topic, partition });
-        }
-        if let Directory::Copies(topic, partition) = directory {
-            findings.broken.push((topic.to_bytes(), partition.get()));
-        }
-    }
     agent.scheduler.findings.replace(Some(findings));
+    Ok(swept)
 }
 
-fn report(agent: &Agent, swept: &Swept, dry_run: bool) -> SweepReport {
+/// What this broker's clock and settings say. Time that the clock has jumped over does not count.
+pub(super) fn retention(agent: &Agent) -> Retention {
+    let (broker, image, now) = (&agent.broker, agent.image(), clock::expiry());
+    let (own, longest) = (
+        &broker.config.remote.backup,
+        agreement::duration(&broker.config_layers(&image, None), &image, RETENTION),
+    );
+    Retention {
+        now_ms: clock::agree(now, clock::wall()).then(|| now.as_millis()),
+        setting_ms: own.retention.map(status::millis),
+        from_ms: broker.clock_jumps.borrow().rewind(now, longest).as_millis(),
+        keeps_newest: own.is_enabled
+            || agreement::values(&image, "backup.enable").any(|(_, it)| it == "true"),
+    }
+}
+
+/// B3: the retention on which all live brokers agree, or the doubt.
+async fn agreed(agent: &Agent) -> Result<Retention, String> {
+    let is_retention = |name: &str| name == RETENTION || name.starts_with("log.retention.");
+    if let Some(difference) =
+        agreement::differences(&agent.image()).find(|it| is_retention(it.name))
+    {
+        return Err(format!("the brokers differ in {}", difference.name));
+    }
+    let (ids, mut all) = (agent.live_brokers(), Vec::new());
+    for (id, answer) in ids.iter().zip(agent.ask(&ids, &Step::Retention).await) {
+        all.push(
+            answer
+                .and_then(|it| parsed(&it))
+                .map_err(|_| format!("broker {id} does not answer or runs an older release"))?,
+        );
+    }
+    Ok(Retention::agreed(&all)?)
+}
+
+async fn findings(
+    agent: &Agent,
+    Connection { bucket, .. }: &Connection,
+    swept: &Swept,
+) -> Result<Findings> {
+    let troubled: BTreeSet<_> = swept
+        .missing
+        .keys()
+        .chain(swept.skipped.keys())
+        .copied()
+        .collect();
+    let unrecorded = swept.backups.iter().filter(|it| it.recorded.is_none());
+    let mut findings = Findings {
+        problems: problems(agent, swept),
+        partitions: troubled
+            .iter()
+            .filter_map(|it| it.partition())
+            .map(key_of)
+            .collect(),
+        unrecorded: unrecorded
+            .map(|it| StoredBackup {
+                moment_ms: it.id,
+                partial: it.is_partial,
+                ..StoredBackup::default()
+            })
+            .collect(),
+        pins: catalog::pins(bucket).await?,
+        ..Findings::default()
+    };
+    let recorded = swept
+        .backups
+        .iter()
+        .rfind(|it| it.recorded.is_some())
+        .filter(|_| !troubled.is_empty());
+    for entry in recorded
+        .into_iter()
+        .chain(swept.backups.last().filter(|it| it.is_partial))
+    {
+        let (backup, _) = entry.read(bucket).await?;
+        findings.partial = entry.is_partial.then(|| status::described(&backup));
+        for log in &backup.logs {
+            let directory = Directory::Copies(log.key().0, log.key().1);
+            if troubled.contains(&directory)
+                && !bucket
+                    .losses(directory, &log.copy, &swept.damaged)
+                    .await?
+                    .is_empty()
+            {
+                findings.broken.push((log.topic, log.partition));
+            }
+        }
+    }
+    Ok(findings)
+}
+
+pub(super) fn problems(agent: &Agent, swept: &Swept) -> Vec<String> {
     let owner = |directory: &Directory| match *directory {
         Directory::Backups => "the backups".to_owned(),
-        Directory::Tier(topic, partition) => format!(
-            "the tiered records of {}",
-            agent.name_of(ReplicaKey { topic, partition })
+        Directory::Tier(topic, index) => format!(
+            "the tiered records of {}, as they are now or in a backup,",
+            agent.name_of(key_of((topic, index)))
         ),
-        Directory::Copies(topic, partition) => format!(
-            "the backups of {}",
-            agent.name_of(ReplicaKey { topic, partition })
-        ),
+        Directory::Copies(topic, index) => {
+            format!("the backups of {}", agent.name_of(key_of((topic, index))))
+        }
     };
     let missing = swept.missing.iter().map(|(directory, count)| {
-        format!(
-            "{} lack {count} of their objects in {directory}: see \"Lost objects\" in docs/backup.md",
-            owner(directory)
-        )
+        format!("{} lack {count} of their objects in {directory}: run `ottla backup verify`, and see \"Lost objects\" in docs/backup.md", owner(directory))
     });
     let skipped = swept
         .skipped
         .iter()
         .map(|(directory, error)| format!("{} were not swept: {error}", owner(directory)));
     let unreadable = swept.unreadable.iter().map(|(id, error)| format!("nothing was deleted, because backup {id} cannot be read: {error}; once that object is gone, `ottla remote sweep` gives the backup up"));
-    let image = agent.image();
+    unreadable
+        .chain(missing)
+        .chain(skipped)
+        .take(NAMED_MAX)
+        .collect()
+}
+
+fn report(agent: &Agent, swept: &Swept, dry_run: bool, delays: Vec<String>) -> SweepReport {
+    let ranges =
+        swept
+            .deleted_offsets
+            .iter()
+            .take(RANGES_MAX)
+            .flat_map(|((topic, index), ranges)| {
+                ranges.iter().map(|it| DeletedOffsets {
+                    topic: agent.topic_name(*topic),
+                    partition: index.get(),
+                    first_offset: it.start,
+                    last_offset: it.end - 1,
+                })
+            });
     SweepReport {
         finished_at_ms: clock::wall().as_millis(),
         dry_run,
@@ -203,17 +351,13 @@ fn report(agent: &Agent, swept: &Swept, dry_run: bool) -> SweepReport {
         abandoned_topics: swept
             .abandoned
             .iter()
-            .map(|id| {
-                image
-                    .existing_or_kept(*id)
-                    .map_or_else(|| id.to_string(), |it| it.name().to_string())
-            })
+            .map(|id| agent.topic_name(*id))
             .collect(),
         missing_objects: swept.missing.values().sum::<usize>() as u64,
-        problems: unreadable
-            .chain(missing)
-            .chain(skipped)
-            .take(NAMED_MAX)
-            .collect(),
+        problems: problems(agent, swept),
+        deleted_backups: swept.deleted_backups.clone(),
+        deleted_offsets: ranges.collect(),
+        refused_objects: swept.refused.objects,
+        delays,
     }
 }

@@ -56,7 +56,8 @@ async fn resize(semaphore: &Semaphore, permits: &Cell<usize>, wanted: usize) {
 /// Waits until `bytes` may pass.
 pub(super) async fn pace(throttle: &Throttle, bytes: u64) {
     while let Some(wait) = throttle.closed_for(clock::mono()) {
-        tokio::time::sleep(wait).await;
+        // An operator may raise the rate meanwhile.
+        tokio::time::sleep(wait.min(super::REPORT_EVERY)).await;
     }
     throttle.passed(clock::mono(), bytes);
 }

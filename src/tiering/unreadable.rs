@@ -1,14 +1,13 @@
-//! Remembers the chunks that a reader has found damaged or missing. A sweep does not read chunks, so only another reader would
-//! find the damage again. A finding ends when its chunk can be read, or when its offsets are deleted.
+//! Remembers the objects of tiered partitions that a reader, a sweep or a verification has found damaged or missing. The leader
+//! keeps their local records and uploads them again. A finding ends when its object can be read, or is no longer needed.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ottla_remote::Result;
 use ottla_remote::manifest::Span;
-use ottla_remote::name::{Directory, Kind};
+use ottla_remote::name::Directory;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -20,7 +19,8 @@ use crate::replica::ReplicaKey;
 use crate::telemetry::problems::{Code, Problem};
 
 const FILE: &str = "unreadable-objects.json";
-const FINDINGS_MAX: usize = 100;
+const FINDINGS_MAX: usize = 100_000;
+const SHOWN_MAX: usize = 20;
 /// The pause after a chunk was downloaded again and is still unreadable.
 const RECHECK_EVERY: Duration = Duration::from_mins(1);
 
@@ -51,37 +51,60 @@ impl Finding {
     }
 }
 
-fn nonce(chunk: &Span) -> String {
-    format!("{:016x}", chunk.object.nonce)
+fn text(nonce: u64) -> String {
+    format!("{nonce:016x}")
+}
+
+fn number(nonce: &str) -> u64 {
+    u64::from_str_radix(nonce, 16).unwrap_or(0)
 }
 
 impl Unreadable {
+    /// The nonces and the last offsets of a partition's lost objects.
+    pub(super) fn of(&self, key: ReplicaKey) -> BTreeMap<u64, i64> {
+        let all = self.0.borrow();
+        all.iter()
+            .filter(|(_, it)| it.key() == Some(key))
+            .map(|(nonce, it)| (number(nonce), it.last_offset))
+            .collect()
+    }
+
     pub(super) fn add(&self, key: ReplicaKey, chunk: &Span, message: String) {
+        self.add_object(key, chunk.object.nonce, chunk.extent.end - 1, message);
+    }
+
+    pub(super) fn add_object(
+        &self,
+        key: ReplicaKey,
+        nonce: u64,
+        last_offset: i64,
+        message: String,
+    ) {
         let mut all = self.0.borrow_mut();
-        if all.len() < FINDINGS_MAX && !all.contains_key(&nonce(chunk)) {
+        if all.len() < FINDINGS_MAX && !all.contains_key(&text(nonce)) {
             tracing::error!(problem = message, "an object in the store cannot be read");
             let finding = Finding {
                 topic: key.topic.to_bytes(),
                 partition: key.partition.get(),
-                last_offset: chunk.extent.end - 1,
+                last_offset,
                 since_ms: clock::wall().as_millis(),
                 message,
             };
-            all.insert(nonce(chunk), finding);
+            all.insert(text(nonce), finding);
         }
     }
 
     pub(super) fn remove(&self, chunk: &Span) {
-        self.0.borrow_mut().remove(&nonce(chunk));
+        self.0.borrow_mut().remove(&text(chunk.object.nonce));
     }
 
     pub(super) fn problems(&self, agent: &Agent) -> Vec<Problem> {
         let mut all = self.0.borrow_mut();
         all.retain(|_, it| it.is_retained(agent));
-        let problems = all.values().map(|it| {
+        let problems = all.values().take(SHOWN_MAX).map(|it| {
             let cure = format!(
-"put an intact copy of the object back; otherwise save the partition's earlier records, delete them together with the lost ones by running `ottla topic trim TOPIC -p {} --to-offset {}`, and run `ottla backup now`",
-it.partition, it.last_offset + 1);
+"put an intact copy of the object back; otherwise save the partition's earlier records, delete them together with the lost ones by running `ottla topic trim {} -p {} --to-offset {}`, and run `ottla backup now`",
+it.key().map(|key| agent.topic_name(key.topic)).unwrap_or_default(), it.partition, it.last_offset + 1);
 let mut problem = Problem::new(Code::ObjectUnreadable, &it.message).with_cure(cure);
             problem.since_ms = it.since_ms;
             problem.affecting("partition", it.key().map(|key| agent.name_of(key)))
@@ -102,39 +125,58 @@ pub(super) async fn load(agent: Rc<Agent>) -> impl Future<Output = ()> {
                 file.save(current()).await;
             }
         };
-        let recheck = async {
+        let watch = async {
+            let (mut checked, mut cleared_at) = (BTreeSet::new(), clock::mono());
             loop {
-                for (nonce, finding) in current() {
-                    if read(&agent, &finding).await.is_ok() {
-                        agent.unreadable.0.borrow_mut().remove(&nonce);
-                    } else {
-                        sleep(RECHECK_EVERY).await;
+                for key in current().values().filter_map(Finding::key) {
+                    // A leader that replaces an object begins a new lineage.
+                    if checked.insert((key, agent.broker.remote.log(key).map(|it| it.lineage))) {
+                        recheck(&agent, key).await;
                     }
+                }
+                if clock::mono().since(cleared_at) > RECHECK_EVERY {
+                    (checked, cleared_at) = (BTreeSet::new(), clock::mono());
                 }
                 sleep(REPORT_EVERY).await;
             }
         };
-        tokio::join!(save, recheck);
+        tokio::join!(save, watch);
     }
 }
 
-async fn read(agent: &Agent, finding: &Finding) -> Result<()> {
-    let Some(key) = finding.key() else {
-        return Ok(());
-    };
-    let (connection, log) = (
-        agent.connection()?,
-        agent.broker.remote.log(key).unwrap_or_default(),
-    );
-    let (bucket, directory) = (
-        &connection.bucket,
+/// Ends a partition's findings, from its newest records back to the first object that is still lost.
+pub(super) async fn recheck(agent: &Agent, key: ReplicaKey) {
+    let (Ok(connection), directory) = (
+        agent.connection(),
         Directory::Tier(key.topic, key.partition),
-    );
-    for chunk in bucket
-        .chunks(directory, &log, (finding.last_offset, i64::MIN), 1)
-        .await?
-    {
-        bucket.get(directory, Kind::Chunk, &chunk.object).await?;
+    ) else {
+        return;
+    };
+    let mut findings = Vec::from_iter(agent.unreadable.of(key));
+    findings.sort_unstable_by_key(|(_, offset)| -offset);
+    for (nonce, offset) in findings {
+        let log = agent.broker.remote.log(key).unwrap_or_default();
+        if connection
+            .bucket
+            .is_lost(directory, &log, offset, nonce)
+            .await
+            != Ok(false)
+        {
+            break;
+        }
+        agent.unreadable.0.borrow_mut().remove(&text(nonce));
     }
-    Ok(())
+}
+
+pub(super) async fn recheck_all(agent: &Agent) {
+    let keys: BTreeSet<_> = agent
+        .unreadable
+        .0
+        .borrow()
+        .values()
+        .filter_map(Finding::key)
+        .collect();
+    for key in keys {
+        recheck(agent, key).await;
+    }
 }

@@ -225,7 +225,7 @@ const IMPORTS: &[(&str, &str)] = &[
         "node",
         "jobs fetcher quorum checkup monitor mirror tiering console http",
     ),
-    ("offline", "quorum node"),
+    ("offline", "quorum tiering node"),
     ("testing", "node"),
     ("cli", "ottla_cli monitor node offline"),
 ];

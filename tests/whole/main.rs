@@ -19,6 +19,7 @@ mod schema;
 
 mod lab;
 
+mod backups;
 mod cli;
 mod cluster;
 mod faulty;

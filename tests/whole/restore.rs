@@ -20,7 +20,7 @@ const SETTINGS: [&str; 5] = [
     "backup.passphrase=sesame",
 ];
 
-fn restore(old: &Lab, new: &Lab, id: i32, flags: &str) -> Done {
+pub(crate) fn restore(old: &Lab, new: &Lab, id: i32, flags: &str) -> Done {
     let store = old.path("store");
     new.try_run(
         &format!(
@@ -31,7 +31,7 @@ fn restore(old: &Lab, new: &Lab, id: i32, flags: &str) -> Done {
     )
 }
 
-fn read(lab: &Lab, flags: &str) -> String {
+pub(crate) fn read(lab: &Lab, flags: &str) -> String {
     lab.run(&format!("consume {flags} --from-beginning --exit"), "")
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 /// The last object whose path contains `part`.
-fn object(lab: &Lab, part: &str) -> (PathBuf, Vec<u8>) {
+pub(crate) fn object(lab: &Lab, part: &str) -> (PathBuf, Vec<u8>) {
     files(&lab.path("store"))
         .into_iter()
         .rfind(|(path, _)| path.to_str().unwrap().contains(part))

@@ -66,7 +66,7 @@ pub(crate) fn chunks(lab: &Lab) -> Vec<PathBuf> {
 }
 
 #[track_caller]
-fn until_status_says(lab: &Lab, text: &str) {
+pub(crate) fn until_status_says(lab: &Lab, text: &str) {
     until_answer(
         || lab.try_run("remote status --json", "").stdout(),
         |it| it.contains(text),
@@ -74,7 +74,7 @@ fn until_status_says(lab: &Lab, text: &str) {
 }
 
 /// The batch of an idempotent producer whose one record holds its sequence number.
-fn numbered(sequence: i32, timestamp: WallMillis) -> Vec<u8> {
+pub(crate) fn numbered(sequence: i32, timestamp: WallMillis) -> Vec<u8> {
     let mut builder = BatchBuilder::new().producer(ProducerStamp {
         id: ProducerId::default(),
         epoch: ProducerEpoch::default(),

@@ -74,10 +74,12 @@ impl Attempt<'_> {
                 Step::Deleted(donor, offsets) => self.drop_deleted(donor, need(offsets)).await,
                 Step::Lost(offsets) => {
                     let rest = self.download(need(offsets)).await;
+                    let rest = self.take_from_backups(need(rest)).await;
                     self.lost.extend(Some(rest).filter(|it| !it.is_empty()));
                 }
                 Step::Unanswered(_, offsets) => {
-                    self.download(need(offsets)).await;
+                    let rest = self.download(need(offsets)).await;
+                    self.take_from_backups(need(rest)).await;
                 }
             }
         }
@@ -132,6 +134,24 @@ impl Attempt<'_> {
             need.offsets.start = end;
         }
         beyond
+    }
+
+    /// Fills what it can from the backups, and returns the other offsets.
+    async fn take_from_backups(&mut self, mut need: Need) -> Range<Offset> {
+        let key = self.replica.key();
+        while !need.offsets.is_empty()
+            && let Ok(Some(lent @ Lent::Records { end, .. })) = self
+                .broker
+                .lent_by_backup(key, need.offsets.clone(), false)
+                .await
+            && self.replica.patch(need.clone(), lent).await == Ok(true)
+        {
+            self.has_repaired = true;
+            let offsets = ranges::shown(&(need.offsets.start..end));
+            tracing::info!(topic = &**self.replica.topic(), partition = key.partition.get(), %offsets, "repaired a damaged range from a backup");
+            need.offsets.start = end;
+        }
+        need.offsets
     }
 
     async fn drop_deleted(&mut self, donor: BrokerId, need: Need) {

@@ -1,7 +1,7 @@
 //! Gives up the holes of a partition that this broker leads, when an operator asks for it.
 //!
 //! The other replicas are asked again first. Offsets that one of them has are never skipped, and offsets that a silent one may
-//! have are skipped only by force.
+//! have, or that a backup has, are skipped only by force.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -31,13 +31,19 @@ pub(crate) enum SkipError {
         offsets: String,
         reason: String,
     },
+    #[error("a backup has offset {0}, so it is not lost: wait for the repair to finish")]
+    InBackup(Offset),
+    #[error(
+        "a backup may have these offsets, and cannot be read ({0}): repair the object store, or use --force to skip them anyway"
+    )]
+    BackupsUnread(String),
 }
 
 impl SkipError {
     pub(crate) fn code(&self) -> ErrorCode {
         match self {
             Self::Busy => ErrorCode::ReplicaNotAvailable,
-            Self::Repairable { .. } | Self::Unanswered { .. } => ErrorCode::PolicyViolation,
+            _ => ErrorCode::PolicyViolation,
         }
     }
 }
@@ -59,6 +65,14 @@ pub(crate) async fn lost(
             offsets: offsets.clone(),
         };
         confirm(broker, replica, hole, force).await?;
+        if !force {
+            let lent = broker
+                .lent_by_backup(replica.key(), offsets.clone(), true)
+                .await;
+            if lent.map_err(SkipError::BackupsUnread)?.is_some() {
+                return Err(SkipError::InBackup(offsets.start));
+            }
+        }
     }
     // The replica does nothing if its holes have changed meanwhile.
     let skipped = replica.skip(condition.holes).await.unwrap_or_default();

@@ -23,7 +23,7 @@ pub(crate) struct Options {
     /// --peers, or only this node]
     #[arg(long, value_name = "N,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     nodes: Vec<i32>,
-    /// The id of the backup, as --list shows it [default: the newest]
+    /// The id of the backup, as --list shows it [default: the newest complete one]
     #[arg(long, value_name = "ID")]
     backup: Option<i64>,
     /// List the backups, and restore nothing

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use ottla_client::remote::{Job, RemoteStatus, Ticket};
+use ottla_client::remote::{Action, Job, Receipt, RemoteStatus, Ticket};
 use ottla_client::{Client, ClientError, RETRY_BACKOFF, told};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_remote::DescribeRemoteRequest;
@@ -11,8 +11,12 @@ use ottla_wire::messages::manage_remote::ManageRemoteRequest;
 use tokio::time::{Instant, sleep};
 
 use super::problems::failures;
+use crate::output::printable;
 use crate::say;
 use crate::waiting::Waiting;
+
+/// An action waits for the backup or the sweep that is running.
+pub(crate) const ACTION_WITHIN: Duration = Duration::from_hours(1);
 
 const CHECK_WITHIN: Duration = Duration::from_secs(5);
 
@@ -37,7 +41,8 @@ pub(crate) async fn checked_status(client: &mut Client) -> Result<RemoteStatus> 
     let deadline = Instant::now() + CHECK_WITHIN.min(client.timeout());
     loop {
         let status = status(client).await?;
-        if !status.checking || !failures(&status).is_empty() {
+        let is_starting = status.checking || (status.configured && status.url.is_none());
+        if !is_starting || !failures(&status).is_empty() {
             return Ok(status);
         }
         if Instant::now() >= deadline {
@@ -78,6 +83,23 @@ pub(crate) async fn run_job(
     }
 }
 
+/// Runs an action that answers with a receipt, and prints its warnings.
+pub(crate) async fn act(
+    client: &mut Client,
+    action: &Action,
+    noun: &str,
+    within: Duration,
+) -> Result<Receipt> {
+    let receipt = run_job(client, &serde_json::to_string(action)?, noun, within)
+        .await?
+        .receipt
+        .context(UNREADABLE)?;
+    for warning in &receipt.warnings {
+        say(&format!("warning: {}", printable(warning)));
+    }
+    Ok(receipt)
+}
+
 async fn start(client: &mut Client, action: &str) -> Result<Ticket> {
     let request = ManageRemoteRequest {
         action: action.into(),
@@ -97,9 +119,16 @@ fn progress(status: RemoteStatus, ticket: &Ticket, noun: &str) -> Result<Progres
     let broker = ticket.broker;
     match status.jobs.into_iter().find(|job| job.id == ticket.id) {
         Some(Job {
-            error: Some(error), ..
+            error: Some(error),
+            backup: None,
+            ..
         }) => bail!("the {noun} failed: {error}"),
-        Some(job) if job.backup.is_some() || job.sweep.is_some() => {
+        Some(job)
+            if job.backup.is_some()
+                || job.sweep.is_some()
+                || job.verification.is_some()
+                || job.receipt.is_some() =>
+        {
             Ok(Progress::Done(Box::new(job)))
         }
         Some(_) => Ok(Progress::Waiting(format!(

@@ -5,6 +5,7 @@ use ottla_client::remote::RemoteStatus;
 use ottla_telemetry::clock;
 
 use crate::embedded;
+use crate::output::named;
 use crate::value::{age_ms, span};
 
 const NO_STORE: &str = "the cluster has no object store: start all brokers with remote.storage.url";
@@ -14,6 +15,30 @@ pub(crate) const LACKS_SECRETS: &str = "the newest backup leaves out users and p
 /// Whether the cluster has a store, or a broker is trying to use one.
 pub(crate) fn is_configured(status: &RemoteStatus) -> bool {
     status.url.is_some() || status.brokers.iter().any(|it| !it.problems.is_empty())
+}
+
+fn no_store(status: &RemoteStatus) -> String {
+    let starting = "the cluster has no prefix in its object store yet: wait until all nodes run, and run `ottla cluster upgrade` if an older release created the cluster";
+    if status.configured {
+        starting
+    } else {
+        NO_STORE
+    }
+    .to_owned()
+}
+
+/// What the brokers mention although it is no failure.
+pub(crate) fn notes(status: &RemoteStatus) -> Vec<String> {
+    let restoring = status
+        .restoring
+        .iter()
+        .map(|it| format!("the topic {it} is being restored from a backup"));
+    status
+        .brokers
+        .iter()
+        .flat_map(|it| it.notes.clone())
+        .chain(restoring)
+        .collect()
 }
 
 /// What the brokers and the last sweep report. Backups share their objects with each other and with tiered topics, so any of this
@@ -31,7 +56,7 @@ pub(crate) fn failures(status: &RemoteStatus) -> Vec<String> {
 /// The problems of transfers and sweeps.
 pub(crate) fn of_store(status: &RemoteStatus) -> Vec<String> {
     if !is_configured(status) {
-        return vec![NO_STORE.to_owned()];
+        return vec![no_store(status)];
     }
     let mut found = failures(status);
     found.extend(
@@ -49,7 +74,7 @@ pub(crate) fn of_store(status: &RemoteStatus) -> Vec<String> {
 /// What the newest backup lacks, apart from [`failures`].
 pub(crate) fn of_backups(status: &RemoteStatus) -> Vec<String> {
     if !is_configured(status) {
-        return vec![NO_STORE.to_owned()];
+        return vec![no_store(status)];
     }
     let backup = &status.backup;
     let advice = match &backup.error {
@@ -61,10 +86,23 @@ pub(crate) fn of_backups(status: &RemoteStatus) -> Vec<String> {
         None if backup.enabled => "run `ottla backup now`",
         None => "run `ottla backup now`, or start all brokers with backup.enable=true",
     };
+    let mut found = Vec::from_iter(backup.partial.as_ref().map(|it| {
+        format!(
+            "the latest backup, {}, is partial and lacks {}",
+            it.moment_ms,
+            named(&it.lacks)
+        )
+    }));
     let Some(newest) = &backup.newest else {
-        return vec![format!("there is no backup yet; {advice}")];
+        let kind = if status.stored_backups.is_empty() {
+            "backup yet"
+        } else {
+            "complete backup in the metadata, but `ottla backup list` shows those in the store"
+        };
+        found.push(format!("there is no {kind}; {advice}"));
+        return found;
     };
-    let (mut found, age) = (Vec::new(), age_ms(newest.moment_ms));
+    let age = age_ms(newest.moment_ms);
     if backup.is_overdue(clock::wall().as_millis()) {
         found.push(format!(
             "the newest backup is {} old, which is more than twice backup.interval.ms; {advice}",
@@ -99,6 +137,7 @@ mod tests {
         let mut with = |minutes: i64, lacks_secrets| {
             let moment_ms = clock::wall().as_millis() - minutes * 60_000;
             status.backup.newest = Some(BackupInfo {
+                lacks: Vec::new(),
                 moment_ms,
                 bytes: 1,
                 lacks_secrets,

@@ -81,6 +81,9 @@ impl Report for Assessed {
                 &one.failed_requests,
             ]);
         }
-        table.write(out)
+        table.write(out)?;
+        problems::notes(status)
+            .iter()
+            .try_for_each(|it| writeln!(out, "note: {}", printable(it)))
     }
 }

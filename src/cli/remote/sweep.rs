@@ -8,13 +8,13 @@ use ottla_client::Client;
 use ottla_client::remote::{SWEEP, SWEEP_AND_RESUME, SWEEP_DRY_RUN, SweepReport};
 
 use super::{calls, problems};
-use crate::output::{Report, counted, print, printable};
+use crate::output::{Report, counted, joined, print, printable};
 use crate::value::bytes;
 use crate::{Reporting, confirm, say, value};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Count the objects that would be deleted, without deleting them
+    /// Show the backups and offsets that would be deleted, without deleting them
     #[arg(long)]
     dry_run: bool,
     /// Do not ask for confirmation, which is needed after `ottla quorum recover`
@@ -47,7 +47,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
     };
     let report = sweep(&mut client, action, options.within).await?;
     print(&report, options.reporting.format())?;
-    problems::fail_on(&report.problems)
+    let refusal = (report.refused_objects > 0).then(|| {
+        format!(
+            "the store has refused to delete {} objects, so later sweeps will try again",
+            report.refused_objects
+        )
+    });
+    problems::fail_on(&[report.problems, Vec::from_iter(refusal)].concat())
 }
 
 async fn sweep(client: &mut Client, action: &str, within: Duration) -> Result<SweepReport> {
@@ -67,13 +73,31 @@ fn summary(report: &SweepReport) -> String {
     } else {
         format!("deleted {deleted} and kept {kept}")
     };
-    if report.abandoned_topics.is_empty() {
-        return counts;
+    let mut lines = vec![counts];
+    if !report.abandoned_topics.is_empty() {
+        lines.push(format!(
+            "the deletion includes records of topics that no longer exist or are not tiered: {}",
+            report.abandoned_topics.join(", ")
+        ));
     }
-    let topics = printable(&report.abandoned_topics.join(", "));
-    format!(
-        "{counts}\nthe deletion includes records of topics that no longer exist or are not tiered: {topics}"
-    )
+    if !report.deleted_backups.is_empty() {
+        lines.push(format!(
+            "the deletion includes these expired backups: {}",
+            joined(&report.deleted_backups)
+        ));
+    }
+    lines.extend(report.deleted_offsets.iter().map(|it| {
+        format!(
+            "the deletion includes records that the store may have nowhere else, at the offsets {} to {} of {}-{}",
+            it.first_offset, it.last_offset, it.topic, it.partition
+        )
+    }));
+    lines.extend(report.delays.iter().map(|it| format!("note: {it}")));
+    lines
+        .iter()
+        .map(|it| printable(it))
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 impl Report for SweepReport {

@@ -60,6 +60,8 @@ pub struct FoundBackup {
     /// The directory of its cluster.
     pub url: String,
     pub moment_ms: i64,
+    /// Whether it lacks some partitions.
+    pub partial: bool,
     /// A listing has it for the newest backup of each cluster, if that can be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub content: Option<BackupContent>,

@@ -73,8 +73,9 @@ export interface Reports {
   "mirror list": { mirrors: MirrorSummary[] };
   "mirror status": { mirrors: [Mirror] };
   "remote status": {
-    url: string | null; remote_bytes: number; restored_from: string | null; inherited_bytes: number; last_sweep: { finished_at_ms: number } | null; brokers: Transfers[]; problems: string[];
-    backup: { enabled: boolean; interval_ms: number; count: number; oldest: Backup | null; newest: Backup | null };
+    url: string | null; remote_bytes: number; restored_from: string | null; inherited_bytes: number; last_sweep: { finished_at_ms: number } | null; brokers: (Transfers & { notes: string[] })[]; problems: string[];
+    restoring: string[]; stored_backups: { partial: boolean; pinned: boolean }[];
+    backup: { enabled: boolean; interval_ms: number; count: number; oldest: Backup | null; newest: Backup | null; excluded_topics: string[]; verified_at_ms: number | null };
   };
   "backup status": { problems: string[] };
   "topic list": { topics: Topic[] };

@@ -167,4 +167,9 @@ pub enum FeatureErrorKind {
         /// The first such setting.
         setting: &'static str,
     },
+    /// Older releases would ignore what protects these topics.
+    #[error(
+        "A topic is being restored from a backup, has backup.exclude set, or is behind its object store: finish the restore, remove the setting, and check `ottla remote status`."
+    )]
+    NeedsStamps,
 }

@@ -26,7 +26,13 @@ pub enum MirrorError {
 
 /// A client wants to change what this mirror keeps equal to its source.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "The mirror {0} copies this topic's partitions and settings. Change them at the source, or run `ottla mirror promote` first."
-)]
 pub struct Mirrored(pub String);
+
+impl std::fmt::Display for Mirrored {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.0.as_str() {
+            ottla_metadata::mirror::NO_MIRROR => f.write_str("The topic is being restored from a backup. Wait until that has finished, or delete the topic."),
+            mirror => write!(f, "The mirror {mirror} copies this topic's partitions and settings. Change them at the source, or run `ottla mirror promote` first."),
+        }
+    }
+}

@@ -24,4 +24,12 @@ pub enum RemoteError {
         "the leader of {0} has not yet looked for uploads that the recovered metadata have forgotten: see `ottla remote status`"
     )]
     NotAdopted(String),
+    #[error("this needs feature level 15: upgrade all nodes, and then run `ottla cluster upgrade`")]
+    StampsLevel,
+    #[error(
+        "only a recovered cluster that has no tiered records and no backups can attach another prefix"
+    )]
+    InUse,
+    #[error("the topic cannot be restored: {0}")]
+    Restore(String),
 }

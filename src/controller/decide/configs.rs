@@ -22,8 +22,9 @@ use ottla_metadata::mirror::follows_source;
 use ottla_metadata::node::Seat;
 use ottla_metadata::record::{
     CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE,
-    REMOTE_SINCE, Record, SHARE_GROUPS_SINCE,
+    REMOTE_SINCE, Record, SHARE_GROUPS_SINCE, STAMPS_SINCE,
 };
+use ottla_metadata::remote::BACKUP_EXCLUDE;
 use ottla_metadata::{
     BrokerId, ConfigResource, MetadataImage, Overrides, PartitionImage, is_internal,
 };
@@ -405,6 +406,9 @@ pub(super) fn check_topic_values(
     new: &Overrides,
 ) -> Result<Overrides, TopicConfigError> {
     let new = TopicConfig::normalise(new)?;
+    if new.contains_key(BACKUP_EXCLUDE) && image.feature_level() < STAMPS_SINCE {
+        return Err(TopicConfigError::ExclusionLevel);
+    }
     let was_tiered = Tiering::is_enabled(old);
     if Tiering::is_enabled(&new) && !was_tiered {
         // A separate controller needs no URL of its own once a broker has registered the store.

@@ -13,9 +13,10 @@ use ottla_metadata::image::{Assignments, FeatureRange};
 use ottla_metadata::record::{
     CHECKUPS_SINCE, CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, FEATURE, FEATURE_MAX,
     FEATURE_MIN, GROUP_CONFIGS_SINCE, KEPT_TOPICS_SINCE, MIRRORS_SINCE, NODES_SINCE,
-    REASSIGNMENTS_SINCE, REMOTE_SINCE, Record, SECURITY_SINCE, SHARE_GROUPS_SINCE,
+    REASSIGNMENTS_SINCE, REMOTE_SINCE, Record, SECURITY_SINCE, SHARE_GROUPS_SINCE, STAMPS_SINCE,
     TRANSACTIONS_SINCE,
 };
+use ottla_metadata::remote::BACKUP_EXCLUDE;
 use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, TRANSACTION_TOPIC};
 
 use crate::command::{
@@ -101,6 +102,9 @@ fn update_one(
         _ if wanted > current => return Err(FeatureErrorKind::Higher),
         _ if wanted < NODES_SINCE && image.is_recovered() => {
             return Err(FeatureErrorKind::Recovered);
+        }
+        _ if wanted < STAMPS_SINCE && needs_stamps(image) => {
+            return Err(FeatureErrorKind::NeedsStamps);
         }
         _ if wanted < MIRRORS_SINCE && has_mirrors(image) => {
             return Err(FeatureErrorKind::HasMirrors);
@@ -196,6 +200,16 @@ fn has_mirrors(image: &MetadataImage) -> bool {
             .topics()
             .iter()
             .any(|it| mirrors.writer_of(it.id()).is_some())
+}
+
+fn needs_stamps(image: &MetadataImage) -> bool {
+    let mut settings = image
+        .topics()
+        .iter()
+        .filter_map(|it| image.topic_overrides(it.id()));
+    image.restoring_topics().next().is_some()
+        || !image.remote().history().overtaken.is_empty()
+        || settings.any(|it| it.contains_key(BACKUP_EXCLUDE))
 }
 
 fn uses_store(image: &MetadataImage) -> bool {

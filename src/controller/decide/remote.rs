@@ -3,24 +3,34 @@
 //! - T1: only a partition's current leader changes its remote log, and only on top of the manifest that is recorded.
 //! - T3: nothing begins to name an object that a sweep may delete.
 
-use ottla_metadata::record::{REMOTE_SINCE, Record};
+mod history;
+mod restore;
+
+use ottla_metadata::record::{REMOTE_SINCE, Record, STAMPS_SINCE};
 use ottla_metadata::remote::{LogChange, RemoteChange, RemoteLog, RemoteStore};
 use ottla_metadata::{MetadataImage, PartitionIndex, TopicId};
 
 use crate::command::RemoteError;
-use crate::decide::Decision;
+use crate::decide::{Decision, Draw, Settings};
 
 pub(super) fn update(
+    settings: &Settings,
     image: &MetadataImage,
     change: &RemoteChange,
+    draw: &mut Draw,
 ) -> Decision<Result<(), RemoteError>> {
-    match facts(image, change) {
+    match facts(settings, image, change, draw) {
         Ok(records) => Decision::last(records, Ok(())),
         Err(error) => Decision::last(Vec::new(), Err(error)),
     }
 }
 
-fn facts(image: &MetadataImage, change: &RemoteChange) -> Result<Vec<Record>, RemoteError> {
+fn facts(
+    settings: &Settings,
+    image: &MetadataImage,
+    change: &RemoteChange,
+    draw: &mut Draw,
+) -> Result<Vec<Record>, RemoteError> {
     if image.feature_level() < REMOTE_SINCE {
         return Err(RemoteError::Level);
     }
@@ -28,9 +38,7 @@ fn facts(image: &MetadataImage, change: &RemoteChange) -> Result<Vec<Record>, Re
     let mut records = Vec::new();
     match change {
         RemoteChange::Claim { id, now_ms } => {
-            if id.is_empty() || !id.bytes().all(|it| it.is_ascii_alphanumeric()) {
-                return Err(RemoteError::Invalid);
-            }
+            check_id(id)?;
             if store.id.is_none() {
                 (store.id, store.swept_at_ms) = (Some(id.clone()), *now_ms);
             }
@@ -71,6 +79,11 @@ fn facts(image: &MetadataImage, change: &RemoteChange) -> Result<Vec<Record>, Re
                         .and_then(|it| it.change_in_next_epoch(key.0, key.1))
                         .ok_or(RemoteError::Invalid)?,
                 ));
+                if image.remote().is_overtaken(key.0, key.1) {
+                    let mut history = image.remote().history().clone();
+                    history.overtaken.retain(|it| *it != (*topic, key.1.get()));
+                    records.push(history.into());
+                }
             }
         }
         RemoteChange::AddBackup { backup, basis } => {
@@ -122,8 +135,27 @@ fn facts(image: &MetadataImage, change: &RemoteChange) -> Result<Vec<Record>, Re
                 value: None,
             }));
         }
+        _ if image.feature_level() < STAMPS_SINCE => return Err(RemoteError::StampsLevel),
+        RemoteChange::Stamp { base, next } => return history::stamp(image, *base, *next),
+        RemoteChange::Overtake(partitions) => return Ok(history::overtake(image, partitions)),
+        RemoteChange::Attach {
+            id,
+            generation,
+            tiered,
+        } => return history::attach(settings, image, id, *generation, tiered),
+        RemoteChange::BeginRestore(topic) => return restore::begin(settings, image, topic, draw),
+        RemoteChange::FinishRestore {
+            topic,
+            ends,
+            now_ms,
+        } => return restore::finish(image, *topic, ends, *now_ms),
     }
     Ok(records)
+}
+
+fn check_id(id: &str) -> Result<(), RemoteError> {
+    let is_valid = !id.is_empty() && id.bytes().all(|it| it.is_ascii_alphanumeric());
+    is_valid.then_some(()).ok_or(RemoteError::Invalid)
 }
 
 fn changed_log(

@@ -77,7 +77,10 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
         // A follower that saw the new leader without the record of its election would refuse to follow it.
         (Record::PartitionChange(_), Record::UncleanElection { .. })
         | (Record::Mirror { .. }, Record::Acl { .. } | Record::Quota { .. })
-        | (Record::RemoteLog { .. }, Record::PartitionChange(_))
+        | (
+            Record::RemoteLog { .. } | Record::StoreHistory(_),
+            Record::PartitionChange(_) | Record::StoreHistory(_),
+        )
         | (Record::Administrator { .. }, Record::Credential { .. }) => true,
         _ => false,
     }
@@ -112,6 +115,7 @@ pub(super) fn estimated_size(record: &Record) -> usize {
         | Record::RemoteStore(_)
         | Record::RemoteLog { .. }
         | Record::Backup { .. }
+        | Record::StoreHistory(_)
         | Record::Condition(_) => record.archived().len(),
         Record::Partition { state, .. } => state_size(state),
         Record::PartitionChange(change) => change_size(change),

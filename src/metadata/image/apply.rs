@@ -13,9 +13,9 @@ use crate::image::{
 };
 use crate::record::{
     CHECKUPS_SINCE, DIRECTORY_STATES_SINCE, Entry, FEATURE, FEATURE_MAX, MIRRORS_SINCE,
-    REMOTE_SINCE, REPAIR_SINCE, Record, Resource,
+    REMOTE_SINCE, REPAIR_SINCE, Record, Resource, STAMPS_SINCE,
 };
-use crate::remote::TIERING;
+use crate::remote::{StoreHistory, TIERING};
 use crate::{ImageVersion, TopicId};
 
 /// Why a fact doesn't fit the image: a bug of the controller that wrote it.
@@ -152,6 +152,10 @@ impl MetadataImage {
                 let id = topic_id(topic)?;
                 self.existing_or_kept(id).ok_or(RecordError::UnknownTopic)?;
                 self.mirrors.set_topic(id, Some(value));
+                Ok(())
+            }
+            Record::StoreHistory(history) => {
+                self.remote.set_history(history);
                 Ok(())
             }
             Record::RemoteStore(store) => {
@@ -312,6 +316,9 @@ impl MetadataImage {
         }
         if name == FEATURE && level < DIRECTORY_STATES_SINCE {
             self.directory_states = DirectoryStatesImage::default();
+        }
+        if name == FEATURE && level < STAMPS_SINCE {
+            self.remote.set_history(&StoreHistory::default());
         }
         if name == FEATURE && level < CHECKUPS_SINCE {
             self.conditions = Arc::default();

@@ -197,6 +197,7 @@ impl QuorumRecovery {
                 value.seat = Seat::Automatic;
                 value.is_controller = true;
             }
+            Record::StoreHistory(history) => history.stamp = None,
             // The lost history may have uploaded records and deleted their local copies.
             Record::RemoteStore(store) => {
                 store.is_held = true;

@@ -8,8 +8,9 @@ use super::MetadataImage;
 use super::cow_map::CowMap;
 use super::digest::Digest;
 use crate::epochs::Era;
+use crate::mirror::{MirroredTopic, NO_MIRROR};
 use crate::record::Record;
-use crate::remote::{BackupRef, RemoteLog, RemoteStore, TIERING};
+use crate::remote::{BACKUP_EXCLUDE, BackupRef, RemoteLog, RemoteStore, StoreHistory, TIERING};
 use crate::{PartitionIndex, TopicId};
 
 /// Everything that the metadata know of the object store.
@@ -18,6 +19,7 @@ pub struct RemoteImage {
     store: Option<Arc<RemoteStore>>,
     logs: CowMap<(TopicId, PartitionIndex), Arc<RemoteLog>>,
     backups: CowMap<i64, BackupRef>,
+    history: Arc<StoreHistory>,
     bytes: u64,
     inherited_bytes: u64,
     pub(super) digest: u64,
@@ -34,6 +36,29 @@ impl MetadataImage {
         self.topic_overrides(topic)
             .and_then(|it| it.get(TIERING))
             .is_some_and(|it| it == "true")
+    }
+
+    /// Whether backups leave out the topic's records. They never leave out those of an internal topic.
+    pub fn is_excluded_from_backups(&self, topic: TopicId) -> bool {
+        let value = self
+            .topic_overrides(topic)
+            .and_then(|it| it.get(BACKUP_EXCLUDE));
+        value.is_some_and(|it| it == "true")
+            && self
+                .topics()
+                .by_id(topic)
+                .is_some_and(|it| !crate::is_internal(it.name()))
+    }
+
+    /// The topics whose leaders are copying them from a backup. The backup's id is in [`MirroredTopic::complete_at`].
+    pub fn restoring_topics(
+        &self,
+    ) -> impl Iterator<Item = (&Arc<super::TopicImage>, &Arc<MirroredTopic>)> {
+        let unfinished = self
+            .mirrors()
+            .topics_of(NO_MIRROR)
+            .filter(|(_, it)| it.is_read_only());
+        unfinished.filter_map(|(id, state)| Some((self.topics().by_id(id)?, state)))
     }
 
     /// Whether the quorum was recovered, and no leader has compared the partition's remote log with the store since then.
@@ -53,6 +78,18 @@ impl MetadataImage {
 impl RemoteImage {
     pub fn store(&self) -> Option<&RemoteStore> {
         self.store.as_deref()
+    }
+
+    pub fn history(&self) -> &StoreHistory {
+        &self.history
+    }
+
+    /// Whether another history of this cluster has uploaded records at the partition's next offsets.
+    pub fn is_overtaken(&self, topic: TopicId, partition: PartitionIndex) -> bool {
+        self.history
+            .overtaken
+            .binary_search(&(topic.to_bytes(), partition.get()))
+            .is_ok()
     }
 
     /// The remote log of a tiered partition. A partition has none before its first upload or deletion.
@@ -100,6 +137,16 @@ impl RemoteImage {
             self.digest,
             [old.as_deref(), Some(store)].map(|it| it.cloned().map(Record::of_store)),
         );
+    }
+
+    pub(super) fn set_history(&mut self, history: &StoreHistory) {
+        let old = self.history_record();
+        self.history = Arc::new(history.clone());
+        self.digest = Digest::replace_in(self.digest, [old, self.history_record()]);
+    }
+
+    fn history_record(&self) -> Option<Record> {
+        (*self.history != StoreHistory::default()).then(|| self.history().clone().into())
     }
 
     pub(super) fn set_log(&mut self, key: (TopicId, PartitionIndex), log: Option<&RemoteLog>) {
@@ -151,8 +198,15 @@ impl RemoteImage {
             .map(|(key, log)| Record::of_remote_log(key, *log));
         store
             .into_iter()
+            .chain(self.history_record())
             .chain(logs)
             .chain(self.backups().copied().map(Record::of_backup))
+    }
+}
+
+impl From<StoreHistory> for Record {
+    fn from(history: StoreHistory) -> Self {
+        Self::StoreHistory(Box::new(history))
     }
 }
 

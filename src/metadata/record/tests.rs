@@ -459,3 +459,23 @@ fn conditions_need_version_14_and_keep_their_golden_bytes() {
     assert_eq!(entry.clone().encode(14).unwrap(), golden);
     assert_eq!(entry.encode(13), Err(NO_CONDITIONS));
 }
+
+#[test]
+fn stamps_need_version_15_and_keep_their_golden_bytes() {
+    let history = StoreHistory {
+        stamp: Some(crate::remote::Stamp {
+            number: 7,
+            nonce: 9,
+        }),
+        overtaken: vec![([3; 16], 2)],
+    };
+    let entry = Entry {
+        decided_on: 3,
+        records: vec![history.into()],
+    };
+
+    let golden = include_bytes!("golden-v15.bin");
+    assert_eq!(entry.clone().encode(15).unwrap(), golden);
+    assert_eq!(Entry::decode(golden).unwrap(), entry);
+    assert_eq!(entry.encode(14), Err(NO_STAMPS));
+}

@@ -11,7 +11,8 @@ use ottla_storage::time::WallMillis;
 use super::error::RecoveryError;
 use crate::controller::decide::check_name;
 use crate::metadata::image::{KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
-use crate::metadata::record::NODES_SINCE;
+use crate::metadata::record::{FEATURE, NODES_SINCE, Record, STAMPS_SINCE};
+use crate::metadata::remote::RemoteStore;
 use crate::metadata::{
     BrokerId, GROUP_TOPIC, MetadataImage, PartitionIndex, TRANSACTION_TOPIC, TopicId, is_internal,
 };
@@ -90,6 +91,33 @@ pub(super) fn decide(
         plan.unknown.push(found);
     }
     Ok((new, plan))
+}
+
+/// Keeps a cluster that has forgotten its prefix in the object store from taking a new one. Returns the warning for the operator.
+pub(super) fn hold_store(
+    old: &MetadataImage,
+    new: &mut MetadataImage,
+) -> Result<&'static str, RecoveryError> {
+    if old.remote().store().is_some() || (1..STAMPS_SINCE).contains(&old.feature_level()) {
+        return Ok(
+            "the object store may have records and backups that this metadata does not know. After the start, follow `ottla remote status`.",
+        );
+    }
+    let level = Record::FeatureLevel {
+        name: FEATURE.to_owned(),
+        level: new.feature_level().max(STAMPS_SINCE),
+    };
+    new.apply_records(&[
+        level,
+        Record::of_store(RemoteStore {
+            is_held: true,
+            ..RemoteStore::default()
+        }),
+    ])
+    .map_err(RecoveryError::Image)?;
+    Ok(
+        "this metadata does not know the cluster's prefix in the object store. After the start, the cluster looks for it and tiers its topics again: see `ottla remote status`. This needs feature level 15, so install this release on every node.",
+    )
 }
 
 /// A generation above those of all known survivors.

@@ -1,14 +1,15 @@
 //! Finds the backup to restore. An older backup, or one of several clusters, is taken only if the operator names it.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use anyhow::{Result, anyhow, bail, ensure};
 use ottla_client::offline::restore::{BackupContent, FoundBackup, RestoreRequest};
-use ottla_remote::backup::{Backup, LogBackup};
-use ottla_remote::name::{Directory, Kind, Name};
+use ottla_remote::backup::Backup;
+use ottla_remote::catalog::{self, Entry};
 use ottla_remote::{Bucket, Cloud, Error, Limits};
+
+use crate::metadata::MetadataImage;
 
 /// A backup that was read.
 pub(super) struct Chosen {
@@ -17,12 +18,14 @@ pub(super) struct Chosen {
     /// No object of the backup has a higher one.
     pub(super) generation: u64,
     pub(super) cloud: Cloud,
+    /// The id of a partial backup that is newer.
+    pub(super) later_partial: Option<i64>,
 }
 
-/// The objects of one backup. Each attempt to upload it has left one.
+/// A backup that was not read yet.
 struct Listed {
     found: FoundBackup,
-    names: Vec<Name>,
+    entry: Entry,
     cloud: Cloud,
 }
 
@@ -32,24 +35,14 @@ pub(super) fn bucket_at(cloud: &Cloud) -> Bucket {
 
 impl Listed {
     async fn read(&self) -> Result<Chosen, Error> {
-        let (bucket, mut failure) = (
-            bucket_at(&self.cloud),
-            Error::Missing(self.found.url.clone()),
-        );
-        for name in &self.names {
-            match bucket.listed_backup(name).await {
-                Ok(backup) => {
-                    return Ok(Chosen {
-                        found: self.found.clone(),
-                        backup,
-                        generation: name.generation,
-                        cloud: self.cloud.clone(),
-                    });
-                }
-                Err(error) => failure = error,
-            }
-        }
-        Err(failure)
+        let (backup, name) = self.entry.read(&bucket_at(&self.cloud)).await?;
+        Ok(Chosen {
+            found: self.found.clone(),
+            backup,
+            generation: name.generation,
+            cloud: self.cloud.clone(),
+            later_partial: None,
+        })
     }
 }
 
@@ -70,12 +63,7 @@ async fn describe(all: Vec<Listed>) -> Vec<FoundBackup> {
                             .map(|it| it.topic)
                             .collect::<BTreeSet<_>>()
                             .len(),
-                        bytes: backup
-                            .logs
-                            .iter()
-                            .flat_map(LogBackup::logs)
-                            .map(|(_, log)| log.bytes)
-                            .sum(),
+                        bytes: backup.bytes(),
                         cluster_id: backup.cluster_id,
                     });
         }
@@ -91,6 +79,12 @@ pub(super) async fn list(request: &RestoreRequest) -> Result<Vec<FoundBackup>> {
 pub(super) async fn choose(request: &RestoreRequest) -> Result<Chosen> {
     let (mut all, from) = (find(request).await?, &request.from);
     all.retain(|it| request.backup.is_none_or(|id| id == it.found.moment_ms));
+    let partial = all
+        .first()
+        .filter(|it| it.found.partial && request.backup.is_none())
+        .map(|it| it.found.moment_ms);
+    // Each cluster is left with its newest complete backup, if it has one.
+    all.sort_by_key(|it| (it.found.url.clone(), it.found.partial));
     all.dedup_by(|older, newer| older.found.url == newer.found.url);
     if all.len() > 1 {
         let lines: Vec<_> = describe(all)
@@ -106,7 +100,12 @@ pub(super) async fn choose(request: &RestoreRequest) -> Result<Chosen> {
     let Some(listed) = all.pop() else {
         bail!("{from} has no backup with this id; --list shows the ones that it has");
     };
-    listed.read().await.map_err(|error| match error {
+    ensure!(
+        !listed.found.partial || request.backup.is_some(),
+        "{from} holds only partial backups. To restore the newest one without the partitions that it lacks, add `--backup {}`",
+        listed.found.moment_ms
+    );
+    listed.read().await.map(|it| Chosen { later_partial: partial, ..it }).map_err(|error| match error {
 Error::Missing(_) | Error::Damaged(_) => anyhow!("{error}. To restore another backup, choose one from --list and give it as --backup on every node"),
 error => error.into(),
 })
@@ -140,21 +139,16 @@ async fn find(request: &RestoreRequest) -> Result<Vec<Listed>> {
 }
 
 async fn backups_in(cloud: &Cloud) -> Result<Vec<Listed>> {
-    let mut names = bucket_at(cloud)
-        .list(Directory::Backups, Kind::Backup)
-        .await?;
-    // Unlike a moment, a generation does not depend on a clock that may have been wrong.
-    names.sort_by_key(|it| Reverse(it.generation));
-    let backups = names
-        .chunk_by(|one, other| one.number == other.number)
-        .map(|names| Listed {
-            found: FoundBackup {
-                url: cloud.url().to_owned(),
-                moment_ms: names[0].number,
-                content: None,
-            },
-            names: names.to_vec(),
-            cloud: cloud.clone(),
-        });
+    let entries = catalog::entries(&bucket_at(cloud), &MetadataImage::default()).await?;
+    let backups = entries.into_iter().rev().map(|entry| Listed {
+        found: FoundBackup {
+            url: cloud.url().to_owned(),
+            moment_ms: entry.id,
+            partial: entry.is_partial,
+            content: None,
+        },
+        entry,
+        cloud: cloud.clone(),
+    });
     Ok(backups.collect())
 }

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, Result};
 use ottla_remote::backup::Backup;
 
+use crate::config::{Layers, StaticConfig, agreement, broker_keys};
 use crate::metadata::image::{COUNTER_MARGIN, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS};
 use crate::metadata::mirror::PRODUCER_ID_MARGIN;
 use crate::metadata::record::{PartitionState, REMOTE_SINCE, Record, Resource};
-use crate::metadata::{MetadataImage, epochs, is_internal};
+use crate::metadata::{MetadataImage, Overrides, epochs, is_internal};
 use crate::offline::import::image::{at_level, awaited_broker, leaderless};
 
 const CONTRADICTION: &str = "the backup contradicts itself";
@@ -54,6 +55,7 @@ impl Plan<'_> {
             {
                 let cut_epoch = cut_epochs
                     .get(&(*topic, *partition))
+                    .or_else(|| (!self.backup.lacks.is_empty()).then_some(&0))
                     .context(CONTRADICTION)?;
                 let placed = PartitionState {
                     replicas: placement.place(replication_factor(state)),
@@ -84,6 +86,15 @@ impl Plan<'_> {
         let mut image = at_level(REMOTE_SINCE);
         image.apply_records(&records).context(CONTRADICTION)?;
         let mut records = self.backup.inheritance(&image, self.url, self.generation);
+        records.extend(
+            self.kept_defaults()?
+                .into_iter()
+                .map(|(key, value)| Record::Config {
+                    resource: Resource::Cluster,
+                    key,
+                    value: Some(value),
+                }),
+        );
         for topic in image
             .topics()
             .iter()
@@ -97,6 +108,33 @@ impl Plan<'_> {
         }
         image.apply_records(&records).context(CONTRADICTION)?;
         Ok(image)
+    }
+
+    /// The old nodes' defaults that keep more than the built-in ones. Without them, a node whose file was lost would delete records.
+    pub(super) fn kept_defaults(&self) -> Result<Overrides> {
+        let built_in = agreement::defaults(
+            &Layers::of_static(&StaticConfig::default()),
+            &MetadataImage::default(),
+        );
+        let mut kept = self.backup.defaults()?;
+        kept.retain(|name, value| {
+            broker_keys::find(name)
+                .is_some_and(|key| key.is_dynamic() && key.normalise(value).is_ok())
+                && built_in
+                    .get(name)
+                    .is_some_and(|other| agreement::keeps_more(name, value, other))
+        });
+        for record in self.backup.facts()? {
+            if let Record::Config {
+                resource: Resource::Cluster,
+                key,
+                ..
+            } = record
+            {
+                kept.remove(&key);
+            }
+        }
+        Ok(kept)
     }
 
     fn takes(&self, record: &Record) -> bool {

@@ -11,10 +11,10 @@ use ottla_storage::time::WallMillis;
 use super::image::{Plan, replication_factor};
 use super::logs::{Job, settings_of};
 use crate::clock;
-use crate::config::NodeConfig;
-use crate::metadata::MetadataImage;
+use crate::config::{Layers, NodeConfig, agreement};
 use crate::metadata::mirror::MirrorState;
-use crate::metadata::record::Record;
+use crate::metadata::record::{Record, Resource};
+use crate::metadata::{MetadataImage, TopicId};
 use crate::offline::import::settings;
 
 pub(super) fn of(
@@ -33,6 +33,7 @@ pub(super) fn of(
         backup: FoundBackup {
             url: plan.url.to_owned(),
             moment_ms: plan.backup.moment_ms,
+            partial: !plan.backup.lacks.is_empty(),
             content: None,
         },
         cluster_id: image
@@ -46,7 +47,7 @@ pub(super) fn of(
         acls: image.acls().iter().count(),
         quotas: image.quotas().iter().count(),
         users,
-        left_out: left_out(plan),
+        left_out: left_out(plan, image),
         warnings: warnings(plan, image, config)?,
         ..RestoreReport::default()
     })
@@ -75,7 +76,7 @@ fn topics(image: &MetadataImage, jobs: &[Job<'_>]) -> Vec<RestoredTopic> {
     topics.collect()
 }
 
-fn left_out(plan: &Plan<'_>) -> Vec<Finding> {
+fn left_out(plan: &Plan<'_>, image: &MetadataImage) -> Vec<Finding> {
     let mut all = vec![
         Finding::new(
             "transactional ids".to_owned(),
@@ -86,6 +87,17 @@ fn left_out(plan: &Plan<'_>) -> Vec<Finding> {
             &"a backup does not hold them",
         ),
     ];
+    let excluded = image
+        .topics()
+        .iter_by_name()
+        .filter(|it| image.is_excluded_from_backups(it.id()));
+    all.extend(excluded.map(|it| {
+        Finding::new(
+            format!("the records of {}", it.name()),
+            &"the topic has backup.exclude=true. A partition that had no leader begins again at offset 0, so check the groups that read it",
+        )
+    }));
+    all.extend(plan.backup.lacks.iter().map(|it| Finding::new(it.clone(), &"the backup is partial. This partition begins again at offset 0, so reset the groups that read it")));
     if plan.secrets.is_none() {
         let cause = if plan.backup.lacks_secrets {
             "the old cluster had no backup.passphrase"
@@ -102,6 +114,7 @@ fn left_out(plan: &Plan<'_>) -> Vec<Finding> {
 
 fn warnings(plan: &Plan<'_>, image: &MetadataImage, config: &NodeConfig) -> Result<Vec<String>> {
     let mut warnings = settings::warnings(config, image, "the old nodes' configuration");
+    warnings.extend(changed_settings(plan, image, config)?);
     let (now, count) = (clock::wall(), plan.nodes.len());
     let has_expired = |log: &&LogBackup| {
         let Some((_, first)) = log.logs().find(|(_, it)| it.manifest.is_some()) else {
@@ -148,6 +161,57 @@ fn warnings(plan: &Plan<'_>, image: &MetadataImage, config: &NodeConfig) -> Resu
         warnings.push(format!(
             "the mirror {name} connects to its source as soon as the cluster starts."
         ));
+    }
+    Ok(warnings)
+}
+
+/// Names the settings that the restore sets, and the defaults that this node has otherwise than the old ones.
+fn changed_settings(
+    plan: &Plan<'_>,
+    image: &MetadataImage,
+    config: &NodeConfig,
+) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    for (name, value) in plan.kept_defaults()? {
+        warnings.push(format!("{name}={value} of the old nodes becomes a dynamic default of the cluster, which wins over the nodes' files. `ottla broker config` changes it."));
+    }
+    let own = agreement::defaults(
+        &Layers {
+            cluster: image.cluster_overrides(),
+            ..Layers::of_static(&config.values)
+        },
+        image,
+    );
+    for (name, old) in plan.backup.defaults()? {
+        if let Some(new) = own
+            .get(&name)
+            .filter(|new| **new != old && config.roles.is_broker)
+        {
+            warnings.push(format!("the old nodes had {name}={old}, but this node has {new}. To keep the old value, set it on all brokers before their first start."));
+        }
+    }
+    for record in plan
+        .backup
+        .facts()?
+        .into_iter()
+        .filter(|_| plan.keeps_records)
+    {
+        if let Record::Config {
+            resource: Resource::Topic(id),
+            key,
+            value: Some(old),
+        } = record
+            && let Some(topic) = TopicId::from_wire(id).and_then(|id| image.topics().by_id(id))
+            && image
+                .topic_overrides(topic.id())
+                .and_then(|it| it.get(&key))
+                .is_some_and(|new| *new != old)
+        {
+            warnings.push(format!(
+                "--keep-records replaces {key}={old} of {}.",
+                topic.name()
+            ));
+        }
     }
     Ok(warnings)
 }

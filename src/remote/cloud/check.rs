@@ -5,9 +5,10 @@ use futures_util::TryStreamExt;
 
 use super::Cloud;
 use crate::bucket::{Attempts, put_and_compare};
+use crate::store::{exists, tidy, touch};
 use crate::{Error, Result, Store};
 
-/// The object that marks a cluster's directory. Only its existence counts, and its text is for people.
+/// The object that marks a cluster's directory. Its text helps people, and a recovered cluster, to tell the directories apart.
 const OWNER: &str = "owner";
 
 const PROBES: &str = "probes";
@@ -78,12 +79,45 @@ impl Cloud {
         let names = self
             .list(PROBES)
             .try_filter_map(async |it| Ok(Some(it.name).filter(|name| name.starts_with(PROBES))));
-        let names: Vec<_> = names.try_collect().await?;
-        if names.is_empty() {
-            Ok(())
-        } else {
-            self.delete(names).await
+        tidy(self, names.try_collect().await?).await
+    }
+
+    /// Leaves a new object in the store while `ask` runs, which gets its nonce. Another broker finds it only if it has the same store.
+    pub async fn with_token<T>(&self, ask: impl AsyncFnOnce(u64) -> T) -> Result<T> {
+        let nonce = self.nonce();
+        let name = format!("{PROBES}/{nonce:016x}");
+        touch(self, &name).await?;
+        let answer = ask(nonce).await;
+        // A sweep may have deleted it before the others have looked.
+        if !exists(self, &name).await? {
+            return Err(Error::Outdated);
         }
+        drop(tidy(self, vec![name]).await);
+        Ok(answer)
+    }
+
+    /// Whether this store has the object of another broker's [`Self::with_token`].
+    pub async fn has_token(&self, nonce: u64) -> Result<bool> {
+        exists(self, &format!("{PROBES}/{nonce:016x}")).await
+    }
+
+    /// The id of the cluster that has marked this prefix, if the mark states one.
+    pub async fn owner(&self) -> Result<Option<String>> {
+        let mut text = Vec::new();
+        match self
+            .get(OWNER, &mut |part| {
+                text.extend(part);
+                text.len() < 4096
+            })
+            .await
+        {
+            Err(Error::Missing(_)) => return Ok(None),
+            read => read?,
+        }
+        let text = String::from_utf8_lossy(&text);
+        Ok(text
+            .split_once("ottla cluster ")
+            .and_then(|(_, rest)| Some(rest.rsplit_once(". `")?.0.to_owned())))
     }
 
     /// Marks this prefix as the directory of a cluster.
@@ -96,7 +130,7 @@ impl Cloud {
 
     /// Removes the mark of a directory that the cluster has not taken.
     pub async fn unmark(&self) -> Result<()> {
-        self.delete(vec![OWNER.to_owned()]).await
+        tidy(self, vec![OWNER.to_owned()]).await
     }
 
     /// Fails unless this node sees the mark. Otherwise it would upload records to a place where no other node finds them.

@@ -2,12 +2,11 @@
 //!
 //! Each sweep leaves an empty object that is named after it. The two histories cannot both have the latest one.
 
-use bytes::Bytes;
 use futures_util::TryStreamExt;
 use ottla_metadata::remote::{GENERATION_MARGIN, RemoteStore};
 
 use super::Cloud;
-use crate::bucket::Attempts;
+use crate::store::{exists, tidy, touch};
 use crate::{Error, Result, Store};
 
 const WITNESSES: &str = "sweeps";
@@ -29,6 +28,17 @@ impl Cloud {
         names.try_collect().await
     }
 
+    /// The highest generation that a sweep has left.
+    pub async fn swept_generation(&self) -> Result<u64> {
+        Ok(self
+            .witnesses()
+            .await?
+            .iter()
+            .filter_map(|it| generation_of(it))
+            .max()
+            .unwrap_or(0))
+    }
+
     /// Fails if one of them is from a sweep that the metadata do not know. `store` must have been current after the listing.
     pub async fn check_witnesses(&self, witnesses: &[String], store: &RemoteStore) -> Result<()> {
         let own = name(store.generation, store);
@@ -36,14 +46,10 @@ impl Cloud {
             .iter()
             .filter(|it| generation_of(it) >= Some(store.generation) && **it != own)
         {
-            match self.get(other, &mut |_| false).await {
-                // The listing was wrong.
-                Err(Error::Missing(_)) => continue,
-                read => read?,
+            if !exists(self, other).await? {
+                continue;
             }
-            // This stops the other history's sweeps too. A recovery of the quorum jumps further.
-            self.leave(&name(store.generation + GENERATION_MARGIN / 2, store))
-                .await?;
+            self.stop_other_sweeps(store).await?;
             return Err(Error::Local(format!(
                 "{0}/{WITNESSES} shows a sweep that this cluster has not made. If a copy of the cluster uses that directory, stop the copy and delete {0}/{WITNESSES}. If the disks were put back to an older state, run `ottla quorum recover`",
                 self.url
@@ -52,20 +58,17 @@ impl Cloud {
         Ok(())
     }
 
+    /// Leaves an object that no history knows. Only a recovery of the quorum jumps further.
+    pub async fn stop_other_sweeps(&self, store: &RemoteStore) -> Result<()> {
+        touch(self, &name(store.generation + GENERATION_MARGIN / 2, store)).await
+    }
+
     /// Replaces the earlier objects with the one of the sweep that `store` shows.
     pub async fn replace_witnesses(&self, earlier: Vec<String>, store: &RemoteStore) -> Result<()> {
-        match self.leave(&name(store.generation, store)).await {
-            Ok(()) => self.delete(earlier).await,
+        match touch(self, &name(store.generation, store)).await {
+            Ok(()) => tidy(self, earlier).await,
             // A store that is full must still be swept.
             Err(_) => Ok(()),
         }
-    }
-
-    async fn leave(&self, name: &str) -> Result<()> {
-        let mut attempts = Attempts::default();
-        while let Err(error) = self.put(name, Bytes::new()).await {
-            attempts.failed(self, error).await?;
-        }
-        Ok(())
     }
 }

@@ -47,6 +47,8 @@ fn survey(tiering: Tiering) -> Survey {
             ..RemoteLog::default()
         },
         is_recorded: true,
+        lost: BTreeMap::new(),
+        trusts_store: true,
         may_have_forgotten: false,
         local_start: 20,
         stable_end: 70,

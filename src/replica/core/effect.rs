@@ -220,7 +220,7 @@ pub enum Refusal {
     #[error("the offset is outside of the partition")]
     OffsetOutOfRange,
     #[error(
-        "the topic is a read-only mirror: write to its source, or make it writable with `ottla mirror promote`"
+        "the topic is a read-only mirror: write to its source, or make it writable with `ottla mirror promote`. If it is being restored from a backup, wait until that has finished"
     )]
     Mirrored,
 }

@@ -42,6 +42,8 @@ macro_rules! codes {
 
 codes! {
     Error {
+        StoreAhead "store-ahead"
+            "stop the nodes and run `ottla quorum recover`, or stop the copy of this cluster; see `ottla remote status`";
         ClusterUnreachable "cluster-unreachable"
             "start the nodes, or correct --bootstrap and the login";
         ClustersMixed "clusters-mixed"
@@ -164,6 +166,10 @@ codes! {
             "check the node's clock and start the nodes that are down; the deletions resume by themselves";
         StrayLogs "stray-logs"
             "remove the directories once you know that other brokers have their records";
+        DeletionDelayed "deletion-delayed"
+            "if records must leave the object store by a deadline, remove the cause and run `ottla remote sweep`";
+        StoreHasBackups "store-has-backups"
+            "if this cluster should have the old data, stop it, empty its data directories and run `ottla cluster restore`";
     }
 }
 

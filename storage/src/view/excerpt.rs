@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::{LogView, ReadError, ReadLimits};
+use super::{FileRange, LogView, ReadError, ReadLimits};
 use crate::batch::Batches;
 use crate::epoch_cache::EpochCache;
 use crate::fs::{File, StdFs};
@@ -168,6 +168,53 @@ impl LogView {
             generation: 0,
             writes: 0,
         })
+    }
+
+    /// The size of the batches from the one that holds `offsets.start` to the last one below `offsets.end`, and the number of their
+    /// segments. Returns `None` if any of them is lost or cannot be read.
+    pub fn measure(&self, offsets: Range<Offset>) -> Option<(u64, usize)> {
+        let (mut bytes, mut segments) = (0, 0);
+        for range in self.ranges(offsets) {
+            (bytes, segments) = (bytes + range.ok()?.len, segments + 1);
+        }
+        Some((bytes, segments))
+    }
+
+    /// Whether any of these offsets has lost its record to the cleaner. Damaged ranges do not count, and only batch headers are read.
+    ///
+    /// # Errors
+    /// A segment cannot be read.
+    pub fn has_gaps(&self, offsets: Range<Offset>) -> Result<bool, ReadError> {
+        let mut next = offsets.start;
+        for range in self.ranges(offsets.clone()) {
+            match range {
+                Err(ReadError::Lost { first, last }) if first <= next => next = last.next(),
+                Err(ReadError::Lost { .. }) => break,
+                range => self.walk_headers(&range?, &mut |header| {
+                    let is_whole = header.base_offset() <= next
+                        && header.record_count() > header.last_offset_delta();
+                    if is_whole {
+                        next = header.next_offset();
+                    }
+                    is_whole
+                })?,
+            }
+        }
+        Ok(next < offsets.end)
+    }
+
+    /// The unverified batches at these offsets, in one range for each segment.
+    fn ranges(&self, offsets: Range<Offset>) -> impl Iterator<Item = Result<FileRange, ReadError>> {
+        let limits = ReadLimits {
+            bytes_max: u64::MAX,
+            upper_bound: offsets.end,
+            is_one_batch_due: true,
+        };
+        let segments = self.segments.iter().skip(self.segment_at(offsets.start));
+        let starts = segments
+            .map(move |it| it.base().max(offsets.start))
+            .take_while(move |it| *it < offsets.end);
+        starts.map(move |start| self.locate(start, limits))
     }
 
     /// This view without the records below `start`.

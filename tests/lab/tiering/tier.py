@@ -60,11 +60,13 @@ def chunk_records(chunk: bytes) -> bytes:
 def check_objects(site: Site, store: Store, topics: Iterable[str]) -> int:
     """After a sweep, each partition has one manifest, and chunks that hold each of its tiered batches exactly once.
 
-    The prefix holds nothing else but its `owner` and the mark of the last sweep, so the cluster must have no backups and too few
+    The prefix holds nothing else but its `owner`, one stamp and the mark of the last sweep, so the cluster must have no backups and too few
     chunks for a page. Returns the number of chunks.
     """
     prefix, count = own_prefix(site, store), 0
-    left = set(store.keys(prefix)) - {f"{prefix}owner", max(store.keys(f"{prefix}sweeps/"), default="")}
+    stamps = set(store.keys(f"{prefix}sweeps/stamps/"))
+    latest = {min(stamps, default=""), max(set(store.keys(f"{prefix}sweeps/")) - stamps, default="")}
+    left = set(store.keys(prefix)) - {f"{prefix}owner", *latest}
     for topic in topics:
         description, name = described(site, topic), topic_directory(site, topic)
         for index, partition in enumerate(description["partitions"]):

@@ -35,6 +35,10 @@ impl Done {
     #[track_caller]
     pub(crate) fn assert_failed(&self, words: &[&str]) {
         let error = self.stderr();
+        let error: String = error
+            .split_inclusive('\n')
+            .skip_while(|it| it.starts_with("waiting: "))
+            .collect();
         assert_eq!(self.code(), 1, "{error}");
         assert!(error.starts_with("error: "), "{error}");
         for word in words {

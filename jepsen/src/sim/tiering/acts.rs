@@ -37,6 +37,9 @@ impl World {
     /// Ends the faults. The cluster must then finish its work.
     pub(super) fn settle(&self) {
         self.sim.faults.set(0);
+        self.cluster.borrow().audit_restores();
+        self.act(Act::Mislead(None));
+        self.act(Act::Lock(false));
         let is_busy = |node| self.sim.runs(Owner::Leader(node)) || self.sim.runs(Owner::Job(node));
         let step = |act| {
             self.step(act, LATE_MS_MAX);
@@ -64,9 +67,14 @@ impl World {
                 node: 0,
                 is_by_operator: true,
             },
+            Act::Sweep {
+                node: 0,
+                is_by_operator: true,
+            },
         ] {
             step(act);
         }
+        self.cluster.borrow().audit_restores();
         self.cluster.borrow().audit_end();
     }
 
@@ -89,7 +97,7 @@ impl World {
                 node,
                 may_be_unclean,
             } => {
-                let is_settled = !cluster().view.may_have_forgotten();
+                let is_settled = !cluster().view.store().is_held;
                 if (may_be_unclean && is_settled) || cluster().is_in_sync(node) {
                     cluster().elect(node);
                 }
@@ -101,6 +109,22 @@ impl World {
                 node,
                 is_by_operator,
             } => self.spawn(Owner::Job(node), self.clone().sweep(node, is_by_operator)),
+            Act::Pin(node) => self.spawn(Owner::Job(node), self.clone().pin(node)),
+            Act::Mislead(node) => cluster().mislead(node),
+            Act::Lock(is_locked) => cluster().prefix.is_locked.set(is_locked),
+            Act::RollBack => {
+                if cluster().roll_back().is_some() {
+                    self.sim.count("nodes rolled back");
+                    self.step(
+                        Act::Sweep {
+                            node: 0,
+                            is_by_operator: true,
+                        },
+                        LATE_MS_MAX,
+                    );
+                    self.act(Act::Recover);
+                }
+            }
             Act::Recover => self
                 .sim
                 .count_if(cluster().recover().is_some(), "quorum recovered"),
@@ -351,6 +375,22 @@ impl Cluster {
         self.elect(0);
     }
 
+    /// Goes back to the metadata from before an upload or a backup, without telling the cluster.
+    fn roll_back(&mut self) -> Option<()> {
+        let old = self.history.get(self.sim.index(self.history.len()))?;
+        if old.stamp_number()? > self.audit.outdated_stamp?
+            || self.audit.ledger.was_unclean
+            || old.partition().is_none()
+        {
+            return None;
+        }
+        self.view = old.clone();
+        self.history = vec![self.view.clone()];
+        self.sim.kill(|_| true);
+        (0..NODE_COUNT).for_each(|node| self.catch_up(node));
+        Some(())
+    }
+
     /// Stops everything, and goes on from an earlier image.
     fn recover(&mut self) -> Option<()> {
         let old = self
@@ -370,7 +410,11 @@ impl Cluster {
         self.view.image = Rc::new(self.sim.require("M1", old.image.recovered(&recovery))?);
         self.history.clear();
         self.sim.kill(|_| true);
-        self.audit.forget(&self.view);
+        self.audit.outdated_stamp = None;
+        self.sim.count_if(
+            self.audit.backups.keys().any(|id| !self.is_recorded(*id)),
+            "backup forgotten by the metadata",
+        );
         self.keep_only(self.sim.index(NODE_COUNT));
         for node in 0..NODE_COUNT {
             self.kill(node);

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use futures_util::FutureExt as _;
-use ottla::metadata::remote::{BackupRef, RemoteLog};
-use ottla_remote::backup::LogBackup;
+use ottla::metadata::remote::RemoteLog;
 use ottla_remote::name::{Directory, Kind, Name};
 use ottla_remote::{Error, Result};
 
@@ -16,7 +15,7 @@ use super::log::Log;
 use super::world::{Cluster, View};
 
 /// The nonces of some objects.
-type Nonces = BTreeSet<u64>;
+pub(super) type Nonces = BTreeSet<u64>;
 
 #[derive(Default)]
 pub(super) struct Audit {
@@ -25,10 +24,13 @@ pub(super) struct Audit {
     pub(super) moments: BTreeSet<i64>,
     /// What each backup must hold, by its moment.
     pub(super) cuts: BTreeMap<i64, Log>,
-    /// The objects of the recorded backups.
+    /// The objects of the backups that must be kept.
     pub(super) backups: BTreeMap<i64, Nonces>,
     /// How many of the store's deletions were checked.
     deletions: usize,
+    pub(super) pins: BTreeSet<i64>,
+    /// Metadata with this stamp or an earlier one are from before an upload or a backup.
+    pub(super) outdated_stamp: Option<u64>,
 }
 
 /// What is known of the present topic.
@@ -43,7 +45,7 @@ pub(super) struct Ledger {
     /// The highest end that the remote log has had, also in a history that a recovery has lost.
     recorded_end: i64,
     /// The objects of the remote log.
-    needed: Nonces,
+    pub(super) needed: Nonces,
 }
 
 impl Ledger {
@@ -55,20 +57,6 @@ impl Ledger {
     pub(super) fn give_up_tier(&mut self, end: i64) {
         self.release(end.max(self.recorded_end));
         self.needed.clear();
-    }
-}
-
-impl Audit {
-    /// A recovery forgets the later backups, and brings back the records of expired ones without their objects.
-    pub(super) fn forget(&mut self, view: &View) {
-        self.backups.retain(|moment, _| {
-            view.image
-                .remote()
-                .backups()
-                .any(|it| it.object.number == *moment)
-        });
-        self.cuts
-            .retain(|moment, _| self.backups.contains_key(moment));
     }
 }
 
@@ -200,23 +188,9 @@ impl Cluster {
         ledger.recorded_end = ledger.recorded_end.max(log.end);
     }
 
-    pub(super) fn audit_backups(&mut self) {
-        let mut known = std::mem::take(&mut self.audit.backups);
-        for backup in self.view.image.remote().backups() {
-            let moment = backup.object.number;
-            let verify = || {
-                self.verify_backup(backup, &self.audit.ledger.needed)
-                    .inspect(|_| self.sim.count("backup recorded"))
-            };
-            if let Some(needed) = known.remove(&moment).or_else(verify) {
-                self.audit.backups.insert(moment, needed);
-            }
-        }
-        self.sim.count_if(!known.is_empty(), "backup expired");
-    }
-
     /// T3. This runs before every change of the metadata, so it judges a deletion by what was needed at its time.
     pub(super) fn audit_deletions(&mut self) {
+        self.release_backups();
         let deleted = self.prefix.deleted.borrow();
         for name in deleted[self.audit.deletions..]
             .iter()
@@ -280,52 +254,28 @@ impl Cluster {
             .iter()
             .map(|it| it.nonce)
             .collect();
-        needed.extend(
-            self.view
-                .image
-                .remote()
-                .backups()
-                .filter_map(|it| self.verify_backup(it, &none))
-                .flatten(),
-        );
-        for name in self.prefix.objects.borrow().keys() {
+        let (backups, kept) = self.kept_by_backups();
+        needed.extend(kept);
+        for name in self
+            .prefix
+            .objects
+            .borrow()
+            .keys()
+            .filter(|it| !it.starts_with("pins/") && !it.starts_with("sweeps/"))
+        {
             self.sim.check(
-                Name::parse(name).is_some_and(|it| needed.contains(&it.nonce)),
+                Name::parse(name).is_some_and(|it| {
+                    needed.contains(&it.nonce)
+                        || (it.kind == Kind::Backup && backups.contains(&it.number))
+                }),
                 "orphans",
                 format_args!("{name} is left after the last sweep"),
             );
         }
     }
 
-    fn verify_backup(&self, stored: &BackupRef, verified: &Nonces) -> Option<Nonces> {
-        let cut = self.audit.cuts.get(&stored.object.number)?;
-        let backup = self
-            .sim
-            .require("T3", at_once(self.bucket(true).backup(stored)))?;
-        let is_whole = backup
-            .logs
-            .iter()
-            .all(|it| (it.copy.start, it.copy.end) == (cut.start, cut.end()));
-        self.sim.check(
-            is_whole,
-            "B1",
-            format_args!("backup {} has other offsets than its cut", backup.moment_ms),
-        );
-        let objects = backup
-            .logs
-            .iter()
-            .flat_map(LogBackup::logs)
-            .flat_map(|it| self.verify(it, cut, verified));
-        Some(
-            objects
-                .map(|it| it.nonce)
-                .chain([stored.object.nonce])
-                .collect(),
-        )
-    }
-
     /// Checks that the log holds exactly the expected records, and returns its objects.
-    fn verify(
+    pub(super) fn verify(
         &self,
         (directory, log): (Directory, RemoteLog),
         expected: &Log,

@@ -4,14 +4,15 @@ use std::rc::Rc;
 
 use ottla::metadata::remote::{GENERATION_MARGIN, RemoteChange};
 use ottla_remote::backup::{Backup, LogBackup};
+use ottla_remote::catalog::{Expiry, Retention};
 use ottla_remote::copy::{Progress, Wanted};
 use ottla_remote::name::{Directory, Kind};
-use ottla_remote::{Error, Result, sweep, tier};
+use ottla_remote::{Error, Result, stamp, sweep, tier};
 use ottla_storage::time::WallMillis;
 
 use super::audit::holds;
 use super::leader::Term;
-use super::world::World;
+use super::world::{Member, World};
 
 impl World {
     pub(super) async fn upload(self, node: usize) -> Result<()> {
@@ -128,6 +129,7 @@ impl World {
             tier,
             copy: copy.log,
         }];
+        self.stamp(node).await?;
         let stored = bucket
             .put_backup(
                 generation,
@@ -151,31 +153,55 @@ impl World {
 
     pub(super) async fn sweep(self, node: usize, is_by_operator: bool) -> Result<()> {
         let now_ms = self.sim.now();
-        let newest = self
-            .view_of(node)
-            .image
-            .remote()
-            .backups()
-            .last()
-            .map_or(0, |it| it.object.number);
-        let backups_from_ms = newest.min(now_ms - self.cluster.borrow().shape.backup_retention_ms);
+        let (bucket, member) = (self.bucket_of(node), Member(&self, node));
+        let agreed = Retention::agreed(&self.cluster.borrow().retentions());
+        if agreed.is_err() && !is_by_operator {
+            self.sim.count("sweep held by a doubt");
+            return Ok(());
+        }
+        let stamped = stamp::before_sweep(&bucket, &member).await;
+        self.sim.count_if(
+            stamped == Err(Error::OtherHistory),
+            "sweep stopped by a later stamp",
+        );
+        stamped?;
         self.record(
             node,
             RemoteChange::BeginSweep {
                 now_ms,
-                backups_from_ms,
+                backups_from_ms: 0,
                 is_thorough: is_by_operator,
                 ends_hold: is_by_operator,
             },
         )
         .await?;
+        let expiry = match agreed {
+            Ok(retention) => Expiry::of(&bucket, &self.view_of(node).image, &retention).await?,
+            Err(_) => Expiry::default(),
+        };
+        expiry.record(&member).await?;
         let image = self.view_of(node).image;
         self.sim.sleep(self.sim.below(1_000)).await;
         self.sim.count_if(
             !Rc::ptr_eq(&image, &self.cluster.borrow().view.image),
             "sweep by a stale image",
         );
-        sweep::sweep(&self.bucket_of(node), &image, false).await?;
+        let swept = sweep::sweep_by(
+            &bucket,
+            &image,
+            &sweep::Order {
+                expired: expiry.expired,
+                ..sweep::Order::default()
+            },
+        )
+        .await?;
+        for (id, _) in swept
+            .unreadable
+            .iter()
+            .filter(|(_, error)| is_by_operator && matches!(error, Error::Missing(_)))
+        {
+            self.record(node, RemoteChange::DropBackup(*id)).await?;
+        }
         self.sim.count("sweep finished");
         Ok(())
     }

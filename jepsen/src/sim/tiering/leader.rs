@@ -1,6 +1,7 @@
 //! A node that leads the partition according to its own image.
 
 use std::cell::Ref;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla::metadata::remote::{LogChange, RemoteChange, RemoteLog};
@@ -92,6 +93,8 @@ impl Leader for Term {
             generation: view.store().generation,
             log,
             is_recorded: view.log().is_some(),
+            lost: BTreeMap::new(),
+            trusts_store: true,
             may_have_forgotten: view.may_have_forgotten(),
             local_start: local.start,
             stable_end: local.stable_end,
@@ -102,6 +105,10 @@ impl Leader for Term {
     }
 
     async fn record(&self, change: LogChange) -> Result<()> {
+        if matches!(&change, LogChange::Replace { base, log, .. } if log.manifest.is_some_and(|it| Some(it) != *base))
+        {
+            self.world.stamp(self.node).await?;
+        }
         let change = RemoteChange::Log {
             topic: self.began.key().0.to_bytes(),
             partition: 0,

@@ -52,6 +52,17 @@ pub(super) const KINDS: &[&str] = &[
     "backup refused",
     "backup dated in the future",
     "backup expired",
+    "backup pinned",
+    "backup forgotten by the metadata",
+    "backup restored exactly",
+    "forgotten backup restored exactly",
+    "pinned backup restored beyond its retention",
+    "wrong clock",
+    "differing retention",
+    "sweep held by a doubt",
+    "deletion refused",
+    "nodes rolled back",
+    "sweep stopped by a later stamp",
     "sweep finished",
     "sweep by a stale image",
     "sweep held",
@@ -115,6 +126,13 @@ pub(super) enum Act {
     },
     Recover,
     Restore,
+    /// All nodes run on older metadata for a while, before the operator recovers the quorum.
+    RollBack,
+    Pin(usize),
+    /// This node, or none, gets a wrong clock or other settings.
+    Mislead(Option<usize>),
+    /// The store begins or ends to refuse the deletion of some objects.
+    Lock(bool),
 }
 
 impl Shape {
@@ -164,6 +182,10 @@ fn act(rng: &mut Rng, may_be_unclean: bool) -> Act {
         },
         263..=265 => Act::Recover,
         266 => Act::Restore,
+        267 => Act::RollBack,
+        268..=269 => Act::Pin(node),
+        270..=275 => Act::Mislead(rng.chance(50).then_some(node)),
+        276..=279 => Act::Lock(rng.chance(30)),
         _ => Act::Round,
     }
 }

@@ -27,6 +27,8 @@ pub(super) struct Prefix {
     pub(super) has_leftovers: Cell<bool>,
     /// Whether a cluster was restored from it.
     pub(super) is_origin: Cell<bool>,
+    /// Whether the store refuses to delete a third of the objects.
+    pub(super) is_locked: Cell<bool>,
 }
 
 #[derive(Clone)]
@@ -124,11 +126,16 @@ impl Link {
         let objects = self.prefix.objects.borrow();
         let is_inside = |name: &&String| name.starts_with(directory);
         let mut names: Vec<_> = objects.keys().filter(is_inside).cloned().collect();
-        if !self.prefix.is_exact.get() && self.fault("listing hides objects") {
+        // Nothing else can reveal a stamp or a backup that the metadata do not know.
+        let is_evidence = directory.starts_with("backups") || directory.starts_with("sweeps");
+        if !is_evidence && !self.prefix.is_exact.get() && self.fault("listing hides objects") {
             names.retain(|_| self.sim.below(3) > 0);
             self.prefix.has_leftovers.set(true);
         }
-        if !self.prefix.is_exact.get() && self.fault("listing shows deleted objects") {
+        if !directory.starts_with("sweeps")
+            && !self.prefix.is_exact.get()
+            && self.fault("listing shows deleted objects")
+        {
             names.extend(
                 self.prefix
                     .deleted
@@ -202,9 +209,20 @@ impl Store for Link {
     }
 
     async fn delete(&self, mut names: Vec<String>) -> Result<()> {
+        let is_locked = |name: &mut String| {
+            self.prefix.is_locked.get() && name.bytes().map(u32::from).sum::<u32>() % 3 == 0
+        };
+        let refused: Vec<_> = names.extract_if(.., is_locked).collect();
+        self.sim.count_if(!refused.is_empty(), "deletion refused");
+        let has_records = names
+            .iter()
+            .chain(&refused)
+            .any(|it| it.starts_with("tier"));
         let is_partial = self.fault("deletion fails for some objects");
         names.retain(|_| !is_partial || self.sim.below(2) == 0);
-        self.prefix.has_leftovers.update(|it| it || is_partial);
+        self.prefix
+            .has_leftovers
+            .update(|it| it || (has_records && (is_partial || !refused.is_empty())));
         let delete = |prefix: &Prefix| {
             let existing = names
                 .into_iter()
@@ -214,6 +232,11 @@ impl Store for Link {
         self.write("deletion lands late", delete).await?;
         if is_partial {
             self.time_out().await
+        } else if !refused.is_empty() {
+            Err(Error::Refused {
+                names: refused,
+                reason: "it is locked".to_owned(),
+            })
         } else {
             Ok(())
         }

@@ -2,19 +2,21 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::LazyLock;
 
 use ottla::config::{NodeConfig, Sources};
 use ottla::controller::command::RemoteError;
 use ottla::controller::decide::{Draw, decide};
 use ottla::controller::{Command, Outcome, Sessions, Settings};
-use ottla::metadata::record::{FEATURE, REMOTE_SINCE, Record};
+use ottla::metadata::record::{FEATURE, Record, STAMPS_SINCE};
 use ottla::metadata::remote::{LogChange, RemoteChange, RemoteLog, RemoteStore};
 use ottla::metadata::{MetadataImage, PartitionImage, PartitionIndex, TopicId};
 use ottla_remote::name::Directory;
-use ottla_remote::{Bucket, Error, Result, Store};
+use ottla_remote::{Bucket, Error, Quorum, Result, Store, async_trait, stamp};
 
 use super::audit::Audit;
+use super::backups::Misled;
 use super::executor::{Executor, Owner};
 use super::log::Log;
 use super::plan::Shape;
@@ -48,6 +50,7 @@ pub(super) struct Cluster {
     pub(super) nodes: [Node; NODE_COUNT],
     pub(super) leader: usize,
     pub(super) audit: Audit,
+    pub(super) misled: Option<Misled>,
 }
 
 #[derive(Default)]
@@ -113,6 +116,10 @@ impl View {
         self.is_tiered() && self.image.may_have_forgotten_uploads(topic, index)
     }
 
+    pub(super) fn stamp_number(&self) -> Option<u64> {
+        Some(self.image.remote().history().stamp?.number)
+    }
+
     pub(super) fn store(&self) -> RemoteStore {
         self.image.remote().store().cloned().unwrap_or_default()
     }
@@ -132,11 +139,12 @@ impl World {
             nodes: Default::default(),
             leader: 0,
             audit: Audit::default(),
+            misled: None,
         };
         cluster.apply(&[
             Record::FeatureLevel {
                 name: FEATURE.to_owned(),
-                level: REMOTE_SINCE,
+                level: STAMPS_SINCE,
             },
             Record::of_store(RemoteStore::default()),
         ]);
@@ -160,6 +168,15 @@ impl World {
         cluster.nodes[node].bucket.insert(bucket).clone()
     }
 
+    /// T5: makes the stamp that precedes the record of an upload or a backup.
+    pub(super) async fn stamp(&self, node: usize) -> Result<()> {
+        let before = self.cluster.borrow().view.stamp_number();
+        stamp::renew(&self.bucket_of(node), &Member(self, node)).await?;
+        let audit = &mut self.cluster.borrow_mut().audit;
+        audit.outdated_stamp = audit.outdated_stamp.max(before);
+        Ok(())
+    }
+
     /// Sends a change to the controller. After a success, the node's image shows it.
     pub(super) async fn record(&self, node: usize, change: RemoteChange) -> Result<()> {
         self.sim.sleep(self.sim.below(20)).await;
@@ -175,6 +192,26 @@ impl World {
             return Ok(());
         }
         Err(Error::Outdated)
+    }
+}
+
+/// One node's way to the metadata.
+pub(super) struct Member<'a>(pub(super) &'a World, pub(super) usize);
+
+#[async_trait(?Send)]
+impl Quorum for Member<'_> {
+    fn image(&self) -> Arc<MetadataImage> {
+        Arc::new(MetadataImage::clone(&self.0.view_of(self.1).image))
+    }
+
+    async fn catch_up(&self) -> Result<()> {
+        self.0.cluster.borrow_mut().catch_up(self.1);
+        Ok(())
+    }
+
+    async fn record(&self, change: RemoteChange) -> Result<()> {
+        let result = self.0.record(self.1, change).await;
+        self.catch_up().await.and(result)
     }
 }
 
@@ -255,7 +292,9 @@ impl Cluster {
         self.apply(&decision.records);
         match change {
             RemoteChange::Log { .. } => self.audit_change(&before),
-            _ => self.audit_backups(),
+            RemoteChange::AddBackup { backup, .. } => self.audit_backup(backup),
+            RemoteChange::DropBackup(_) => self.sim.count("backup expired"),
+            _ => {}
         }
         if self.view.epoch() > before.epoch() {
             self.audit_adoption();

@@ -12,11 +12,12 @@ impl Report for RestoreOutcome {
             Self::Restored(report) => report.write_table(out),
             Self::Listed { backups } => {
                 let mut table = Table::new(&[
-                    "BACKUP", "MOMENT", "AGE", "TOPICS", "SIZE", "CLUSTER", "FROM",
+                    "BACKUP", "MOMENT", "AGE", "TOPICS", "SIZE", "CLUSTER", "FROM", "KIND",
                 ]);
                 for FoundBackup {
                     url,
                     moment_ms,
+                    partial,
                     content,
                 } in backups
                 {
@@ -29,6 +30,7 @@ impl Report for RestoreOutcome {
                         &optional(content.map(|it| cell_bytes(it.bytes))),
                         &optional(content.map(|it| &it.cluster_id)),
                         url,
+                        &if *partial { "partial" } else { "complete" },
                     ]);
                 }
                 table.write(out)

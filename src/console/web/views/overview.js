@@ -20,7 +20,7 @@ const onNode = (/** @type {number | null} */ node) => (node === null ? "" : ` on
 function details({ code, node, affects, since_ms: since, cure }) {
   const [, kind = "", name = ""] = /^(.*?):(.*)$/s.exec(affects[0] ?? "") ?? [];
   const view = VIEWS.get(kind);
-  const label = /^(store|tiering|objects?|sweeps?|backup)-/.test(code) ? link(code, "storage") : view ? link(code, view, name) : code;
+  const label = /^(store|tiering|objects?|sweeps?|backup|deletion)-/.test(code) ? link(code, "storage") : view ? link(code, view, name) : code;
   return h("div", { class: "dim" }, capitalized(cure), " (", label, `${onNode(node)}, since ${time(since)})`);
 }
 

@@ -29,6 +29,7 @@ async function storeStatus() {
 export function storage(place) {
   const about = h("p", { class: "dim" });
   const problems = notice();
+  const notes = h("div", { class: "dim" });
   const [sizes, backups] = [facts(), facts()];
   const list = table((/** @type {Transfers} */ one) => one.broker, [
     { title: "Broker", value: (one) => one.broker, show: (one) => brokerLink(one.broker), number: count },
@@ -40,7 +41,7 @@ export function storage(place) {
     { title: "Requests", value: (one) => one.put_requests + one.get_requests + one.list_requests + one.delete_requests, number: count, wide: true },
     { title: "Failed", value: (one) => one.failed_requests, number: count },
   ], { empty: "No broker has answered." });
-  const details = h("div", { hidden: true }, stack(sizes.node, list.node, h("h2", {}, "Backups"), backups.node));
+  const details = h("div", { hidden: true }, stack(sizes.node, list.node, h("h2", {}, "Backups"), backups.node, notes));
 
   async function look() {
     const status = await storeStatus();
@@ -59,7 +60,10 @@ export function storage(place) {
     backups.set({
       Schedule: backup.enabled ? `every ${duration(backup.interval_ms)}` : "none",
       Backups: count(backup.count), Newest: ago(backup.newest?.moment_ms), Size: bytes(backup.newest?.bytes), Oldest: time(backup.oldest?.moment_ms),
+      Pinned: count(status.stored_backups.filter((one) => one.pinned).length), Partial: count(status.stored_backups.filter((one) => one.partial).length),
+      "Excluded topics": count(backup.excluded_topics.length), "Last verification": ago(backup.verified_at_ms ?? undefined),
     });
+    fill(notes, listed([...status.restoring.map((name) => `the topic ${name} is being restored from a backup`), ...status.brokers.flatMap((one) => one.notes)]));
   }
 
   return stack(h("h1", {}, "Storage"), problems, panel(place, { command: "ottla remote status", pause: 3000 }, look, about, details));

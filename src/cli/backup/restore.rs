@@ -1,0 +1,78 @@
+//! `ottla backup restore`: one topic comes back into the running cluster.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use ottla_client::remote::Action;
+use ottla_client::{ClientError, Topics};
+
+use crate::output::{optional, print};
+use crate::remote::{Done, calls, problems};
+use crate::waiting::Waiting;
+use crate::{Reporting, value};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The topic's name in the backup
+    topic: String,
+    /// The name of the new topic, which must not exist [default: the same name]
+    #[arg(long = "as", value_name = "NAME")]
+    name: Option<String>,
+    /// The id of the backup, as `ottla backup list` shows it [default: the newest one that has the topic]
+    #[arg(long, value_name = "ID")]
+    backup: Option<i64>,
+    /// Set retention.ms=-1 on the new topic, so that old records do not expire at once
+    #[arg(long)]
+    keep_records: bool,
+    /// How long to wait; the restore goes on after that
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = value::duration)]
+    within: Duration,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let (mut client, mut waiting) = (
+        options.reporting.connect.client()?,
+        Waiting::new(options.within),
+    );
+    let name = options.name.unwrap_or_else(|| options.topic.clone());
+    let action = Action::Restore {
+        topic: options.topic,
+        name: name.clone(),
+        backup: options.backup,
+        keep_records: options.keep_records,
+    };
+    let receipt = calls::act(&mut client, &action, "restore", options.within).await?;
+    loop {
+        let reason = match calls::status(&mut client).await {
+            Ok(status) if !status.restoring.contains(&name) => break,
+            Ok(status) => problems::failures(&status)
+                .pop()
+                .unwrap_or_else(|| "the leaders are copying the records".to_owned()),
+            Err(error) if error.downcast_ref().is_some_and(ClientError::is_transient) => {
+                error.to_string()
+            }
+            Err(error) => return Err(error),
+        };
+        ensure!(
+            waiting.pause(&reason).await,
+            "the time of --within has passed ({reason}). The restore goes on: repeat this command to wait for it, or delete {name} to cancel it"
+        );
+    }
+    // Deleting the topic also ends its restore.
+    let topics = Topics::Named {
+        names: std::slice::from_ref(&name),
+        may_create: false,
+    };
+    client
+        .ask_brokers(topics, async |_, metadata| {
+            metadata.existing(&name).map(drop)
+        })
+        .await?;
+    let text = format!(
+        "restored the topic {name} from backup {}",
+        optional(receipt.backup)
+    );
+    print(&Done { receipt, text }, options.reporting.format())
+}

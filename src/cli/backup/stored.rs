@@ -1,0 +1,137 @@
+//! `ottla backup list`, `verify`, `pin` and `unpin`.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use ottla_client::remote::{Action, StoredBackup, VerifyReport};
+use serde::Serialize;
+
+use crate::output::{Report, Table, optional, print};
+use crate::remote::{Done, calls, problems};
+use crate::value::{age_ms, bytes, cell_bytes, rfc3339, span};
+use crate::{Reporting, value};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Verify {
+    /// Read only the objects of this backup
+    #[arg(long, value_name = "ID")]
+    backup: Option<i64>,
+    /// How long to wait for the verification to finish
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = value::duration)]
+    within: Duration,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Pin {
+    /// The id of the backup, as `ottla backup list` shows it
+    id: i64,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Serialize)]
+struct Listed {
+    backups: Vec<StoredBackup>,
+}
+
+pub(super) async fn list(reporting: Reporting) -> Result<()> {
+    let status = calls::checked_status(&mut reporting.connect.client()?).await?;
+    // Without the store, the list would lack the pins and the backups that the metadata do not record.
+    let doubts = if status.url.is_none() || status.checking {
+        problems::of_store(&status)
+    } else {
+        Vec::new()
+    };
+    anyhow::ensure!(
+        status.configured || status.url.is_none(),
+        "the broker in charge runs an older release: use `ottla cluster restore --list`"
+    );
+    print(
+        &Listed {
+            backups: status.stored_backups,
+        },
+        reporting.format(),
+    )?;
+    problems::fail_on(&doubts)
+}
+
+pub(super) async fn verify(options: Verify) -> Result<()> {
+    let action = serde_json::to_string(&Action::Verify {
+        backup: options.backup,
+    })?;
+    let job = calls::run_job(
+        &mut options.reporting.connect.client()?,
+        &action,
+        "verification",
+        options.within,
+    )
+    .await?;
+    let report = job
+        .verification
+        .context("the broker did not report the verification")?;
+    print(&report, options.reporting.format())?;
+    problems::fail_on(&report.problems)
+}
+
+pub(super) async fn pin(Pin { id, reporting }: Pin, pinned: bool) -> Result<()> {
+    let receipt = calls::act(
+        &mut reporting.connect.client()?,
+        &Action::Pin { backup: id, pinned },
+        "change of the pin",
+        calls::ACTION_WITHIN,
+    )
+    .await?;
+    let state = if pinned {
+        "pinned, and stays until you unpin it"
+    } else {
+        "not pinned, and expires like any other"
+    };
+    print(
+        &Done {
+            receipt,
+            text: format!("backup {id} is {state}"),
+        },
+        reporting.format(),
+    )
+}
+
+impl Report for Listed {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut table = Table::new(&["BACKUP", "MOMENT", "AGE", "SIZE", "KIND", "PINNED"]);
+        for one in &self.backups {
+            let (id, kind, pinned) = (
+                one.moment_ms,
+                if one.partial { "partial" } else { "complete" },
+                if one.pinned { "yes" } else { "no" },
+            );
+            table.row([
+                &id,
+                &rfc3339(id),
+                &span(age_ms(id)),
+                &optional(one.bytes.map(cell_bytes)),
+                &kind,
+                &pinned,
+            ]);
+        }
+        table.write(out)
+    }
+}
+
+impl Report for VerifyReport {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let share = if self.problems.is_empty() {
+            "all"
+        } else {
+            "only"
+        };
+        writeln!(
+            out,
+            "{share} {} objects ({}) are intact",
+            self.objects,
+            bytes(self.bytes)
+        )
+    }
+}

@@ -1,0 +1,136 @@
+//! Records which history of the cluster owns its directory in the store (decision 0046).
+
+use std::collections::BTreeSet;
+
+use ottla_metadata::record::Record;
+use ottla_metadata::remote::{GENERATION_MARGIN, RemoteStore, Stamp, StoreHistory, TIERING};
+use ottla_metadata::{ConfigResource, MetadataImage, PartitionIndex, TopicId};
+
+use crate::command::RemoteError;
+use crate::decide::{Settings, configs};
+
+type Key = ([u8; 16], i32);
+
+pub(super) fn stamp(
+    image: &MetadataImage,
+    base: Option<Stamp>,
+    next: Stamp,
+) -> Result<Vec<Record>, RemoteError> {
+    let old = image.remote().history();
+    if old.stamp != base {
+        return Err(RemoteError::Outdated);
+    }
+    // After a recovery, the leader needs the mark to decide between its own records and the uploaded ones.
+    let is_undecided = |key: &Key| {
+        typed(*key).is_some_and(|(topic, index)| {
+            image.is_tiered(topic) && image.may_have_forgotten_uploads(topic, index)
+        })
+    };
+    let mut records = replace(
+        image,
+        Some(next),
+        old.overtaken.iter().copied().filter(is_undecided).collect(),
+    );
+    // The other history's uploads may be the only copy of its records, so an operator decides about them.
+    if let Some(store) = image.remote().store().filter(|_| !old.overtaken.is_empty()) {
+        records.insert(
+            0,
+            Record::of_store(RemoteStore {
+                is_held: true,
+                ..store.clone()
+            }),
+        );
+    }
+    Ok(records)
+}
+
+pub(super) fn overtake(image: &MetadataImage, partitions: &[Key]) -> Vec<Record> {
+    let old = image.remote().history();
+    replace(
+        image,
+        old.stamp,
+        old.overtaken.iter().chain(partitions).copied().collect(),
+    )
+}
+
+fn typed((topic, index): Key) -> Option<(TopicId, PartitionIndex)> {
+    TopicId::from_wire(topic).zip(PartitionIndex::from_wire(index))
+}
+
+/// A leader decides once in each epoch whether it takes writes, so a partition whose mark changes begins a new epoch.
+fn replace(image: &MetadataImage, stamp: Option<Stamp>, overtaken: BTreeSet<Key>) -> Vec<Record> {
+    let old = image.remote().history().overtaken.iter().copied().collect();
+    let changes = overtaken.symmetric_difference(&old).filter_map(|key| {
+        let (topic, index) = typed(*key)?;
+        let partition = image
+            .topics()
+            .by_id(topic)?
+            .partition(index)
+            .filter(|it| it.leader.is_some())?;
+        partition
+            .change_in_next_epoch(topic, index)
+            .map(Record::PartitionChange)
+    });
+    let mut records: Vec<_> = changes.collect();
+    records.insert(
+        0,
+        StoreHistory {
+            stamp,
+            overtaken: Vec::from_iter(overtaken),
+        }
+        .into(),
+    );
+    records
+}
+
+pub(super) fn attach(
+    settings: &Settings,
+    image: &MetadataImage,
+    id: &str,
+    generation: u64,
+    tiered: &[[u8; 16]],
+) -> Result<Vec<Record>, RemoteError> {
+    super::check_id(id)?;
+    let (mut store, mut records) = (
+        image.remote().store().cloned().unwrap_or_default(),
+        Vec::new(),
+    );
+    if store.id.as_deref() != Some(id) {
+        if image.remote().is_in_use() || !image.is_recovered() {
+            return Err(RemoteError::InUse);
+        }
+        store.generation = store
+            .generation
+            .max(generation)
+            .saturating_add(GENERATION_MARGIN);
+        (store.id, store.fence, store.is_held) = (Some(id.to_owned()), store.generation, true);
+        records = vec![Record::of_store(store), StoreHistory::default().into()];
+    } else if !store.is_held {
+        return Ok(records);
+    }
+    for topic in tiered
+        .iter()
+        .filter_map(|id| image.topics().by_id(TopicId::from_wire(*id)?))
+    {
+        let old = image
+            .topic_overrides(topic.id())
+            .cloned()
+            .unwrap_or_default();
+        let mut new = old.clone();
+        // An outdated retention could delete the tier as soon as it is attached. An adopted topic has none.
+        if ["retention.ms", "retention.bytes"]
+            .iter()
+            .all(|key| old.get(*key).is_some_and(|it| it == "-1"))
+            && image.mirrors().writer_of(topic.id()).is_none()
+            && new.insert(TIERING.to_owned(), "true".to_owned()).is_none()
+            && configs::check_topic_values(settings, image, topic.name(), &old, &new).is_ok()
+        {
+            records.extend(configs::difference(
+                &ConfigResource::Topic(topic.id()),
+                &old,
+                &new,
+            ));
+        }
+    }
+    Ok(records)
+}

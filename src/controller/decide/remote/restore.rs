@@ -1,0 +1,87 @@
+//! Creates a topic that comes back from a backup, and makes it writable (decision 0047).
+//!
+//! Such a topic follows the rules of a mirrored one, X1 to X3, and the backup is its source.
+
+use ottla_metadata::epochs::{self, RaiseError};
+use ottla_metadata::mirror::{MirroredTopic, NO_MIRROR, Phase, Promotion};
+use ottla_metadata::record::Record;
+use ottla_metadata::remote::TopicRestore;
+use ottla_metadata::{MetadataImage, is_internal};
+
+use crate::command::{NewTopic, RemoteError};
+use crate::decide::{Draw, Settings, topics};
+
+pub(super) fn begin(
+    settings: &Settings,
+    image: &MetadataImage,
+    topic: &TopicRestore,
+    draw: &mut Draw,
+) -> Result<Vec<Record>, RemoteError> {
+    if is_internal(&topic.name) {
+        return Err(refused(&"only the coordinators write to an internal topic"));
+    }
+    let epoch =
+        epochs::above_source(topic.leader_epoch).ok_or_else(|| refused(&RaiseError::Exhausted))?;
+    let new = NewTopic {
+        name: topic.name.clone(),
+        partitions: topic.partition_count,
+        replication_factor: topic.replication_factor,
+        assignments: Vec::new(),
+        configs: topic
+            .settings
+            .iter()
+            .map(|(key, value)| (key.clone(), Some(value.clone())))
+            .collect(),
+    };
+    let created = topics::create_one(settings, image, &new, settings.operation_records_max, draw);
+    let (created, mut records) = created.map_err(|error| refused(&error))?;
+    let state = MirroredTopic {
+        mirror: NO_MIRROR.to_owned(),
+        source_id: topic.source_id,
+        phase: Phase::Following,
+        complete_at: topic.backup_ms,
+        stops: Vec::new(),
+        reversal: None,
+    };
+    records.push(Record::of_mirrored_topic(created.id, &state));
+    Ok(epochs::beginning_in(epoch, records))
+}
+
+pub(super) fn finish(
+    image: &MetadataImage,
+    id: [u8; 16],
+    ends: &[(i32, i64)],
+    now_ms: i64,
+) -> Result<Vec<Record>, RemoteError> {
+    let found = image
+        .restoring_topics()
+        .find(|(topic, _)| topic.id().to_bytes() == id);
+    let (topic, state) = found.ok_or(RemoteError::Outdated)?;
+    // After an unclean election, the new leader may have records left to copy.
+    if !topic
+        .partitions()
+        .map(|(_, it)| it.leader_epoch.get())
+        .eq(ends.iter().map(|(epoch, _)| *epoch))
+    {
+        return Err(RemoteError::Outdated);
+    }
+    let (first_epoch, changes) = epochs::raise_topic(topic, 0).map_err(|error| refused(&error))?;
+    // X3: the producers in the backup may still run, and their new batches must not be taken for duplicates.
+    let phase = Phase::Promoted(Promotion {
+        at_ms: now_ms,
+        forced: false,
+        end_offsets: ends.iter().map(|(_, end)| *end).collect(),
+        first_epoch,
+        first_producer_id: image.next_producer_id(),
+        aborted: Vec::new(),
+    });
+    let state = MirroredTopic {
+        phase,
+        ..MirroredTopic::clone(state)
+    };
+    Ok([vec![Record::of_mirrored_topic(topic.id(), &state)], changes].concat())
+}
+
+fn refused(reason: &dyn std::fmt::Display) -> RemoteError {
+    RemoteError::Restore(reason.to_string())
+}

@@ -1,0 +1,204 @@
+//! The backups in the store, and which of them have expired (decision 0046).
+//!
+//! B3: a backup counts whether or not the metadata remember it, and it expires only when all brokers agree that it has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::TryStreamExt;
+use ottla_metadata::MetadataImage;
+use ottla_metadata::remote::{BackupRef, RemoteChange};
+use serde::{Deserialize, Serialize};
+
+use crate::backup::Backup;
+use crate::name::{Directory, Kind, Name};
+use crate::store::{exists, touch};
+use crate::{Bucket, Error, Quorum, Result};
+
+const PINS: &str = "pins";
+
+/// Brokers whose clocks differ by more than this many milliseconds hold the sweeps.
+const SKEW_MAX: u64 = 60_000;
+
+/// One backup.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Entry {
+    /// Its moment.
+    pub id: i64,
+    pub generation: u64,
+    pub is_partial: bool,
+    /// The metadata record neither partial backups nor those of a history that was lost.
+    pub recorded: Option<BackupRef>,
+    /// The listed objects and their sizes. Each attempt to upload the backup may have left one.
+    pub(crate) objects: Vec<(Name, u64)>,
+}
+
+impl Entry {
+    /// Returns the backup, and the object from which it was read.
+    pub async fn read(&self, bucket: &Bucket) -> Result<(Backup, Name)> {
+        if let Some(recorded) = &self.recorded {
+            return Ok((
+                bucket.backup(recorded).await?,
+                Directory::Backups.name(Kind::Backup, &recorded.object),
+            ));
+        }
+        let mut failure = Error::Missing(format!("of backup {}", self.id));
+        for (name, _) in &self.objects {
+            match bucket.listed_backup(name).await {
+                Ok(backup) => return Ok((backup, *name)),
+                Err(Error::Missing(_)) => {}
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+}
+
+/// The backups that the store lists or the metadata record, oldest first.
+pub async fn entries(bucket: &Bucket, image: &MetadataImage) -> Result<Vec<Entry>> {
+    let mut all: BTreeMap<i64, Entry> = BTreeMap::new();
+    for backup in image.remote().backups() {
+        let (id, generation) = (backup.object.number, backup.object.generation);
+        all.insert(
+            id,
+            Entry {
+                id,
+                generation,
+                recorded: Some(*backup),
+                ..Entry::default()
+            },
+        );
+    }
+    let mut listing = bucket.store.list(&Directory::Backups.to_string());
+    while let Some(listed) = listing.try_next().await? {
+        if let Some(name) =
+            Name::parse(&listed.name).filter(|it| matches!(it.kind, Kind::Backup | Kind::Partial))
+        {
+            let new = || Entry {
+                id: name.number,
+                generation: name.generation,
+                is_partial: name.kind == Kind::Partial,
+                ..Entry::default()
+            };
+            all.entry(name.number)
+                .or_insert_with(new)
+                .objects
+                .push((name, listed.size));
+        }
+    }
+    let mut all: Vec<_> = all.into_values().collect();
+    // Unlike a moment, a generation does not depend on a clock that may have been wrong.
+    all.sort_by_key(|it| it.generation);
+    Ok(all)
+}
+
+/// Pins a backup or releases it. The pin is an object, so that it outlasts the metadata.
+pub async fn set_pin(bucket: &Bucket, id: i64, is_pinned: bool) -> Result<()> {
+    let name = format!("{PINS}/{id}");
+    if is_pinned {
+        touch(&*bucket.store, &name).await
+    } else {
+        bucket.store.delete(vec![name]).await
+    }
+}
+
+/// The ids of the pinned backups.
+pub async fn pins(bucket: &Bucket) -> Result<BTreeSet<i64>> {
+    let id = |name: &str| name.split_once('/')?.1.parse::<i64>().ok();
+    bucket
+        .store
+        .list(PINS)
+        .try_filter_map(async |it| Ok(id(&it.name)))
+        .try_collect()
+        .await
+}
+
+/// What one broker's clock and settings say about the expiry of backups.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Retention {
+    /// The broker's time, unless it doubts its clock.
+    pub now_ms: Option<i64>,
+    /// `backup.retention.ms`.
+    pub setting_ms: Option<u64>,
+    /// Backups of earlier moments have expired.
+    pub from_ms: i64,
+    /// `backup.enable`.
+    pub keeps_newest: bool,
+}
+
+impl Retention {
+    /// Joins the answers of all live brokers, or returns the doubt that holds the sweeps.
+    pub fn agreed(all: &[Self]) -> Result<Self, &'static str> {
+        let mut agreed = *all.first().ok_or("no broker is live")?;
+        for other in all {
+            if agreed
+                .now_ms
+                .zip(other.now_ms)
+                .is_none_or(|(one, other)| one.abs_diff(other) > SKEW_MAX)
+            {
+                return Err("the clock of a broker is wrong or not confirmed");
+            }
+            if agreed.setting_ms != other.setting_ms {
+                return Err("the brokers differ in backup.retention.ms");
+            }
+            agreed.from_ms = agreed.from_ms.min(other.from_ms);
+            agreed.keeps_newest |= other.keeps_newest;
+        }
+        Ok(agreed)
+    }
+}
+
+/// The backups that are older than their retention.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Expiry {
+    pub expired: BTreeSet<i64>,
+    /// Those that stay, with the reasons.
+    pub spared: BTreeMap<i64, &'static str>,
+}
+
+impl Expiry {
+    pub async fn of(bucket: &Bucket, image: &MetadataImage, retention: &Retention) -> Result<Self> {
+        let (all, mut expiry) = (entries(bucket, image).await?, Self::default());
+        // A backup that was never recorded may lack objects, so it does not displace the newest recorded one.
+        let newest = [
+            all.last(),
+            all.iter().rfind(|it| !it.is_partial),
+            all.iter().rfind(|it| it.recorded.is_some()),
+        ];
+        for id in all
+            .iter()
+            .map(|it| it.id)
+            .filter(|id| *id < retention.from_ms)
+        {
+            if retention.keeps_newest && newest.iter().flatten().any(|it| it.id == id) {
+                expiry
+                    .spared
+                    .insert(id, "no complete backup has followed it");
+            } else if image.restoring_topics().any(|(_, it)| it.complete_at == id) {
+                expiry
+                    .spared
+                    .insert(id, "a topic is being restored from it");
+            } else if exists(&*bucket.store, &format!("{PINS}/{id}")).await? {
+                expiry.spared.insert(id, "it is pinned");
+            } else {
+                expiry.expired.insert(id);
+            }
+        }
+        Ok(expiry)
+    }
+
+    /// Removes the expired backups from the metadata, so that no further backup builds on them.
+    pub async fn record(&self, quorum: &dyn Quorum) -> Result<()> {
+        let image = quorum.image();
+        for id in image
+            .remote()
+            .backups()
+            .map(|it| it.object.number)
+            .filter(|id| self.expired.contains(id))
+        {
+            quorum.record(RemoteChange::DropBackup(id)).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,173 @@
+//! Proves that this broker's store is the one that the other brokers have, and that no other history of the cluster uses it
+//! (decision 0046). Until both are proved, the broker records no upload and drops no local copy.
+
+use std::cell::{Cell, RefCell};
+
+use ottla_remote::name::{Directory, Kind};
+use ottla_remote::{Error, Result, stamp};
+use tokio::sync::Mutex;
+
+use super::connection::Connection;
+use super::problems::Subject;
+use super::steps::{Step, parsed};
+use super::{Agent, local};
+use crate::metadata::record::STAMPS_SINCE;
+use crate::metadata::remote::RemoteChange;
+use crate::metadata::{BrokerEpoch, BrokerId};
+
+#[derive(Default)]
+pub(super) struct Identity {
+    /// The live brokers at the time of the latest proof that they share this broker's store.
+    shared_with: RefCell<Option<Vec<(BrokerId, BrokerEpoch)>>>,
+    /// Whether some of them gave no answer. Uploads do not wait for those, but the next check asks again.
+    is_incomplete: Cell<bool>,
+    proving: Mutex<()>,
+    history: Cell<History>,
+    /// How many renewals of the stamp have begun.
+    renewals: Cell<u64>,
+    /// The number and the result of the latest renewal. The lock is held during the next one.
+    renewed: Mutex<Option<(u64, Result<()>)>>,
+}
+
+/// Whose stamp this process has last found in the store.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum History {
+    #[default]
+    Unknown,
+    Own,
+    Other,
+}
+
+impl Agent {
+    /// An outage of the store does not change the answer, because it is no evidence against the uploads so far.
+    pub(super) fn trusts_store(&self) -> bool {
+        self.identity.history.get() == History::Own && self.identity.shared_with.borrow().is_some()
+    }
+
+    /// Brings both proofs up to date. This takes one request unless something has changed.
+    pub(super) async fn check_identity(&self, connection: &Connection) -> Result<()> {
+        if self.identity.is_incomplete.take()
+            && let Some(proved) = &mut *self.identity.shared_with.borrow_mut()
+        {
+            proved.clear();
+        }
+        self.prove_shared(connection).await?;
+        if self.identity.history.get() != History::Own
+            || !stamp::is_in_place(&connection.bucket, self).await?
+        {
+            self.stamp(connection).await?;
+        }
+        Ok(())
+    }
+
+    /// Asks the other brokers to look for a new object. Every answer must be yes, and at least half of the brokers must have it.
+    pub(super) async fn prove_shared(&self, connection: &Connection) -> Result<()> {
+        let (_turn, image) = (self.identity.proving.lock().await, self.image());
+        // An older release cannot answer.
+        let others = || {
+            image.brokers().iter().filter(|it| {
+                it.id != self.broker.id
+                    && it.feature.max >= STAMPS_SINCE
+                    && image.lost_brokers().all(|id| id != it.id)
+            })
+        };
+        let live: Vec<_> = others()
+            .filter(|it| !it.is_fenced)
+            .map(|it| (it.id, it.epoch))
+            .collect();
+        let proved = self.identity.shared_with.borrow().clone();
+        if proved
+            .as_ref()
+            .is_some_and(|proved| live.iter().all(|it| proved.contains(it)))
+        {
+            return Ok(());
+        }
+        let (ids, mut count) = (live.iter().map(|(id, _)| *id).collect::<Vec<_>>(), 1);
+        if !ids.is_empty() {
+            let answers = connection
+                .cloud
+                .with_token(async |nonce| self.ask(&ids, &Step::Find(nonce)).await)
+                .await?;
+            for (id, answer) in ids.iter().zip(answers) {
+                match answer.and_then(|it| parsed(&it)) {
+                    Ok(true) => count += 1,
+                    Ok(false) => {
+                        self.identity.shared_with.take();
+                        return Err(local(format!(
+                            "broker {id} does not see what this broker writes to {}, so one of them has a copy of the store. Uploads have stopped: give all brokers the same remote.storage.url and endpoint",
+                            connection.cloud.url()
+                        )));
+                    }
+                    // That broker reports its own trouble, and uploads nothing without a proof of its own.
+                    Err(_) => self.identity.is_incomplete.set(true),
+                }
+            }
+        }
+        if proved.is_none() && (2 * count <= others().count() || (count == 1 && !ids.is_empty())) {
+            return Err(super::connection::unless_starting(
+                "uploads wait until enough other brokers have confirmed that they see this broker's object store: start the other brokers, and check their remote.storage settings",
+            ));
+        }
+        self.identity.shared_with.replace(Some(live));
+        Ok(())
+    }
+
+    /// T5: waits for a stamp that was begun after this call. Callers that wait at the same time share one.
+    pub(super) async fn stamp(&self, connection: &Connection) -> Result<()> {
+        let identity = &self.identity;
+        let begun = identity.renewals.get();
+        let mut latest = identity.renewed.lock().await;
+        if let Some((_, result)) = latest.as_ref().filter(|(number, _)| *number > begun) {
+            return result.clone();
+        }
+        identity.renewals.update(|it| it + 1);
+        let result = Box::pin(stamp::renew(&connection.bucket, self)).await;
+        if result.is_ok() {
+            identity.history.set(History::Own);
+        } else if result == Err(Error::OtherHistory) {
+            match identity.history.get() {
+                History::Unknown => self.stop_writes(connection).await?,
+                // This process was there first, so the other history is a copy, which may believe that it is alone.
+                History::Own => {
+                    connection
+                        .cloud
+                        .stop_other_sweeps(
+                            &self.image().remote().store().cloned().unwrap_or_default(),
+                        )
+                        .await?;
+                }
+                History::Other => {}
+            }
+            identity.history.set(History::Other);
+            self.problems.note(Subject::Store, String::new, &result);
+        }
+        *latest = Some((identity.renewals.get(), result.clone()));
+        result
+    }
+
+    /// Stops the writes to this broker's partitions whose next offsets the store already has.
+    async fn stop_writes(&self, connection: &Connection) -> Result<()> {
+        let image = self.image();
+        for topic in image.topics().iter().filter(|it| image.is_tiered(it.id())) {
+            let mut overtaken = Vec::new();
+            for (index, _) in topic
+                .partitions()
+                .filter(|(_, it)| it.has_replica(self.broker.id))
+            {
+                let manifests = connection
+                    .bucket
+                    .list(Directory::Tier(topic.id(), index), Kind::Manifest)
+                    .await?;
+                if manifests.first().map(|it| it.number)
+                    > image.remote().log(topic.id(), index).map(|it| it.end)
+                {
+                    overtaken.push((topic.id().to_bytes(), index.get()));
+                }
+            }
+            if !overtaken.is_empty() {
+                self.record(RemoteChange::Overtake(overtaken)).await?;
+            }
+        }
+        Ok(())
+    }
+}

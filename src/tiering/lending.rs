@@ -1,0 +1,181 @@
+//! Looks in the backups for records that no replica has any more.
+//!
+//! A backup lends a batch only if it is from the same topic id, and the local log has the batch's leader epoch at its offset.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use ottla_remote::backup::LogBackup;
+use ottla_remote::manifest::Span;
+use ottla_remote::name::Directory;
+use ottla_remote::{Bucket, Result, catalog};
+use ottla_storage::batch::{BatchView, Batches};
+use ottla_storage::{Excerpt, LogView, Offset};
+
+use super::losses::read_chunk;
+use super::partition::offset;
+use super::{Agent, aside, local};
+use crate::broker::apply::topic_config;
+use crate::metadata::remote::{GENERATION_MARGIN, RemoteLog};
+use crate::replica::ReplicaKey;
+use crate::replica::repair::Lent;
+use crate::replica::view::View;
+
+/// The holes that no backup has, by their first offsets. A later backup cannot have them either.
+#[derive(Default)]
+pub(super) struct Lender(RefCell<BTreeSet<(ReplicaKey, Offset)>>);
+
+pub(super) async fn lend(
+    agent: &Agent,
+    key: ReplicaKey,
+    hole: Range<Offset>,
+    is_ordered: bool,
+) -> Result<Option<Lent>> {
+    let (image, searched) = (agent.image(), (key, hole.start));
+    if is_ordered {
+        agent.lender.0.borrow_mut().remove(&searched);
+    }
+    if agent.lender.0.borrow().contains(&searched)
+        || (agent.broker.config.remote.url.is_none() && !image.remote().is_in_use())
+    {
+        return Ok(None);
+    }
+    let replica = agent.broker.replicas.find(key.topic, key.partition);
+    let log = replica.and_then(|it| match &**it.view() {
+        View::Led(led) => Some(led.log.clone()),
+        View::Followed(followed) => Some(followed.log.clone()),
+        View::Closed | View::Refused(_) => None,
+    });
+    let connection = agent.connection()?;
+    connection.cloud.check_mark().await?;
+    let search = Search {
+        agent,
+        bucket: &connection.bucket,
+        log: log.ok_or_else(|| local("the log is not open"))?,
+        hole,
+        is_compacted: topic_config(agent.broker.here(), &image, key.topic)
+            .cleanup
+            .compact,
+    };
+    let (generation, mut tried) = (
+        image.remote().store().map_or(0, |it| it.generation),
+        BTreeSet::new(),
+    );
+    // A history that was lost may have had other records in the same leader epoch.
+    let is_own = |it: &&catalog::Entry| {
+        it.recorded.is_some()
+            || (it.is_partial && it.generation.saturating_add(GENERATION_MARGIN) > generation)
+    };
+    for entry in catalog::entries(search.bucket, &image)
+        .await?
+        .iter()
+        .rev()
+        .filter(is_own)
+    {
+        let found = async {
+            let (backup, _) = entry.read(search.bucket).await?;
+            let mut logs = backup
+                .logs
+                .iter()
+                .filter(|it| it.key() == (key.topic, key.partition))
+                .flat_map(LogBackup::logs);
+            match logs.find(|(_, it)| (it.start..it.end).contains(&search.hole.start.get())) {
+                Some((directory, log)) if tried.insert(log.lineage) => {
+                    search.look_in(directory, log).await
+                }
+                _ => Ok(None),
+            }
+        };
+        match found.await {
+            Ok(None) => {}
+            Err(error) if error.is_loss() => {}
+            found => return found,
+        }
+    }
+    agent.lender.0.borrow_mut().insert(searched);
+    Ok(None)
+}
+
+struct Search<'a> {
+    agent: &'a Agent,
+    bucket: &'a Bucket,
+    log: Arc<LogView>,
+    hole: Range<Offset>,
+    is_compacted: bool,
+}
+
+impl Search<'_> {
+    async fn look_in(&self, directory: Directory, remote: RemoteLog) -> Result<Option<Lent>> {
+        let chunks = self
+            .bucket
+            .chunks(
+                directory,
+                &remote,
+                (self.hole.start.get(), i64::MIN),
+                usize::MAX,
+            )
+            .await?;
+        let Some(first) = chunks.first() else {
+            return Ok(None);
+        };
+        let bytes = read_chunk(self.agent, directory, first).await?;
+        let (mut records, mut end) = (Vec::new(), None);
+        for batch in batches(&bytes) {
+            let header = batch.header();
+            if (self.hole.start..self.hole.end).contains(&header.last_offset()) {
+                if header.leader_epoch() != self.log.epoch_at(header.last_offset()) {
+                    return Ok(None);
+                }
+                records.extend_from_slice(batch.bytes());
+                end = Some(header.next_offset());
+            }
+        }
+        if self.may_revive(directory, &chunks).await? {
+            return Ok(None);
+        }
+        Ok(end.map(|end| Lent::Records {
+            records: records.into(),
+            end,
+        }))
+    }
+
+    /// B4: whether the cleaner may have dropped a later tombstone since the backup. `chunks` are the backup's from the hole on.
+    async fn may_revive(&self, directory: Directory, chunks: &[Span]) -> Result<bool> {
+        let (hole_end, copy_end) = (
+            self.hole.end,
+            offset(chunks.last().map_or(0, |it| it.extent.end)),
+        );
+        let has_gaps_from = async |start| {
+            let log = self.log.clone();
+            aside(move || log.has_gaps(start..log.log_end()).map_err(local)).await
+        };
+        // The topic may have been compacted until lately, which only its gaps show.
+        if copy_end < hole_end {
+            return Ok(self.is_compacted || has_gaps_from(self.log.log_start()).await?);
+        }
+        if !has_gaps_from(hole_end).await? {
+            return Ok(false);
+        }
+        // Gaps that the backup has too do no harm.
+        let mut later = chunks.iter().filter(|it| it.extent.end > hole_end.get());
+        let Some(shared) = later.next() else {
+            return Ok(true);
+        };
+        let shared = read_chunk(self.agent, directory, shared).await?;
+        let rest = batches(&shared)
+            .filter(|it| it.header().next_offset() > hole_end)
+            .map(|it| it.bytes().len() as u64);
+        let (bytes, log) = (
+            rest.chain(later.map(|it| it.extent.bytes)).sum::<u64>(),
+            self.log.clone(),
+        );
+        let measured = aside(move || Ok(log.measure(hole_end..copy_end))).await?;
+        Ok(measured.is_none_or(|it| it.0 != bytes) || has_gaps_from(copy_end).await?)
+    }
+}
+
+fn batches(chunk: &[u8]) -> impl Iterator<Item = BatchView<'_>> {
+    Batches::new(Excerpt::records(chunk).unwrap_or_default()).map_while(Result::ok)
+}

@@ -1,0 +1,152 @@
+//! Copies one partition from a backup into the log of its leader. The followers replicate it as usual.
+
+use std::time::Duration;
+
+use ottla_remote::backup::LogBackup;
+use ottla_remote::{Error, Result};
+use ottla_storage::batch::{BatchBuilder, Batches, EndTxnMarker, ProducerStamp};
+use ottla_storage::time::WallMillis;
+use ottla_storage::{Excerpt, Offset};
+
+use crate::clock;
+use crate::replica::mirrored::{NotTaken, Step};
+use crate::tiering::partition::{Partition, offset};
+use crate::tiering::{Agent, local, losses, rounds, transfers};
+
+/// The leader appends about this much and then waits for its followers, which would otherwise fall out of the ISR.
+const APPEND_BYTES: usize = 1 << 20;
+const COMMIT_WITHIN: Duration = Duration::from_secs(30);
+const COMMIT_POLL: Duration = Duration::from_millis(2);
+
+/// A tiered partition is uploaded after this many chunks, so that it need not fit onto the disks.
+const CHUNKS_PER_UPLOAD: usize = 32;
+
+/// Returns the committed end.
+pub(super) async fn restore(
+    agent: &Agent,
+    partition: &Partition,
+    source: &LogBackup,
+    moment_ms: i64,
+) -> Result<i64> {
+    let (connection, end) = (agent.connection()?, || {
+        partition.view().map(|it| it.log.log_end())
+    });
+    let start = offset(source.tier.unwrap_or(source.copy).start);
+    if partition.open().await?.log.log_end() < start {
+        take(partition, Step::StartAt(start)).await?;
+    }
+    for (directory, log) in source.logs() {
+        while end()?.get() < log.end {
+            let chunks = connection
+                .bucket
+                .chunks(directory, &log, (end()?.get(), i64::MIN), CHUNKS_PER_UPLOAD)
+                .await?;
+            let before = end()?;
+            for chunk in chunks {
+                transfers::pace(&agent.transfers.download_rate, chunk.object.size).await;
+                let bytes = losses::read_chunk(agent, directory, &chunk).await?;
+                // The log may take only a part of a piece, so each piece begins at the log's end.
+                while let piece = piece_from(Excerpt::records(&bytes).unwrap_or_default(), end()?)
+                    && !piece.is_empty()
+                {
+                    take(partition, Step::Append(bytes.slice_ref(piece))).await?;
+                }
+                if end()?.get() != chunk.extent.end {
+                    break;
+                }
+            }
+            if end()? == before {
+                return Err(local(format!(
+                    "the backup has no valid batch at offset {before}"
+                )));
+            }
+            if partition.replica.is_tiered() {
+                rounds::flush(agent, partition).await?;
+            }
+        }
+    }
+    abort_open_transactions(partition, WallMillis::from_millis(moment_ms)).await?;
+    Ok(committed(partition).await?.get())
+}
+
+/// The next batches to append to a log that ends at `end`.
+fn piece_from(records: &[u8], end: Offset) -> &[u8] {
+    let (mut skipped, mut length) = (0, 0);
+    for batch in Batches::new(records).map_while(Result::ok) {
+        if batch.header().next_offset() <= end {
+            skipped += batch.header().size();
+        } else if length < APPEND_BYTES {
+            length += batch.header().size();
+        } else {
+            break;
+        }
+    }
+    &records[skipped..][..length]
+}
+
+/// B1: no coordinator knows the transactions that were open at the backup.
+async fn abort_open_transactions(partition: &Partition, moment: WallMillis) -> Result<()> {
+    let producers = partition.replica.producers().await.ok_or(Error::Outdated)?;
+    for (id, entry) in &producers {
+        if let (Some(epoch), Some(_)) = (entry.epoch(), entry.txn_first_offset()) {
+            let marker = EndTxnMarker {
+                is_commit: false,
+                coordinator_epoch: entry.coordinator_epoch().max(0),
+            };
+            let builder = BatchBuilder::end_txn(
+                ProducerStamp {
+                    id: *id,
+                    epoch,
+                    base_sequence: None,
+                },
+                marker,
+                moment,
+            )
+            .map_err(local)?;
+            let batch = builder
+                .base_offset(partition.view()?.log.log_end())
+                .leader_epoch(partition.epoch)
+                .build()
+                .map_err(local)?;
+            take(partition, Step::Append(batch.into())).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn take(partition: &Partition, step: Step) -> Result<()> {
+    let (end, deadline) = (committed(partition).await?, clock::uptime() + COMMIT_WITHIN);
+    let taken = loop {
+        let taken = partition
+            .replica
+            .mirror(partition.epoch, end, step.clone())
+            .await;
+        // The log's files may not be ready yet, and giving up would download the chunk again.
+        if taken != Err(NotTaken::Outdated)
+            || partition.view()?.log.log_end() != end
+            || clock::uptime() > deadline
+        {
+            break taken;
+        }
+        tokio::time::sleep(COMMIT_POLL).await;
+    };
+    taken.map_err(|error| match error {
+        NotTaken::Outdated => Error::Outdated,
+        NotTaken::Disk(reason) | NotTaken::Invalid(reason) => local(reason),
+    })
+}
+
+/// Waits until the whole log is committed, and returns its end.
+async fn committed(partition: &Partition) -> Result<Offset> {
+    let deadline = clock::uptime() + COMMIT_WITHIN;
+    while clock::uptime() < deadline {
+        let led = partition.view()?;
+        if led.high_watermark() == led.log.log_end() {
+            return Ok(led.high_watermark());
+        }
+        tokio::time::sleep(COMMIT_POLL).await;
+    }
+    Err(local(
+        "its replicas do not confirm the records: see `ottla cluster health`",
+    ))
+}

@@ -1,0 +1,218 @@
+//! Reads everything in the store: at once for `ottla backup verify`, and slowly once a week.
+//!
+//! A verification runs beside backups and sweeps. It passes its findings to a dry run of a sweep, which knows what is still needed.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use ottla_client::remote::VerifyReport;
+use ottla_remote::name::Name;
+use ottla_remote::verify::{Inspector, verify};
+use ottla_remote::{Error, Result, async_trait, catalog};
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use super::losses::key_of;
+use super::{Agent, local, sweeps, transfers, unreadable};
+use crate::clock;
+use crate::findings::FindingsFile;
+use crate::metadata::record::STAMPS_SINCE;
+use crate::throttle::Throttle;
+
+const FILE: &str = "verification.json";
+const KEY: &str = "pass";
+const PASS_EVERY: Duration = Duration::from_hours(7 * 24);
+
+/// After this long, the slow pass stores its place and finds out again which objects are needed.
+const STRETCH: Duration = Duration::from_hours(1);
+const NAMED_MAX: usize = 100;
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Pass {
+    /// When all objects had last been read.
+    ended_ms: Option<i64>,
+    /// The last object that the current pass has read.
+    after: Option<String>,
+}
+
+#[derive(Default)]
+pub(super) struct Verifier {
+    pub(super) ended_ms: Cell<Option<i64>>,
+    /// Held during an operator's verification.
+    turn: tokio::sync::Mutex<()>,
+}
+
+struct Run<'a> {
+    agent: &'a Agent,
+    /// The slow pass has a throttle of its own, and an uptime at which it pauses.
+    slow: Option<(Throttle, Duration)>,
+    last: Cell<Option<Name>>,
+    report: RefCell<VerifyReport>,
+    lost: RefCell<Vec<(Name, Error)>>,
+}
+
+impl<'a> Run<'a> {
+    fn new(agent: &'a Agent, slow: Option<(Throttle, Duration)>) -> Self {
+        Self {
+            agent,
+            slow,
+            last: Cell::default(),
+            report: RefCell::default(),
+            lost: RefCell::default(),
+        }
+    }
+
+    async fn read(&self, only: Option<i64>) -> Result<Vec<(i64, Error)>> {
+        let connection = self.agent.connection()?;
+        self.agent.confirm_without_upload(&connection).await?;
+        Box::pin(verify(
+            &connection.bucket,
+            &self.agent.image(),
+            only,
+            self.last.get(),
+            self,
+        ))
+        .await
+    }
+}
+
+#[async_trait(?Send)]
+impl Inspector for Run<'_> {
+    fn window(&self) -> usize {
+        if self.slow.is_some() {
+            1
+        } else {
+            self.agent.broker.live.borrow().remote.downloads
+        }
+    }
+
+    async fn pace(&self, bytes: u64) -> Result<()> {
+        if let Some((throttle, until)) = &self.slow {
+            if clock::uptime() > *until || !self.agent.is_in_charge() {
+                return Err(Error::Outdated);
+            }
+            // Each request has a price too.
+            transfers::pace(throttle, bytes.max(64 << 10)).await;
+        }
+        transfers::pace(&self.agent.transfers.download_rate, bytes).await;
+        Ok(())
+    }
+
+    fn saw(&self, name: Name, result: Result<u64>) {
+        self.last.set(Some(name));
+        self.agent
+            .losses
+            .note(&name, matches!(result, Err(Error::Damaged(_))));
+        let (mut report, mut lost) = (self.report.borrow_mut(), self.lost.borrow_mut());
+        match result {
+            Ok(bytes) => {
+                (report.objects, report.bytes) = (report.objects + 1, report.bytes + bytes);
+            }
+            Err(error) if lost.len() < NAMED_MAX => lost.push((name, error)),
+            Err(_) => {}
+        }
+    }
+}
+
+/// Verifies one backup or everything, as fast as the limits of downloads allow.
+pub(super) async fn at_once(agent: &Agent, only: Option<i64>) -> Result<VerifyReport> {
+    let (_turn, connection) = (agent.verifier.turn.lock().await, agent.connection()?);
+    agent.confirm_without_upload(&connection).await?;
+    let entries = catalog::entries(&connection.bucket, &agent.image()).await?;
+    let backup = entries
+        .iter()
+        .map(|it| it.id)
+        .rfind(|id| only.is_none_or(|only| only == *id));
+    if backup.is_none() && (only.is_some() || !agent.image().remote().is_in_use()) {
+        return Err(local("there is no such backup: see `ottla backup list`"));
+    }
+    let (run, generation) = (Run::new(agent, None), || {
+        agent.image().remote().store().map(|it| it.generation)
+    });
+    let began_in = generation();
+    let unreadable = run.read(only).await?;
+    let swept = sweeps::look(agent).await?;
+    // A sweep may have deleted objects that expired while this was running.
+    let was_swept = generation() != began_in;
+    let backups = unreadable
+        .iter()
+        .filter(|(id, _)| swept.unreadable.contains_key(id) || only.is_some());
+    let mut problems: Vec<_> = backups
+        .map(|(id, error)| format!("backup {id} cannot be read: {error}"))
+        .collect();
+    for (Name { directory, .. }, error) in run.lost.take() {
+        if !was_swept
+            || only.is_some()
+            || swept.missing.contains_key(&directory)
+            || swept.skipped.contains_key(&directory)
+        {
+            problems.extend(
+                directory
+                    .partition()
+                    .map(|it| format!("{}: {error}", agent.name_of(key_of(it)))),
+            );
+        }
+    }
+    if only.is_none() {
+        if problems.is_empty() {
+            problems = sweeps::problems(agent, &swept);
+        }
+        agent.verifier.ended_ms.set(Some(clock::wall().as_millis()));
+    }
+    if problems.is_empty() {
+        unreadable::recheck_all(agent).await;
+    }
+    Ok(VerifyReport {
+        backup,
+        problems,
+        ..run.report.take()
+    })
+}
+
+/// Runs the slow pass while this broker is in charge.
+pub(super) async fn run(agent: Rc<Agent>) {
+    let (config, ended_ms) = (&agent.broker.config.remote, &agent.verifier.ended_ms);
+    let mut file = FindingsFile::<Pass>::load(&agent.broker, FILE).await;
+    let pass = file.saved.get(KEY).cloned().unwrap_or_default();
+    let (mut after, mut goes_on) = (pass.after.as_deref().and_then(Name::parse), false);
+    ended_ms.set(pass.ended_ms);
+    loop {
+        if !std::mem::take(&mut goes_on) {
+            sleep(config.sweep_interval.min(STRETCH)).await;
+        }
+        let is_due = ended_ms.get().is_none_or(|it| {
+            Duration::from_millis(it.abs_diff(clock::wall().as_millis())) >= PASS_EVERY
+        });
+        if is_due
+            && config.backup.verify_rate > 0
+            && agent.is_in_charge()
+            && agent.image().remote().is_in_use()
+        {
+            let (throttle, until) = (Throttle::default(), clock::uptime() + STRETCH);
+            throttle.set(Some(config.backup.verify_rate));
+            let run = Run::new(&agent, Some((throttle, until)));
+            run.last.set(after);
+            // Other work reports a store that fails, and this continues at the same object later.
+            let has_ended = run.read(None).await.is_ok();
+            (after, goes_on) = (
+                run.last.get().filter(|_| !has_ended),
+                clock::uptime() > until,
+            );
+            if has_ended {
+                ended_ms.set(Some(clock::wall().as_millis()));
+            }
+            if !run.lost.take().is_empty() {
+                drop(sweeps::look(&agent).await);
+            }
+        }
+        let pass = Pass {
+            ended_ms: ended_ms.get(),
+            after: after.map(|it| it.to_string()),
+        };
+        if pass != Pass::default() && agent.image().feature_level() >= STAMPS_SINCE {
+            file.save(BTreeMap::from([(KEY.to_owned(), pass)])).await;
+        }
+    }
+}
