@@ -20,6 +20,7 @@ mod problems;
 mod progress;
 mod promote;
 mod selection;
+mod settings;
 mod source;
 mod status;
 mod sync;
@@ -71,11 +72,16 @@ pub(crate) struct Mirrors {
 }
 
 impl Mirrors {
-    pub(crate) fn new(broker: &Arc<Broker>, roster: &Roster, reports: Arc<Reports>) -> Self {
+    pub(crate) fn new(
+        broker: &Arc<Broker>,
+        roster: &Roster,
+        reports: Arc<Reports>,
+        incarnation: String,
+    ) -> Self {
         let (sender, calls) = mpsc::channel(CALLS_MAX);
         broker.mirrors.get_or_init(|| sender);
         let carriers = || Carriers::of_node(roster.clone(), &broker.security.to_quorum);
-        let local = Local::new(broker.clone(), carriers);
+        let local = Local::new(broker.clone(), incarnation, carriers);
         Self {
             local,
             reports,
@@ -185,7 +191,12 @@ impl Agent {
             let mut findings = Findings::default();
             if running.copying.is_empty() || !runs_alike(&running.mirror, mirror) {
                 running.mirror = mirror.clone();
-                running.copying = task(running.copier.clone().run(mirror.clone()));
+                running.copying = task(
+                    running
+                        .copier
+                        .clone()
+                        .run(self.local.broker.clone(), mirror.clone()),
+                );
                 // After any other change, `status --wait` has to wait for a sync with the new options.
                 let before = running
                     .syncing
@@ -270,6 +281,7 @@ impl Agent {
                     Scope::Cluster => serde_json::to_vec(
                         &status::of_cluster(&self.local, name.as_deref()).await?,
                     )?,
+                    Scope::Incarnation => serde_json::to_vec(&self.local.incarnation)?,
                     scope => serde_json::to_vec(&self.reports(name.as_deref(), scope).await)?,
                 }
             }

@@ -401,7 +401,12 @@ impl Node {
             .map_err(StartError::Thread)?
         };
         let services = (
-            crate::mirror::Mirrors::new(&broker, &monitor.roster(), monitor.mirror_reports()),
+            crate::mirror::Mirrors::new(
+                &broker,
+                &monitor.roster(),
+                monitor.mirror_reports(),
+                quorum.incarnation(),
+            ),
             crate::tiering::Service::new(&broker, &monitor),
         );
         let data_plane = DataPlane::start(&broker, &counters.cleaner, &disks.storage, services)?;

@@ -2,10 +2,12 @@
 //!
 //! The request is carried through and recorded even if its client leaves before the answer, or if there is no answer.
 
+mod mirrors;
 mod targets;
 
 use std::collections::BTreeMap;
 
+use ottla_metadata::MetadataImage;
 use ottla_security::audit::Act;
 use ottla_security::client::Login;
 use ottla_security::{principal, shortened};
@@ -57,6 +59,7 @@ pub(super) fn answer(cx: Context, body: Body, route: fn(Context, Body) -> Reply)
         start: body.start,
     };
     let recorded = tokio::task::spawn_local(async move {
+        let before = cx.broker.metadata.image();
         let reply = route(cx.clone(), body).settled().await;
         let response = match &reply {
             Reply::Ready(response) => response.segments.clone().into_bytes(),
@@ -65,14 +68,14 @@ pub(super) fn answer(cx: Context, body: Body, route: fn(Context, Body) -> Reply)
         let response = response
             .as_deref()
             .and_then(|bytes| bytes.get(SIZE_BYTES..));
-        record(&cx, &request, response.unwrap_or_default()).await;
+        record(&cx, &before, &request, response.unwrap_or_default()).await;
         reply
     });
     // The task is cancelled only with its core, and so is whoever waits here.
     Reply::held(async { recorded.await.unwrap_or(Reply::Silent) })
 }
 
-async fn record(cx: &Context, request: &Body, response: &[u8]) {
+async fn record(cx: &Context, before: &MetadataImage, request: &Body, response: &[u8]) {
     let (Some(log), Some(read)) = (&cx.broker.security.audit, targets::reader(cx.api)) else {
         return;
     };
@@ -87,6 +90,9 @@ async fn record(cx: &Context, request: &Body, response: &[u8]) {
             error: ErrorCode::None,
         }]
     });
+    if cx.api == ApiKey::UpdateMirror {
+        mirrors::expand(&mut targets, before, &mut request.reader(), cx.version);
+    }
     summarise_failures(&mut targets);
     let acts = targets.iter().map(|target| Act {
         principal: shortened(&cx.connection.principal),

@@ -11,6 +11,7 @@ use ottla_controller::command::AlterKeptTopics;
 use ottla_controller::decide::expired_deletions;
 use ottla_metadata::MetadataImage;
 use ottla_metadata::image::Deletion;
+use ottla_metadata::mirror::DELETE_PROTECTION;
 use ottla_replica::{ReplicaKey, Replicas};
 use ottla_storage::log_dir::LogDir;
 use ottla_telemetry::clock;
@@ -95,6 +96,12 @@ fn in_the_way(image: &MetadataImage, dir: &LogDir, percent: u64) -> Vec<Arc<Dele
         (space.total / 100 * percent).saturating_sub(space.available)
     });
     let mut deletions: Vec<_> = image.deletions().iter().cloned().collect();
+    deletions.retain(|it| {
+        image
+            .topic_overrides(it.id)
+            .and_then(|all| all.get(DELETE_PROTECTION))
+            .is_none_or(|value| value != "true")
+    });
     deletions.sort_by_key(|deletion| deletion.deleted_at);
     deletions.retain(|deletion| {
         let Some(topic) = deletion.topic.as_ref().filter(|_| lacking > 0) else {

@@ -98,6 +98,9 @@ use ottla_wire::messages::metadata::{MetadataRequest, MetadataResponse};
 use ottla_wire::messages::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use ottla_wire::messages::offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
 use ottla_wire::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
+use ottla_wire::messages::offset_for_leader_epoch::{
+    OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+};
 use ottla_wire::messages::produce::{ProduceRequest, ProduceResponse};
 use ottla_wire::messages::purge_topic::{PurgeTopicRequest, PurgeTopicResponse};
 use ottla_wire::messages::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
@@ -235,6 +238,7 @@ calls! {
     DeleteGroups DeleteGroupsRequest<'_> => DeleteGroupsResponse<'a>;
     OffsetCommit OffsetCommitRequest<'_> => OffsetCommitResponse<'a>, newest newest_commit;
     OffsetFetch OffsetFetchRequest<'_> => OffsetFetchResponse<'a>, newest newest_fetch;
+    OffsetForLeaderEpoch OffsetForLeaderEpochRequest<'_> => OffsetForLeaderEpochResponse<'a>;
     OffsetDelete OffsetDeleteRequest<'_> => OffsetDeleteResponse<'a>;
     ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest<'_> => ConsumerGroupHeartbeatResponse<'a>;
     UpdateFeatures UpdateFeaturesRequest<'_> => UpdateFeaturesResponse<'a>;

@@ -156,6 +156,11 @@ pub struct PartitionStatus {
     pub lag: Option<u64>,
     /// How long ago the source had nothing that is missing here. It is 0 while the partition keeps up.
     pub lag_ms: Option<u64>,
+    /// The source's log start, as it was last seen.
+    pub source_start_offset: Option<i64>,
+    /// The offsets below the local end that the source has and this copy lacks: holes, and a missing start.
+    #[serde(default)]
+    pub missing: Vec<OffsetRange>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

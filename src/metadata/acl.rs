@@ -123,7 +123,7 @@ pub struct Acl {
 
 impl Acl {
     /// Whether its pattern covers the resource of that name.
-    fn covers(&self, name: &str) -> bool {
+    pub fn covers(&self, name: &str) -> bool {
         match self.pattern_type {
             PatternType::Literal => self.name == name || self.name == WILDCARD,
             PatternType::Prefixed => name.starts_with(&self.name),

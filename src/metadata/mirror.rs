@@ -2,6 +2,9 @@
 //!
 //! The types are part of format version 10 of the metadata, so their fields and variants keep their order.
 
+mod effects;
+mod history;
+
 use std::fmt;
 
 use rkyv::{Archive, Deserialize, Serialize, rancor};
@@ -12,6 +15,7 @@ use crate::quota::{QuotaEntity, QuotaKey, QuotaValue};
 use crate::{Overrides, TopicImage};
 
 pub use crate::epochs::MIRROR_LEAD as EPOCH_MARGIN;
+pub use history::{MirrorHistory, MissedRecords, PromotedTopic};
 
 /// A promotion moves the next producer id this far above every id that the mirror has seen.
 pub const PRODUCER_ID_MARGIN: i64 = 1 << 40;
@@ -19,10 +23,15 @@ pub const PRODUCER_ID_MARGIN: i64 = 1 << 40;
 /// The mirror of a topic that has none. While such a topic is read-only, its leaders copy it from a backup (decision 0047).
 pub const NO_MIRROR: &str = "";
 
+/// A deleted topic has this setting only if a mirror has deleted it. It is then not purged early when a disk fills up.
+pub const DELETE_PROTECTION: &str = "delete.protection";
+/// An encoded change ends with these bytes if it has an [`Addition`]. Any other ends with a boolean.
+const HAS_ADDITION: &[u8] = b"v16";
+
 /// The topic settings that describe a cluster and not a topic's records. An operator can change them on a mirrored topic.
 const LOCAL_SETTINGS: [&str; 7] = [
     crate::remote::BACKUP_EXCLUDE,
-    "delete.protection",
+    DELETE_PROTECTION,
     "flush.on.ack",
     "follower.replication.throttled.replicas",
     "leader.replication.throttled.replicas",
@@ -32,7 +41,12 @@ const LOCAL_SETTINGS: [&str; 7] = [
 
 /// Whether a mirror keeps this topic setting equal to the source's.
 pub fn follows_source(key: &str) -> bool {
-    !LOCAL_SETTINGS.contains(&key)
+    !LOCAL_SETTINGS.contains(&key) && !is_about_tiering(key)
+}
+
+/// Whether a topic setting belongs to tiered storage.
+pub fn is_about_tiering(key: &str) -> bool {
+    key.starts_with("remote.") || key.starts_with("local.retention.")
 }
 
 /// What an operator has chosen for a mirror.
@@ -275,14 +289,17 @@ impl SourceTopic {
             .any(|(_, it)| is_near_source(it.leader_epoch.get(), self.leader_epoch))
     }
 
-    /// The overrides of an existing topic, after those that follow the source have been replaced.
+    /// The overrides of an existing topic, after those that follow the source have been replaced. The broker names a setting
+    /// of tiered storage, and in a reversal any local setting, only if it is to change.
     pub fn settings_over(&self, local: &Overrides) -> Overrides {
         let mut settings = local.clone();
         settings.retain(|key, _| !follows_source(key));
         settings.extend(
             self.settings
                 .iter()
-                .filter(|(key, _)| follows_source(key))
+                .filter(|(key, _)| {
+                    follows_source(key) || is_about_tiering(key) || self.first_state.is_some()
+                })
                 .cloned(),
         );
         settings
@@ -302,17 +319,39 @@ pub struct MirrorChange {
     /// New states of topics, by their local ids.
     pub states: Vec<([u8; 16], MirroredTopic)>,
     pub validate_only: bool,
+    #[rkyv(with = rkyv::with::Skip)]
+    pub addition: Addition,
+}
+
+/// The part of a change that needs feature level 16.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct Addition {
+    /// The mirror's history, if it changes.
+    pub history: Option<MirrorHistory>,
+    /// The ids of the topics to delete before any other change. They stay restorable, even if the cluster keeps no other topics.
+    pub keep: Vec<[u8; 16]>,
+    /// The time of that deletion, in milliseconds since 1970.
+    pub now_ms: i64,
 }
 
 impl MirrorChange {
     /// The bytes of an `UpdateMirror` request. A change that is too large gives bytes that do not decode.
     pub fn encode(&self) -> Vec<u8> {
-        rkyv::to_bytes::<rancor::Error>(self)
-            .unwrap_or_default()
-            .into_vec()
+        if self.addition == Addition::default() {
+            return rkyv::to_bytes::<rancor::Error>(self)
+                .unwrap_or_default()
+                .into_vec();
+        }
+        let both = rkyv::to_bytes::<rancor::Error>(&(self.clone(), self.addition.clone()));
+        [&both.unwrap_or_default()[..], HAS_ADDITION].concat()
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {
+        if let Some(both) = bytes.strip_suffix(HAS_ADDITION) {
+            let (change, addition) =
+                rkyv::from_bytes::<(Self, Addition), rancor::Error>(both).ok()?;
+            return Some(Self { addition, ..change });
+        }
         rkyv::from_bytes::<Self, rancor::Error>(bytes).ok()
     }
 }

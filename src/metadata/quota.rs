@@ -63,6 +63,17 @@ impl QuotaEntity {
     }
 }
 
+impl std::fmt::Display for QuotaEntity {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let mut parts: Vec<_> = self
+            .parts()
+            .map(|(kind, name)| format!("{kind}={}", name.to_wire().unwrap_or("<default>")))
+            .collect();
+        parts.sort();
+        f.write_str(&parts.join(", "))
+    }
+}
+
 /// What a quota limits, on each broker.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Archive, Serialize, Deserialize,

@@ -14,7 +14,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::acl::Acl;
 use crate::credential::{Credential, ScramHash};
-use crate::mirror::{Mirror, MirroredTopic};
+use crate::mirror::{Mirror, MirrorHistory, MirroredTopic};
 use crate::node::NodeRecord;
 use crate::quota::{QuotaEntity, QuotaKey, QuotaValue};
 use crate::remote::{BackupRef, RemoteLog, RemoteStore, StoreHistory};
@@ -28,7 +28,7 @@ pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this build works with.
 pub const FEATURE_MIN: u16 = 1;
 /// The highest: the format versions of entries and snapshots are levels of this feature.
-pub const FEATURE_MAX: u16 = 15;
+pub const FEATURE_MAX: u16 = 16;
 /// The level from which on consumer groups can have configs.
 pub const GROUP_CONFIGS_SINCE: u16 = 2;
 /// The first level at which every node can send entries of many MiB when it leads the quorum.
@@ -65,6 +65,9 @@ pub const CHECKUPS_SINCE: u16 = 14;
 /// The first level at which the cluster stamps its object store, and at which there are pins, partial backups, excluded topics and
 /// restores of single topics.
 pub const STAMPS_SINCE: u16 = 15;
+/// The first level at which a mirror has a history, can keep a topic that it replaces, can tier its topics, and can log in with a
+/// reference to a secret.
+pub const FAILOVER_SINCE: u16 = 16;
 
 /// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -238,6 +241,11 @@ pub enum Record {
     Condition(Box<crate::image::Condition>),
     /// How far the cluster has written to its object store. Since version 15.
     StoreHistory(Box<StoreHistory>),
+    /// What a mirror remembers about its source. It is removed with the mirror. Since version 16.
+    MirrorHistory {
+        name: String,
+        value: Box<MirrorHistory>,
+    },
 }
 
 /// A transaction marker that could not be written, because its topic was deleted.
@@ -306,6 +314,7 @@ const NO_DIRECTORY_STATES: EncodeError = EncodeError::Unknown("full or cordoned 
 /// Versions below [`MIRRORS_SINCE`] cannot hold these records.
 const NO_MIRRORS: EncodeError = EncodeError::Unknown("mirrors");
 const NO_CONDITIONS: EncodeError = EncodeError::Unknown("conditions of nodes");
+const NO_HISTORIES: EncodeError = EncodeError::Unknown("histories of mirrors");
 const NO_STAMPS: EncodeError = EncodeError::Unknown("stamps of the object store");
 const NO_REMOTE: EncodeError = EncodeError::Unknown("tiered storage or backups");
 
@@ -354,6 +363,13 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
             .any(|it| matches!(it, Record::StoreHistory(_)))
     {
         return Err(NO_STAMPS);
+    }
+    if level < FAILOVER_SINCE
+        && records
+            .iter()
+            .any(|it| matches!(it, Record::MirrorHistory { .. }))
+    {
+        return Err(NO_HISTORIES);
     }
     Ok(())
 }

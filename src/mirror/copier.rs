@@ -18,9 +18,10 @@ use super::feed::{self, Feed};
 use super::lane::{Lane, Route};
 use super::local::topics_of;
 use super::progress::WAYS_OUT;
+use super::settings::tombstones_last;
 use super::source::Source;
 use super::task;
-use super::topics::{is_same_topic, tombstones_last};
+use super::topics::is_same_topic;
 use crate::broker::{Broker, apply};
 use crate::clock;
 use crate::metadata::MetadataImage;
@@ -102,12 +103,13 @@ impl Copier {
     }
 
     /// Runs until it is dropped.
-    pub(super) async fn run(self: Rc<Self>, mirror: Arc<Mirror>) {
+    pub(super) async fn run(self: Rc<Self>, broker: Arc<Broker>, mirror: Arc<Mirror>) {
         self.throttle.set(mirror.options.throttle);
         for lane in self.lanes() {
             lane.set_route(None);
         }
         let mut router = Router {
+            broker,
             copier: self.clone(),
             mirror,
             source: None,
@@ -130,6 +132,7 @@ impl Copier {
 }
 
 struct Router {
+    broker: Arc<Broker>,
     copier: Rc<Copier>,
     mirror: Arc<Mirror>,
     source: Option<Source>,
@@ -145,7 +148,7 @@ impl Router {
         }
         let source = match &mut self.source {
             Some(source) => source,
-            none => none.insert(Source::of(&self.mirror)?),
+            none => none.insert(Source::of(&self.broker, &self.mirror)?),
         };
         let metadata = source.metadata(Some(&Vec::from_iter(names))).await?;
         let lanes = self.copier.lanes().into_iter();

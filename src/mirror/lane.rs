@@ -324,6 +324,8 @@ impl Lane {
             stalled: since.is_some_and(|it| clock::mono().since(it) >= STALLED_AFTER),
             start_offset: log.map(|it| it.start.get()),
             end_offset: log.map(|it| it.high_watermark.get()),
+            source_start_offset: None,
+            missing: Vec::new(),
             source_end_offset: progress.source_end().map(Offset::get),
             lag,
             lag_ms: Some(if lag == Some(0) && state == PartitionState::Mirroring {
@@ -351,8 +353,14 @@ impl Lane {
             .map(|(id, _)| id.get())
             .filter(|id| *id < i64::MAX / 2)
             .max();
+        let ended = all
+            .iter()
+            .filter(|(_, entry)| entry.coordinator_epoch() >= 0);
         Some(Producers {
             open: open.collect(),
+            ended: ended
+                .map(|(id, entry)| (id.get(), entry.last_timestamp().as_millis()))
+                .collect(),
             highest_id: highest_id.unwrap_or(0),
         })
     }

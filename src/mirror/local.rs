@@ -32,15 +32,21 @@ pub(super) struct Refused(String);
 #[derive(Clone)]
 pub(super) struct Local {
     pub(super) broker: Arc<Broker>,
+    pub(super) incarnation: String,
     carriers: Carriers,
     /// Answers come in order, so reports have connections on which no slow write is ahead of them.
     report_carriers: Carriers,
 }
 
 impl Local {
-    pub(super) fn new(broker: Arc<Broker>, carriers: impl Fn() -> Carriers) -> Self {
+    pub(super) fn new(
+        broker: Arc<Broker>,
+        incarnation: String,
+        carriers: impl Fn() -> Carriers,
+    ) -> Self {
         Self {
             broker,
+            incarnation,
             carriers: carriers(),
             report_carriers: carriers(),
         }

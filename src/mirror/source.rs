@@ -10,7 +10,8 @@ use ottla_client::{At, Client, ClientError, Isolation, Metadata, Said, Topics};
 
 use super::access::{Access, Quota};
 use super::listed;
-use super::topics::{Described, Setting};
+use super::settings::{Described, Setting};
+use crate::broker::Broker;
 use crate::config::ConfigSource;
 use crate::metadata::acl::{ANY, Acl, Operation, PatternType, Permission, ResourceType};
 use crate::metadata::mirror::{Mirror, MirrorOptions};
@@ -38,7 +39,7 @@ pub(super) struct Source {
 
 impl Source {
     /// The first request opens the first connection.
-    pub(super) fn of(mirror: &Mirror) -> Result<Self> {
+    pub(super) fn of(_broker: &Broker, mirror: &Mirror) -> Result<Self> {
         let addresses = mirror.options.source.iter().map(|it| {
             it.parse()
                 .map_err(|expected| anyhow!("the source {it}: {expected}"))

@@ -24,13 +24,20 @@ pub(super) enum Scope {
     Broker = 1,
     /// The same with the partitions' producers.
     Producers = 2,
+    /// The id of the cluster's incarnation, for which another cluster's mirror asks.
+    Incarnation = 3,
 }
 
 impl Scope {
     pub(super) fn from_code(code: i8) -> Option<Self> {
-        [Self::Cluster, Self::Broker, Self::Producers]
-            .into_iter()
-            .find(|it| *it as i8 == code)
+        [
+            Self::Cluster,
+            Self::Broker,
+            Self::Producers,
+            Self::Incarnation,
+        ]
+        .into_iter()
+        .find(|it| *it as i8 == code)
     }
 }
 
@@ -68,6 +75,9 @@ pub(crate) struct PartitionReport {
 pub(super) struct Producers {
     pub(super) open: Vec<OpenTransaction>,
     pub(super) highest_id: i64,
+    /// The producers that have ended a transaction in the partition, each with the timestamp of its last batch.
+    #[serde(default)]
+    pub(super) ended: Vec<(i64, i64)>,
 }
 
 /// The reports of all brokers.

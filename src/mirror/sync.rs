@@ -119,7 +119,7 @@ impl<'a> Syncer<'a> {
         Ok(Self {
             local,
             name,
-            source: Source::of(mirror)?,
+            source: Source::of(&local.broker, mirror)?,
             selection,
             status: SyncStatus::default(),
             copies_groups: mirror.options.copy_groups,

@@ -1,7 +1,6 @@
 //! Decides which local topics have to be created or changed so that they match the source's.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use ottla_client::mirror::SyncStatus;
 use ottla_client::{Metadata, Topic};
@@ -9,34 +8,10 @@ use ottla_storage::time::WallMillis;
 
 use super::listed;
 use super::selection::Selection;
-use crate::config::{Layers, topic_keys};
+use super::settings::{Described, Target};
+use crate::config::Layers;
 use crate::metadata::MetadataImage;
 use crate::metadata::mirror::{Mirror, MirroredTopic, Phase, SourceTopic};
-
-/// These settings decide which records a topic accepts and keeps, so they are copied even if the topic only inherits them.
-const INHERITED: [&str; 11] = [
-    "cleanup.policy",
-    "compression.type",
-    "delete.retention.ms",
-    "max.compaction.lag.ms",
-    "max.message.bytes",
-    "message.timestamp.after.max.ms",
-    "message.timestamp.before.max.ms",
-    "message.timestamp.type",
-    "min.compaction.lag.ms",
-    "retention.bytes",
-    "retention.ms",
-];
-
-/// The value that a topic setting has at the source.
-pub(super) struct Setting {
-    pub(super) key: String,
-    pub(super) value: String,
-    pub(super) is_override: bool,
-}
-
-/// The settings of each topic, or why the source does not tell them.
-pub(super) type Described = BTreeMap<String, Result<Vec<Setting>, String>>;
 
 /// The topics that a mirror has to look at: those that it follows, and those that it selects.
 pub(super) fn wanted(
@@ -59,15 +34,6 @@ pub(super) fn wanted(
 /// Whether the source's topic is the one that was mirrored so far.
 pub(super) fn is_same_topic(state: &MirroredTopic, source: &Topic) -> bool {
     state.source_id == *source.id.as_bytes()
-}
-
-/// `delete.retention.ms`, if these settings make a topic compacted.
-pub(super) fn tombstones_last(settings: &[Setting]) -> Option<Duration> {
-    let value = |key: &str| Some(&settings.iter().find(|it| it.key == key)?.value);
-    let millis = value("delete.retention.ms")?.parse().ok()?;
-    value("cleanup.policy")?
-        .contains("compact")
-        .then(|| Duration::from_millis(millis))
 }
 
 /// A comparison of the source's topics with the local ones.
@@ -93,16 +59,21 @@ impl Comparison<'_> {
         let mut left_out = BTreeMap::<String, Vec<&str>>::new();
         for (name, settings) in described {
             let settings = settings.as_ref().map_err(String::clone).map(|settings| {
-                let copied = settings.iter().filter_map(|it| {
-                    self.override_for(it).unwrap_or_else(|| {
-                        left_out
-                            .entry(format!("{}={}", it.key, it.value))
-                            .or_default()
-                            .push(name);
-                        None
-                    })
+                let own = self.image.topics().by_name(name).map(|it| {
+                    self.image
+                        .topic_overrides(it.id())
+                        .cloned()
+                        .unwrap_or_default()
                 });
-                copied.collect()
+                let target = Target {
+                    image: self.image,
+                    defaults: &self.defaults,
+                    own,
+                    changed: &[],
+                };
+                Vec::from_iter(target.overrides(settings, &mut |note| {
+                    left_out.entry(note).or_default().push(name);
+                }))
             });
             match settings.and_then(|settings| self.change(name, settings, reversed.get(name))) {
                 Ok(change) => changes.extend(change),
@@ -114,12 +85,11 @@ impl Comparison<'_> {
                 .iter()
                 .map(|(reason, names)| format!("topic {}: {reason}", listed(names))),
         );
-        status.notes.extend(left_out.iter().map(|(setting, names)| {
-            format!(
-                "topic {}: {setting} is not copied, because ottla does not support it",
-                listed(names)
-            )
-        }));
+        status.notes.extend(
+            left_out
+                .iter()
+                .map(|(note, names)| format!("topic {}: {note}", listed(names))),
+        );
         changes
     }
 
@@ -172,26 +142,5 @@ impl Comparison<'_> {
             _ if topic.first_state.is_some() => Ok(Some(topic)),
             _ => Err("a local topic of that name already exists: delete it, or leave it out with --exclude; if the source is a promoted mirror of it, create the mirror with --reverse".to_owned()),
         }
-    }
-
-    /// The override that a setting needs here, if it needs one. The outer `None` means that it cannot be copied.
-    #[expect(clippy::option_option, reason = "the caller takes them apart at once")]
-    fn override_for(&self, setting: &Setting) -> Option<Option<(String, String)>> {
-        let Setting {
-            key,
-            value,
-            is_override,
-        } = setting;
-        // The throttles name brokers of the source.
-        if key.ends_with(".throttled.replicas")
-            || !(*is_override || INHERITED.contains(&key.as_str()))
-        {
-            return Some(None);
-        }
-        let is_tiering = key.starts_with("remote.") || key.starts_with("local.retention.");
-        let entry = topic_keys::find(key).filter(|_| !is_tiering)?;
-        let value = entry.key.normalise(value).ok()?;
-        let is_needed = *is_override || self.defaults.topic_value(entry).0.as_ref() != Some(&value);
-        Some(is_needed.then(|| (key.clone(), value)))
     }
 }

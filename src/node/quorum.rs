@@ -162,6 +162,11 @@ impl QuorumThread {
         })
     }
 
+    /// The id that changes with every recovery and restore of the cluster.
+    pub(super) fn incarnation(&self) -> String {
+        cluster_id(self.handles.incarnation)
+    }
+
     /// What requests for the controller need: here, and on another node.
     pub(super) fn controller(&self, config: &NodeConfig, metadata: &Publisher) -> ControllerSide {
         let cluster_id: Arc<str> = cluster_id(self.handles.cluster).into();

@@ -294,6 +294,7 @@ fn sorted_facts(image: &MetadataImage) -> Result<(Vec<Record>, Vec<Record>)> {
             | Record::Acl { .. }
             | Record::Quota { .. }
             | Record::Mirror { .. }
+            | Record::MirrorHistory { .. }
             | Record::MirroredTopic { .. } => facts.push(record),
         }
     }

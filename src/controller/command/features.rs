@@ -172,4 +172,7 @@ pub enum FeatureErrorKind {
         "A topic is being restored from a backup, has backup.exclude set, or is behind its object store: finish the restore, remove the setting, and check `ottla remote status`."
     )]
     NeedsStamps,
+    /// Older releases would apply their own retention to the topic's uploaded records.
+    #[error("A mirrored topic uses tiered storage: promote it, or delete and purge it.")]
+    TiersMirroredTopic,
 }

@@ -18,11 +18,11 @@ use ottla_config::{
 use ottla_metadata::image::{
     ASSIGNMENTS, Assignments, BrokerImage, CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS,
 };
-use ottla_metadata::mirror::follows_source;
+use ottla_metadata::mirror::{NO_MIRROR, follows_source, is_about_tiering};
 use ottla_metadata::node::Seat;
 use ottla_metadata::record::{
-    CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, GROUP_CONFIGS_SINCE, REASSIGNMENTS_SINCE,
-    REMOTE_SINCE, Record, SHARE_GROUPS_SINCE, STAMPS_SINCE,
+    CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, FAILOVER_SINCE, GROUP_CONFIGS_SINCE,
+    REASSIGNMENTS_SINCE, REMOTE_SINCE, Record, SHARE_GROUPS_SINCE, STAMPS_SINCE,
 };
 use ottla_metadata::remote::BACKUP_EXCLUDE;
 use ottla_metadata::{
@@ -193,7 +193,7 @@ fn alter_one(
         && let Some(mirror) = image.mirrors().writer_of(id)
         && facts
             .iter()
-            .any(|it| matches!(it, Record::Config { key, .. } if follows_source(key)))
+            .any(|it| matches!(it, Record::Config { key, .. } if follows_source(key) || (is_about_tiering(key) && mirror == NO_MIRROR)))
     {
         return Err(Mirrored(mirror.to_owned()).into());
     }
@@ -416,7 +416,18 @@ pub(super) fn check_topic_values(
         if url.is_none_or(str::is_empty) && image.remote().store().is_none() {
             return Err(TopicConfigError::RemoteStorage);
         }
-        let (level, needed) = (image.feature_level(), REMOTE_SINCE);
+        let is_mirrored = image
+            .topics()
+            .by_name(name)
+            .is_some_and(|it| image.mirrors().writer_of(it.id()).is_some());
+        let (level, needed) = (
+            image.feature_level(),
+            if is_mirrored {
+                FAILOVER_SINCE
+            } else {
+                REMOTE_SINCE
+            },
+        );
         if level < needed {
             return Err(TopicConfigError::TieringLevel { needed, level });
         }

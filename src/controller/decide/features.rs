@@ -11,8 +11,8 @@ use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_config::share;
 use ottla_metadata::image::{Assignments, FeatureRange};
 use ottla_metadata::record::{
-    CHECKUPS_SINCE, CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, FEATURE, FEATURE_MAX,
-    FEATURE_MIN, GROUP_CONFIGS_SINCE, KEPT_TOPICS_SINCE, MIRRORS_SINCE, NODES_SINCE,
+    CHECKUPS_SINCE, CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, FAILOVER_SINCE, FEATURE,
+    FEATURE_MAX, FEATURE_MIN, GROUP_CONFIGS_SINCE, KEPT_TOPICS_SINCE, MIRRORS_SINCE, NODES_SINCE,
     REASSIGNMENTS_SINCE, REMOTE_SINCE, Record, SECURITY_SINCE, SHARE_GROUPS_SINCE, STAMPS_SINCE,
     TRANSACTIONS_SINCE,
 };
@@ -105,6 +105,9 @@ fn update_one(
         }
         _ if wanted < STAMPS_SINCE && needs_stamps(image) => {
             return Err(FeatureErrorKind::NeedsStamps);
+        }
+        _ if wanted < FAILOVER_SINCE && tiers_mirrored_topic(image) => {
+            return Err(FeatureErrorKind::TiersMirroredTopic);
         }
         _ if wanted < MIRRORS_SINCE && has_mirrors(image) => {
             return Err(FeatureErrorKind::HasMirrors);
@@ -200,6 +203,14 @@ fn has_mirrors(image: &MetadataImage) -> bool {
             .topics()
             .iter()
             .any(|it| mirrors.writer_of(it.id()).is_some())
+}
+
+fn tiers_mirrored_topic(image: &MetadataImage) -> bool {
+    let mirrors = image.mirrors();
+    mirrors
+        .iter()
+        .flat_map(|(name, _)| mirrors.topics_of(name))
+        .any(|(id, state)| state.is_read_only() && image.is_tiered(id))
 }
 
 fn needs_stamps(image: &MetadataImage) -> bool {

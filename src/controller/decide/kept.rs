@@ -32,6 +32,7 @@ pub(super) fn keep(
     image: &MetadataImage,
     topic: &DeletedTopic,
     now: WallMillis,
+    at_least: Duration,
 ) -> Option<Record> {
     let layers = Layers {
         topic: None,
@@ -39,7 +40,7 @@ pub(super) fn keep(
         cluster: image.cluster_overrides(),
         fixed: &settings.fixed,
     };
-    let retention = agreement::duration(&layers, image, DELETED_TOPIC_RETENTION);
+    let retention = agreement::duration(&layers, image, DELETED_TOPIC_RETENTION).max(at_least);
     let is_kept = image.feature_level() >= KEPT_TOPICS_SINCE
         && !retention.is_zero()
         && !is_internal(&topic.name);

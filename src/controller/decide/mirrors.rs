@@ -6,16 +6,24 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::mem::discriminant;
+use std::time::Duration;
 
-use ottla_config::TopicConfig;
+use ottla_metadata::acl::Acl;
 use ottla_metadata::epochs::{self, RaiseError, beginning_in};
-use ottla_metadata::mirror::{Mirror, MirroredTopic, Phase, SourceTopic};
-use ottla_metadata::record::{MIRRORS_SINCE, Record};
+use ottla_metadata::mirror::{
+    Addition, DELETE_PROTECTION, MirrorState, MirroredTopic, Phase, SourceTopic,
+};
+use ottla_metadata::record::{FAILOVER_SINCE, MIRRORS_SINCE, Record, Resource};
 use ottla_metadata::{ConfigResource, MetadataImage, TopicId, TopicImage, is_internal};
+use ottla_storage::time::WallMillis;
 
-use crate::command::{MirrorError, MorePartitions, NewTopic, OperationTooLarge, UpdateMirror};
-use crate::decide::security::acl_record;
-use crate::decide::{Decision, Draw, Settings, configs, topics};
+use crate::command::{
+    DeletedTopic, MirrorError, MorePartitions, NewTopic, OperationTooLarge, UpdateMirror,
+};
+use crate::decide::{Decision, Draw, Settings, configs, kept, topics};
+
+/// How long a topic that a mirror has deleted stays restorable, unless the cluster keeps deleted topics for longer.
+const KEPT_AT_LEAST: Duration = Duration::from_hours(7 * 24);
 
 pub(super) fn update(
     settings: &Settings,
@@ -36,6 +44,23 @@ pub(super) fn update(
     Decision::last(plan.records, outcome)
 }
 
+/// The facts that take ACLs away from the mirrors that copied them, because an operator has added or removed them here.
+pub(super) fn release(image: &MetadataImage, acls: &BTreeSet<&Acl>) -> Vec<Record> {
+    let mut records = Vec::new();
+    for (name, mirror) in image.mirrors().iter() {
+        if mirror.state != MirrorState::Promoted
+            && acls
+                .iter()
+                .any(|acl| mirror.acls.binary_search(acl).is_ok())
+        {
+            let mut mirror = (**mirror).clone();
+            mirror.acls.retain(|acl| !acls.contains(acl));
+            records.push(Record::of_mirror(name, &mirror));
+        }
+    }
+    records
+}
+
 /// The facts so far, and the image after them.
 struct Plan<'a> {
     settings: &'a Settings,
@@ -53,15 +78,22 @@ impl Plan<'_> {
         if self.image.feature_level() < MIRRORS_SINCE {
             return Err(MirrorError::Level);
         }
-        if change.revision != self.image.mirrors().revision() {
+        let is_downgraded =
+            self.image.feature_level() < FAILOVER_SINCE && change.addition != Addition::default();
+        if is_downgraded || change.revision != self.image.mirrors().revision() {
             return Err(MirrorError::Outdated);
         }
         // A large change takes several entries, and a mirror must not count as promoted before its topics are.
         for (id, state) in &change.states {
             self.set_state(*id, state)?;
         }
+        for id in &change.addition.keep {
+            self.keep(*id, WallMillis::from_millis(change.addition.now_ms))?;
+        }
         if let Some(mirror) = &change.mirror {
-            self.store(mirror);
+            let mut records = vec![Record::of_mirror(self.name, mirror)];
+            records.extend(mirror.access_records(self.name, &self.image));
+            self.add(records);
         }
         let mirror = self
             .image
@@ -69,6 +101,9 @@ impl Plan<'_> {
             .find(self.name)
             .ok_or(MirrorError::Outdated)?;
         let replication_factor = mirror.options.replication_factor;
+        if let Some(history) = &change.addition.history {
+            self.add(vec![Record::of_mirror_history(self.name, history)]);
+        }
         for topic in &change.topics {
             match &topic.first_state {
                 Some(state) if state.reversal.is_none() => {
@@ -96,59 +131,29 @@ impl Plan<'_> {
             .saturating_sub(self.records.len())
     }
 
-    /// Stores the mirror, and makes the ACLs and quotas that it owns what it says.
-    fn store(&mut self, new: &Mirror) {
-        let image = &self.image;
-        let old = image.mirrors().find(self.name);
-        let mut records = vec![Record::of_mirror(self.name, new)];
-        if new.options.copy_acls {
-            let gone = old
-                .iter()
-                .flat_map(|old| &old.acls)
-                .filter(|acl| new.acls.binary_search(acl).is_err() && !new.has_released(acl));
-            records.extend(gone.map(|acl| acl_record(acl, false)));
-            let missing = new
-                .acls
-                .iter()
-                .filter(|acl| !image.acls().contains(acl) && !new.has_released(acl));
-            records.extend(missing.map(|acl| acl_record(acl, true)));
+    /// Deletes a topic whose records may have no other copy, and keeps it restorable.
+    fn keep(&mut self, id: [u8; 16], now: WallMillis) -> Result<(), MirrorError> {
+        let topic = TopicId::from_wire(id).and_then(|id| self.image.topics().by_id(id));
+        let topic = topic.ok_or(MirrorError::Outdated)?;
+        if !self.settings.delete_topics {
+            return Err(refused(
+                topic.name(),
+                "the mirror has to delete the local topic, but delete.topic.enable is false: change that setting, or leave the topic out with --exclude",
+            ));
         }
-        if new.options.copy_quotas {
-            let kept: BTreeSet<_> = new
-                .quotas
-                .iter()
-                .map(|(entity, key, _)| (entity, key))
-                .collect();
-            for (entity, key, value) in old.iter().flat_map(|old| &old.quotas) {
-                // An operator who has changed a copied quota has taken it over.
-                if !kept.contains(&(entity, key))
-                    && image.quotas().find(entity.clone(), *key) == Some(*value)
-                {
-                    records.push(Record::Quota {
-                        entity: entity.clone(),
-                        key: *key,
-                        value: None,
-                    });
-                }
-            }
-            let known: BTreeSet<_> = old
-                .iter()
-                .flat_map(|old| &old.quotas)
-                .map(|(entity, key, value)| (entity, key, value.get().to_bits()))
-                .collect();
-            for (entity, key, value) in &new.quotas {
-                if !known.contains(&(entity, key, value.get().to_bits()))
-                    || image.quotas().find(entity.clone(), *key).is_none()
-                {
-                    records.push(Record::Quota {
-                        entity: entity.clone(),
-                        key: *key,
-                        value: Some(*value),
-                    });
-                }
-            }
-        }
-        self.add(records);
+        let topic = DeletedTopic {
+            id: topic.id(),
+            name: topic.name().to_string(),
+        };
+        let deletion = kept::keep(self.settings, &self.image, &topic, now, KEPT_AT_LEAST)
+            .ok_or(MirrorError::Outdated)?;
+        let protection = Record::Config {
+            resource: Resource::Topic(id),
+            key: DELETE_PROTECTION.to_owned(),
+            value: Some("true".to_owned()),
+        };
+        self.add(vec![deletion, protection]);
+        Ok(())
     }
 
     fn create(
@@ -184,8 +189,15 @@ impl Plan<'_> {
             .clone();
         let (id, epoch) = (topic.id(), epoch_above(source)?);
         match (&source.first_state, self.image.mirrors().writer_of(id)) {
-            (Some(_), None) if self.image.is_tiered(id) => {
-                return Err(MirrorError::Topic { topic: source.name.clone(), reason: "it uses tiered storage, whose records a reversal cannot take back: delete the local topic to copy it again".to_owned() });
+            (Some(_), None)
+                if self.image.is_tiered(id) && self.image.feature_level() < FAILOVER_SINCE =>
+            {
+                return Err(MirrorError::Topic {
+                    topic: source.name.clone(),
+                    reason: format!(
+                        "a tiered topic can only be reversed at feature level {FAILOVER_SINCE}: run `ottla cluster upgrade`"
+                    ),
+                });
             }
             (Some(state), None) => {
                 self.add(vec![Record::of_mirrored_topic(id, state)]);
@@ -223,8 +235,14 @@ impl Plan<'_> {
             ));
         }
         let old = self.image.topic_overrides(id).cloned().unwrap_or_default();
-        let new = TopicConfig::check(&source.settings_over(&old))
-            .map_err(|error| refused(&source.name, error))?;
+        let new = configs::check_topic_values(
+            self.settings,
+            &self.image,
+            &source.name,
+            &old,
+            &source.settings_over(&old),
+        )
+        .map_err(|error| refused(&source.name, error))?;
         self.add(configs::difference(&ConfigResource::Topic(id), &old, &new));
         Ok(())
     }

@@ -9,7 +9,7 @@ use ottla_metadata::record::{Record, SECURITY_SINCE};
 use ottla_metadata::{ConfigResource, MetadataImage};
 
 use crate::command::{AlterCredentials, AlterQuotas, SecurityError};
-use crate::decide::Decision;
+use crate::decide::{Decision, mirrors};
 
 fn check_level(image: &MetadataImage) -> Result<(), SecurityError> {
     match image.feature_level() {
@@ -32,9 +32,12 @@ pub(super) fn create_acls(
     image: &MetadataImage,
     acls: &[Acl],
 ) -> Decision<Result<(), SecurityError>> {
-    let new = acls.iter().filter(|acl| !image.acls().contains(acl));
-    let new: BTreeSet<&Acl> = new.collect();
-    at_level(image, new.into_iter().map(|acl| acl_record(acl, true)))
+    let acls: BTreeSet<&Acl> = acls.iter().collect();
+    let new = acls
+        .iter()
+        .filter(|acl| !image.acls().contains(acl))
+        .map(|acl| acl_record(acl, true));
+    at_level(image, mirrors::release(image, &acls).into_iter().chain(new))
 }
 
 /// The outcome is what each filter matched. An ACL that two filters match is in both lists.
@@ -45,11 +48,12 @@ pub(super) fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decis
     });
     let matched: Vec<Vec<Acl>> = matched.collect();
     let gone: BTreeSet<&Acl> = matched.iter().flatten().collect();
-    let records = gone.into_iter().map(|acl| acl_record(acl, false));
-    Decision::last(records.collect(), matched)
+    let mut records = mirrors::release(image, &gone);
+    records.extend(gone.into_iter().map(|acl| acl_record(acl, false)));
+    Decision::last(records, matched)
 }
 
-pub(super) fn acl_record(acl: &Acl, is_present: bool) -> Record {
+fn acl_record(acl: &Acl, is_present: bool) -> Record {
     let acl = acl.clone();
     Record::Acl { acl, is_present }
 }

@@ -398,7 +398,8 @@ pub(super) fn delete(
     let deleted = resolved.iter().flatten();
     let records = deleted
         .map(|topic| {
-            let kept = now.and_then(|now| kept::keep(settings, image, topic, now));
+            let kept = now
+                .and_then(|now| kept::keep(settings, image, topic, now, std::time::Duration::ZERO));
             kept.unwrap_or_else(|| Record::TopicRemoval {
                 id: topic.id.to_bytes(),
             })

@@ -59,9 +59,10 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
             Record::PartitionChange(PartitionChange { topic, .. })
             | Record::UncleanElection { topic, .. },
         ) => id == topic,
-        (Record::Topic { id, .. }, Record::Config { resource, .. }) => {
-            *resource == Resource::Topic(*id)
-        }
+        (
+            Record::Topic { id, .. } | Record::TopicDeletion { id, .. },
+            Record::Config { resource, .. },
+        ) => *resource == Resource::Topic(*id),
         // Until these changes, a restored partition still names the leader that it had at the deletion. The elections
         // after them may be cut off, because the next heartbeats would hold them too.
         (Record::TopicRestoration { id, .. }, Record::PartitionChange(change)) => {
@@ -76,7 +77,10 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
         }
         // A follower that saw the new leader without the record of its election would refuse to follow it.
         (Record::PartitionChange(_), Record::UncleanElection { .. })
-        | (Record::Mirror { .. }, Record::Acl { .. } | Record::Quota { .. })
+        | (
+            Record::Mirror { .. },
+            Record::Acl { .. } | Record::Quota { .. } | Record::MirrorHistory { .. },
+        )
         | (
             Record::RemoteLog { .. } | Record::StoreHistory(_),
             Record::PartitionChange(_) | Record::StoreHistory(_),
@@ -112,6 +116,7 @@ pub(super) fn estimated_size(record: &Record) -> usize {
         Record::DirectoryStates { full, cordoned, .. } => (full.len() + cordoned.len()) * 16,
         Record::Mirror { .. }
         | Record::MirroredTopic { .. }
+        | Record::MirrorHistory { .. }
         | Record::RemoteStore(_)
         | Record::RemoteLog { .. }
         | Record::Backup { .. }

@@ -12,8 +12,8 @@ use crate::image::{
     ConfigResource, Deletion, DirectoryStatesImage, MetadataImage, MirrorsImage, Stamp,
 };
 use crate::record::{
-    CHECKUPS_SINCE, DIRECTORY_STATES_SINCE, Entry, FEATURE, FEATURE_MAX, MIRRORS_SINCE,
-    REMOTE_SINCE, REPAIR_SINCE, Record, Resource, STAMPS_SINCE,
+    CHECKUPS_SINCE, DIRECTORY_STATES_SINCE, Entry, FAILOVER_SINCE, FEATURE, FEATURE_MAX,
+    MIRRORS_SINCE, REMOTE_SINCE, REPAIR_SINCE, Record, Resource, STAMPS_SINCE,
 };
 use crate::remote::{StoreHistory, TIERING};
 use crate::{ImageVersion, TopicId};
@@ -146,6 +146,13 @@ impl MetadataImage {
             Record::Condition(condition) => Arc::make_mut(&mut self.conditions).set(condition),
             Record::Mirror { name, value } => {
                 self.mirrors.set(name, value.as_deref());
+                Ok(())
+            }
+            Record::MirrorHistory { name, value } => {
+                self.mirrors
+                    .find(name)
+                    .ok_or(RecordError::Field("mirror"))?;
+                self.mirrors.set_history(name, Some(value));
                 Ok(())
             }
             Record::MirroredTopic { topic, value } => {
@@ -316,6 +323,9 @@ impl MetadataImage {
         }
         if name == FEATURE && level < DIRECTORY_STATES_SINCE {
             self.directory_states = DirectoryStatesImage::default();
+        }
+        if name == FEATURE && level < FAILOVER_SINCE {
+            self.mirrors.forget_histories();
         }
         if name == FEATURE && level < STAMPS_SINCE {
             self.remote.set_history(&StoreHistory::default());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::TopicId;
 use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
-use crate::mirror::{Mirror, MirroredTopic};
+use crate::mirror::{Mirror, MirrorHistory, MirroredTopic};
 use crate::record::Record;
 
 /// All mirrors and their topics.
@@ -13,12 +13,18 @@ use crate::record::Record;
 pub struct MirrorsImage {
     by_name: CowMap<Arc<str>, Arc<Mirror>>,
     pub(crate) topics: CowMap<TopicId, Arc<MirroredTopic>>,
+    histories: CowMap<Arc<str>, Arc<MirrorHistory>>,
     digest: u64,
 }
 
 impl MirrorsImage {
     pub fn find(&self, name: &str) -> Option<&Arc<Mirror>> {
         self.by_name.find(name)
+    }
+
+    /// A mirror gets its history with its first change at feature level 16.
+    pub fn history(&self, name: &str) -> Option<&Arc<MirrorHistory>> {
+        self.histories.find(name)
     }
 
     /// Every mirror, by name.
@@ -59,6 +65,23 @@ impl MirrorsImage {
             None => self.by_name.remove(name),
         };
         self.replace([old.as_deref(), value].map(|it| Some(Record::of_mirror(name, it?))));
+        if value.is_none() {
+            self.set_history(name, None);
+        }
+    }
+
+    pub(super) fn set_history(&mut self, name: &str, value: Option<&MirrorHistory>) {
+        let old = match value {
+            Some(value) => self.histories.insert(name.into(), Arc::new(value.clone())),
+            None => self.histories.remove(name),
+        };
+        self.replace([old.as_deref(), value].map(|it| Some(Record::of_mirror_history(name, it?))));
+    }
+
+    pub(super) fn forget_histories(&mut self) {
+        for (name, _) in self.histories.clone().iter() {
+            self.set_history(name, None);
+        }
     }
 
     pub(super) fn set_topic(&mut self, id: TopicId, value: Option<&MirroredTopic>) {
@@ -75,7 +98,11 @@ impl MirrorsImage {
 
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
         let mirrors = self.iter().map(|(name, it)| Record::of_mirror(name, it));
-        mirrors.chain(
+        let histories = self
+            .histories
+            .iter()
+            .map(|(name, it)| Record::of_mirror_history(name, it));
+        mirrors.chain(histories).chain(
             self.topics
                 .iter()
                 .map(|(id, it)| Record::of_mirrored_topic(*id, it)),
@@ -89,6 +116,14 @@ impl Record {
         Self::Mirror {
             name: name.to_owned(),
             value: Some(Box::new(value.clone())),
+        }
+    }
+
+    /// The record that stores a mirror's history.
+    pub fn of_mirror_history(name: &str, value: &MirrorHistory) -> Self {
+        Self::MirrorHistory {
+            name: name.to_owned(),
+            value: Box::new(value.clone()),
         }
     }
 

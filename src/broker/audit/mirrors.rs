@@ -1,0 +1,41 @@
+//! Names the changes that a mirror makes. Its request holds only the new state, so the changes follow from the metadata before it.
+
+use ottla_metadata::MetadataImage;
+use ottla_metadata::mirror::MirrorChange;
+use ottla_wire::messages::update_mirror::UpdateMirrorRequest;
+use ottla_wire::reader::Reader;
+
+use super::targets::Target;
+
+/// Adds the source to the only target of an `UpdateMirror` request, and adds a target for each topic, ACL and quota.
+pub(super) fn expand(
+    targets: &mut Vec<Target>,
+    before: &MetadataImage,
+    request: &mut Reader<'_>,
+    version: i16,
+) -> Option<()> {
+    let request = UpdateMirrorRequest::decode(request, version).ok()?;
+    let (name, change) = (
+        &request.name,
+        MirrorChange::decode(&request.change).filter(|it| !it.validate_only)?,
+    );
+    let mirror = change
+        .mirror
+        .as_ref()
+        .or_else(|| Some(before.mirrors().find(name)?))?;
+    let source = format!("source {}", mirror.options.source.join(","));
+    let whole = targets.first_mut()?;
+    whole.detail.get_or_insert_with(|| source.clone());
+    let error = whole.error;
+    targets.extend(
+        change
+            .effects(name, before)
+            .into_iter()
+            .map(|(resource, effect)| Target {
+                name: resource,
+                detail: Some(format!("{effect} (mirror {name}, {source})")),
+                error,
+            }),
+    );
+    Some(())
+}

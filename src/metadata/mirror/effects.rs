@@ -1,0 +1,182 @@
+//! What a change of a mirror does to the cluster. The controller, the audit log and dry runs all use these functions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Mirror, MirrorChange, MirrorState, Phase, SourceTopic};
+use crate::record::Record;
+use crate::{MetadataImage, TopicId};
+
+impl Mirror {
+    /// The facts that bring the cluster's ACLs and quotas in line with this mirror when it is stored under `name`.
+    pub fn access_records(&self, name: &str, image: &MetadataImage) -> Vec<Record> {
+        let mut records = Vec::new();
+        // The rights that a promoted mirror has copied belong to the cluster.
+        if self.state == MirrorState::Promoted {
+            return records;
+        }
+        let old = image
+            .mirrors()
+            .find(name)
+            .filter(|it| it.state != MirrorState::Promoted);
+        if self.options.copy_acls {
+            let before = old.map_or(&[][..], |it| &it.acls);
+            let gone = before
+                .iter()
+                .filter(|acl| self.acls.binary_search(acl).is_err() && !self.has_released(acl));
+            let missing = self.acls.iter().filter(|acl| {
+                !(image.acls().contains(acl)
+                    || (self.has_released(acl) && before.binary_search(acl).is_ok()))
+            });
+            records.extend(gone.map(|acl| Record::Acl {
+                acl: acl.clone(),
+                is_present: false,
+            }));
+            records.extend(missing.map(|acl| Record::Acl {
+                acl: acl.clone(),
+                is_present: true,
+            }));
+        }
+        if self.options.copy_quotas {
+            let mut before: BTreeMap<_, _> = old
+                .iter()
+                .flat_map(|old| &old.quotas)
+                .map(|(entity, key, value)| ((entity, *key), *value))
+                .collect();
+            for (entity, key, value) in &self.quotas {
+                let (copied, current) = (
+                    before.remove(&(entity, *key)),
+                    image.quotas().find(entity.clone(), *key),
+                );
+                if current.is_none() || ![copied, current].contains(&Some(*value)) {
+                    records.push(Record::Quota {
+                        entity: entity.clone(),
+                        key: *key,
+                        value: Some(*value),
+                    });
+                }
+            }
+            for ((entity, key), value) in before {
+                // An operator who has changed a copied quota has taken it over.
+                if image.quotas().find(entity.clone(), key) == Some(value) {
+                    records.push(Record::Quota {
+                        entity: entity.clone(),
+                        key,
+                        value: None,
+                    });
+                }
+            }
+        }
+        records
+    }
+}
+
+impl MirrorChange {
+    /// Each resource that this change of the mirror `name` affects, with a description of the effect.
+    pub fn effects(&self, name: &str, image: &MetadataImage) -> Vec<(String, String)> {
+        let topic = |id: &[u8; 16]| image.topics().by_id(TopicId::from_wire(*id)?);
+        let mut effects = Vec::new();
+        for kept in self.addition.keep.iter().filter_map(topic) {
+            effects.push((
+                format!("Topic:{}", kept.name()),
+                format!(
+                    "delete the topic with the id {}, and keep it restorable",
+                    kept.id()
+                ),
+            ));
+        }
+        for (id, state) in &self.states {
+            let is_new = |id| {
+                image
+                    .mirrors()
+                    .topic(id)
+                    .is_some_and(|old| old.phase != state.phase)
+            };
+            let verb = match state.phase {
+                Phase::Following => "follow the source",
+                Phase::Frozen(_) => "freeze",
+                Phase::Aborting(_) => "abort the open transactions",
+                Phase::Promoted(_) => "promote",
+            };
+            effects.extend(
+                topic(id)
+                    .filter(|it| is_new(it.id()))
+                    .map(|it| (format!("Topic:{}", it.name()), verb.to_owned())),
+            );
+        }
+        for source in &self.topics {
+            let changes = source.changes(image);
+            if !changes.is_empty() {
+                effects.push((format!("Topic:{}", source.name), changes.join(", ")));
+            }
+        }
+        for record in self
+            .mirror
+            .iter()
+            .flat_map(|it| it.access_records(name, image))
+        {
+            match record {
+                Record::Acl { acl, is_present } => effects.push((
+                    "Acl".to_owned(),
+                    format!("{} {acl}", if is_present { "add" } else { "remove" }),
+                )),
+                Record::Quota { entity, key, value } => {
+                    let [old, new] = [image.quotas().find(entity.clone(), key), value]
+                        .map(|it| Some(it?.get().to_string()));
+                    effects.push((
+                        format!("Quota:{entity}"),
+                        assignment(key.name(), old.as_ref(), new.as_ref()),
+                    ));
+                }
+                _ => {}
+            }
+        }
+        effects
+    }
+}
+
+impl SourceTopic {
+    fn changes(&self, image: &MetadataImage) -> Vec<String> {
+        let (local, count) = (image.topics().by_name(&self.name), self.partition_count);
+        let old = local
+            .and_then(|it| image.topic_overrides(it.id()))
+            .cloned()
+            .unwrap_or_default();
+        let mut changes = Vec::new();
+        let new = if self
+            .first_state
+            .as_ref()
+            .is_some_and(|it| it.reversal.is_none())
+        {
+            changes.push(format!("create with a partition count of {count}"));
+            self.settings.iter().cloned().collect()
+        } else {
+            changes.extend(
+                self.first_state
+                    .as_ref()
+                    .map(|_| "make read-only".to_owned()),
+            );
+            if local.is_some_and(|it| usize::try_from(count) != Ok(it.partition_count())) {
+                changes.push(format!("grow to {count} partitions"));
+            }
+            self.settings_over(&old)
+        };
+        let keys: BTreeSet<_> = old
+            .keys()
+            .chain(new.keys())
+            .filter(|key| old.get(*key) != new.get(*key))
+            .collect();
+        changes.extend(
+            keys.into_iter()
+                .map(|key| assignment(key, old.get(key), new.get(key))),
+        );
+        changes
+    }
+}
+
+fn assignment(key: &str, old: Option<&String>, new: Option<&String>) -> String {
+    let was = old.map(|old| format!(" (was {old})")).unwrap_or_default();
+    match new {
+        Some(new) => format!("set {key}={new}{was}"),
+        None => format!("delete {key}{was}"),
+    }
+}
