@@ -13,6 +13,7 @@ mod downloads;
 mod identity;
 mod lending;
 mod losses;
+mod mirrored;
 mod partition;
 mod prefix;
 mod problems;
@@ -268,6 +269,7 @@ impl Agent {
                     Box::pin(lending::lend(&self, key, offsets, is_ordered)).await,
                 );
             }
+            Call::Upload(key, answer) => send(answer, rounds::catch_up(&self, key).await),
             Call::Locate(key, from, answer) => {
                 send(answer, downloads::locate(&self, key, from).await);
             }

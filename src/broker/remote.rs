@@ -43,6 +43,8 @@ pub enum Call {
     /// Looks in the backups for the first records of a hole. Unless the flag says that an operator asks, a search that has found
     /// nothing is not repeated.
     Lend(ReplicaKey, Range<Offset>, bool, Answer<Option<Lent>>),
+    /// Uploads what is due in a partition, and applies its local retention.
+    Upload(ReplicaKey, Answer<()>),
 }
 
 /// What the data cores share with that thread.

@@ -57,7 +57,7 @@ impl Copier {
     /// Keeps one lane for each unpromoted partition that this broker leads.
     pub(super) fn follow(
         &self,
-        broker: &Broker,
+        broker: &Arc<Broker>,
         image: &MetadataImage,
         name: &str,
         mirror: &Mirror,
@@ -86,7 +86,8 @@ impl Copier {
                     .is_some()
                     .then(|| old.remove(&replica.key()))
                     .flatten();
-                let lane = known.unwrap_or_else(|| Rc::new(Lane::new(replica, state.clone())));
+                let lane = known
+                    .unwrap_or_else(|| Rc::new(Lane::new(broker.clone(), replica, state.clone())));
                 let config = config
                     .get_or_insert_with(|| apply::topic_config(broker.here(), image, topic.id()));
                 lane.follow(mirror, state, config, partition.leader_epoch);

@@ -50,6 +50,8 @@ pub(super) struct Feed {
     wake: Notify,
     /// When the last fetch was sent whose whole answer has been taken in.
     pub(super) answered_at: Cell<WallMillis>,
+    /// The same for the last answer that was nearly empty, so that no partition was left out for lack of room.
+    pub(super) had_room_at: Cell<WallMillis>,
 }
 
 impl Feed {
@@ -58,6 +60,7 @@ impl Feed {
             changed: RefCell::default(),
             wake: Notify::new(),
             answered_at: Cell::new(WallMillis::NONE),
+            had_room_at: Cell::new(WallMillis::NONE),
         }
     }
 
@@ -159,7 +162,9 @@ impl Task {
             self.copier.unrouted.notify_one();
             return None;
         };
-        let led = lane.led().filter(|(_, log)| !lane.awaits_followers(log));
+        let led = lane
+            .led()
+            .filter(|(_, log)| !lane.awaits_followers(log) && !lane.awaits_store(log));
         let verdict = led
             .as_ref()
             .map(|(_, log)| lane.progress.borrow().before_fetch(log));
@@ -177,8 +182,10 @@ impl Task {
                 return None;
             }
         };
-        if lane.progress.borrow().source_start > log.start {
+        let source_start = lane.progress.borrow().source_start;
+        if source_start > log.start {
             // The log start follows once the high watermark has passed it.
+            lane.record_start(&log, source_start.min(log.high_watermark));
             self.feed.look_again(key);
         }
         let name = lane.replica.topic();
@@ -279,6 +286,9 @@ impl Task {
         }
         if throttle.is_zero() {
             self.feed.answered_at.set(sent_at);
+            if i32::try_from(answer.frame().len()).is_ok_and(|size| size < self.bytes_max / 16) {
+                self.feed.had_room_at.set(sent_at);
+            }
         }
         self.find_starts(&out_of_range).await?;
         pause = pause.max(throttle.min(TRANSFER_WITHIN));
@@ -335,6 +345,7 @@ impl Task {
     /// Asks where the source's logs begin, because they do not contain the ends of these lanes.
     async fn find_starts(&mut self, lanes: &[Rc<Lane>]) -> Result<()> {
         let names: Vec<_> = lanes.iter().map(|it| it.name()).collect();
+        let (ends, _) = self.source.offsets(&names, At::Latest).await;
         let (starts, asked) = self.source.offsets(&names, At::Earliest).await;
         for (lane, name) in lanes.iter().zip(&names) {
             let key = lane.replica.key();
@@ -342,11 +353,10 @@ impl Task {
             let led = lane
                 .led()
                 .filter(|(_, log)| asked.is_some_and(|it| it.offset == log.end));
-            match (
-                led,
-                starts.get(name).and_then(|start| Offset::from_wire(*start)),
-            ) {
-                (Some((_, log)), Some(start)) => {
+            let [start, end] = [&starts, &ends].map(|all| Offset::from_wire(*all.get(name)?));
+            match (led, start.zip(end)) {
+                // Kafka also gives this answer while it cannot find a tiered segment.
+                (Some((_, log)), Some((start, end))) if !(start..end).contains(&log.end) => {
                     let verdict = lane.progress.borrow_mut().on_out_of_range(&log, start);
                     lane.obey(&log, verdict).await;
                 }

@@ -1,5 +1,7 @@
 //! One mirrored partition that this broker leads: it carries out the verdicts of [`Progress`], and reports its state.
 
+mod tier;
+
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use ottla_storage::{LeaderEpoch, Offset};
 use super::feed::Feed;
 use super::progress::{Fork, Log, Progress, Rules, Verdict, unusable};
 use super::status::{PartitionReport, Producers, Scope};
+use crate::broker::Broker;
 use crate::clock;
 use crate::config::TopicConfig;
 use crate::metadata::mirror::{Mirror, MirrorState, MirroredTopic, OpenTransaction, Phase};
@@ -22,8 +25,8 @@ use crate::wire::Uuid;
 
 /// With this many bytes above the high watermark, the next fetch waits. Otherwise the followers would fall out of the ISR.
 const UNREPLICATED_BYTES_MAX: usize = 1 << 20;
-/// After this long, the status names the wait for the followers.
-const REPLICATION_MS_MAX: i64 = 10_000;
+/// After this long without an append, the status names the wait for the followers or for the source's records.
+const STANDSTILL_MS_MAX: i64 = 10_000;
 /// A source answers twice a second. After this long without an answer, a lag of 0 is no longer believed.
 const SILENCE_MS_MAX: u64 = 3000;
 /// A wait that lasts this long is a problem. A failover of Kafka takes about half of it.
@@ -38,6 +41,7 @@ pub(super) struct Route {
 }
 
 pub(super) struct Lane {
+    broker: Arc<Broker>,
     pub(super) replica: Arc<Replica>,
     pub(super) progress: RefCell<Progress>,
     pub(super) state: RefCell<Arc<MirroredTopic>>,
@@ -59,12 +63,18 @@ pub(super) struct Lane {
     began_at: WallMillis,
     /// Since when every report has found the partition waiting, without an append in between.
     waiting_since: Cell<Option<MonoMillis>>,
+    tier: RefCell<tier::Tier>,
 }
 
 impl Lane {
-    pub(super) fn new(replica: Arc<Replica>, state: Arc<MirroredTopic>) -> Self {
+    pub(super) fn new(
+        broker: Arc<Broker>,
+        replica: Arc<Replica>,
+        state: Arc<MirroredTopic>,
+    ) -> Self {
         let now = clock::wall();
         Self {
+            broker,
             replica,
             progress: RefCell::default(),
             state: RefCell::new(state),
@@ -80,6 +90,7 @@ impl Lane {
             appended_at: Cell::new(now),
             began_at: now,
             waiting_since: Cell::default(),
+            tier: RefCell::default(),
         }
     }
 
@@ -125,6 +136,7 @@ impl Lane {
                 .safe_since
                 .max(Some(WallMillis::from_millis(state.complete_at)));
         }
+        self.tier.borrow_mut().configure(config);
         self.state.replace(state.clone());
         self.is_paused.set(mirror.state == MirrorState::Paused);
         if self.leader_epoch.replace(leader_epoch) != leader_epoch || !self.is_active() {
@@ -216,12 +228,22 @@ impl Lane {
         let View::Led(led) = &**self.replica.view() else {
             return None;
         };
+        let remote = self.broker.remote.log(self.replica.key());
+        let remote_end = remote.and_then(|it| Offset::from_wire(it.end));
+        // A log that has begun anew at the end of the remote log has no epoch by which the source could compare it.
+        let uploaded_epoch = remote
+            .filter(|_| remote_end == Some(led.log.log_end()))
+            .and_then(|it| LeaderEpoch::from_wire(it.last_epoch));
         let log = Log {
-            start: led.log.log_start(),
+            start: self.broker.remote.log_start(self.replica.key(), &led.log),
             high_watermark: led.high_watermark(),
             end: led.log.log_end(),
             has_open_transaction: led.log.last_stable_offset(led.log.log_end()) < led.log.log_end(),
-            last_epoch: led.log.last_epoch(),
+            last_epoch: led.log.last_epoch().or(uploaded_epoch),
+            remote_end: self
+                .replica
+                .is_tiered()
+                .then(|| remote_end.unwrap_or_default()),
         };
         (led.state.leader_epoch == self.leader_epoch.get()).then(|| (led.clone(), log))
     }
@@ -235,6 +257,12 @@ impl Lane {
         let Some(step) = verdict.map_err(|reason| self.stop(reason)).ok().flatten() else {
             return false;
         };
+        // T1: the metadata get a new start before the local log does.
+        if let Step::StartAt(start) = step
+            && self.record_start(log, start)
+        {
+            return false;
+        }
         let taken = self
             .replica
             .mirror(self.leader_epoch.get(), log.end, step.clone())
@@ -249,6 +277,7 @@ impl Lane {
                     0
                 };
                 self.unreplicated_bytes.set(before + records.len());
+                self.tier.borrow_mut().appended(records.len());
                 self.appended_at.set(clock::wall());
                 self.waiting_since.take();
             }
@@ -290,6 +319,24 @@ impl Lane {
         report
     }
 
+    /// Why the copy does not advance.
+    fn obstacle(&self, now: WallMillis, log: &Log) -> Option<String> {
+        let is_overdue =
+            |at: WallMillis| at.millis_since(self.appended_at.get()) > STANDSTILL_MS_MAX;
+        if log.high_watermark < log.end && is_overdue(now) {
+            return Some("the local replicas have not confirmed the last records: run `ottla cluster health`".to_owned());
+        }
+        let is_behind = self.is_watched() && self.progress.borrow().source_end() > Some(log.end);
+        if is_behind
+            && self
+                .route()
+                .is_some_and(|it| is_overdue(it.feed.had_room_at.get()))
+        {
+            return Some("the source has further records but does not send them: if they are tiered, check its object store".to_owned());
+        }
+        self.store_fault(log).or_else(|| self.wait.borrow().clone())
+    }
+
     fn status(&self, log: Option<&Log>) -> PartitionStatus {
         let (now, progress) = (clock::wall(), self.progress.borrow());
         let lag = progress
@@ -302,10 +349,10 @@ impl Lane {
             .unsigned_abs();
         let wait = match log {
             None => Some("the local log is not open yet".to_owned()),
-            Some(log) if log.high_watermark < log.end && now.millis_since(self.appended_at.get()) > REPLICATION_MS_MAX => {
-                Some("the local replicas have not confirmed the last records: run `ottla cluster health`".to_owned())
-            }
-            Some(_) => self.wait.borrow().clone().or_else(|| (lag == Some(0) && age > SILENCE_MS_MAX).then(|| "the source has not confirmed its end for a few seconds".to_owned())),
+            Some(log) => self.obstacle(now, log).or_else(|| {
+                (lag == Some(0) && age > SILENCE_MS_MAX)
+                    .then(|| "the source has not confirmed its end for a few seconds".to_owned())
+            }),
         };
         let active = if wait.is_some() {
             PartitionState::Waiting

@@ -14,17 +14,23 @@ use crate::replica::mirrored::Step;
 /// What an operator can do about a partition whose history differs from the source's.
 pub(super) const WAYS_OUT: &str = "delete the local topic to copy it again, or keep this copy with `ottla mirror promote --force --topic`";
 
+/// A copy that has not been complete for this long is catching up.
+const CAUGHT_UP_FOR: Duration = Duration::from_mins(1);
+
 /// A step, nothing, or the reason to stop.
 pub(super) type Verdict = Result<Option<Step>, String>;
 
 /// The local log at one moment.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Log {
+    /// The start of both tiers.
     pub(super) start: Offset,
     pub(super) high_watermark: Offset,
     pub(super) end: Offset,
     pub(super) has_open_transaction: bool,
     pub(super) last_epoch: Option<LeaderEpoch>,
+    /// Where the remote log ends, if the topic is tiered.
+    pub(super) remote_end: Option<Offset>,
 }
 
 /// One partition's part of a reversal.
@@ -96,10 +102,23 @@ impl Progress {
         self.safe_since = self.safe_since.max(self.complete_at);
     }
 
+    /// Whether the mirror copies a backlog, and so may write much faster than the source's producers.
+    pub(super) fn is_catching_up(&self, now: WallMillis, log: &Log) -> bool {
+        self.source_end() > Some(log.end)
+            && self
+                .complete_at
+                .is_none_or(|at| at.saturating_add(CAUGHT_UP_FOR) < now)
+    }
+
     /// What has to happen before the next fetch.
     pub(super) fn before_fetch(&self, log: &Log) -> Verdict {
         match self.fork_ahead(log) {
             Some(fork) if log.end > fork.shared_end => self.set_aside(fork.shared_end, log),
+            // Local retention moves the start of a tiered log, unless the log has to begin anew.
+            _ if log.remote_end.is_some() => {
+                let start = self.source_start.max(log.start);
+                Ok((start > log.end).then_some(Step::StartAt(start)))
+            }
             _ => {
                 let can_follow = self.source_start.min(log.high_watermark) > log.start;
                 Ok(can_follow.then(|| Step::StartAt(self.source_start.min(log.end))))
@@ -188,6 +207,12 @@ impl Progress {
     }
 
     fn set_aside(&self, from: Offset, log: &Log) -> Verdict {
+        if log.remote_end > Some(from) {
+            return Err(format!(
+                "the records from offset {from} on never reached the source, and tiered storage cannot take them back: \
+                 delete the local topic to copy it again"
+            ));
+        }
         // Each replica compacts by itself, so the leader's log says nothing about what the others have removed.
         if self.rules.tombstones_last.is_some() && from > log.start {
             return Err(format!(

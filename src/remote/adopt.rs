@@ -94,10 +94,11 @@ async fn search(
         // After an unclean election, a later leader may have replaced the records of an upload that was never recorded.
         let shared_end = named.end.min(local_end);
         let named = named.starting_at(lowest);
-        if shared_end > joint
-            && remains
-                .is_contradicted(leader, &named, shared_end - 1)
-                .await?
+        if leader.has_taken_back(&named)
+            || (shared_end > joint
+                && remains
+                    .is_contradicted(leader, &named, shared_end - 1)
+                    .await?)
         {
             contradicted.get_or_insert(named);
             continue;

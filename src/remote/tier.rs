@@ -3,7 +3,7 @@
 //! T1: the local log's start moves only up to the end of the remote log that the metadata have recorded.
 
 use async_trait::async_trait;
-use ottla_metadata::remote::LogChange;
+use ottla_metadata::remote::{LogChange, RemoteLog};
 
 use crate::adopt::adopt;
 use crate::name::Directory;
@@ -28,6 +28,11 @@ pub trait Leader: Source {
     async fn contradicts(&self, _chunk: &[u8], _offset: i64) -> Result<bool> {
         Ok(false)
     }
+
+    /// Whether this log ends with records that the reversal of a mirror has taken back. The local log may have none in their place yet.
+    fn has_taken_back(&self, _log: &RemoteLog) -> bool {
+        false
+    }
 }
 
 /// Deletes what can be deleted without asking the store, and returns the survey on which the last decision was made.
@@ -37,9 +42,7 @@ pub async fn trim(leader: &dyn Leader) -> Result<Survey> {
         return Ok(survey);
     }
     if survey.has_gap() {
-        let log = Box::new(ottla_metadata::remote::RemoteLog::empty_at(
-            survey.local_start,
-        ));
+        let log = Box::new(RemoteLog::empty_at(survey.local_start));
         leader
             .record(LogChange::Replace {
                 base: survey.log.manifest,

@@ -15,7 +15,7 @@ use ottla_storage::time::WallMillis;
 use ottla_storage::{Excerpt, LeaderEpoch, LogView, Offset, ReadError};
 
 use super::connection::Connection;
-use super::{Agent, aside, local, transfers};
+use super::{Agent, aside, local, mirrored, transfers};
 use crate::broker::apply::topic_config;
 use crate::clock;
 use crate::metadata::remote::{LogChange, RemoteChange, RemoteLog};
@@ -201,6 +201,12 @@ impl Leader for Partition {
             lost: self.agent.unreadable.of(self.key()),
             trusts_store: self.agent.trusts_store(),
         };
+        if let Some(state) = image.mirrors().topic(topic) {
+            let (end, last_epoch) = (led.log.log_end().get(), led.log.last_epoch());
+            let awaits_cut = mirrored::is_reversed(state, partition, end, last_epoch);
+            survey.tiering =
+                mirrored::restricted(survey.tiering, state, awaits_cut).ok_or(Error::Outdated)?;
+        }
         if local_start == led.log.log_end() {
             return Ok(survey);
         }
@@ -257,6 +263,13 @@ impl Leader for Partition {
                 .remote()
                 .is_overtaken(self.key().topic, self.key().partition);
         Ok(was_acknowledged && own.bytes() != uploaded.bytes())
+    }
+
+    fn has_taken_back(&self, log: &RemoteLog) -> bool {
+        let (image, ReplicaKey { topic, partition }) = (self.agent.image(), self.key());
+        let last_epoch = LeaderEpoch::from_wire(log.last_epoch);
+        let state = image.mirrors().topic(topic);
+        state.is_some_and(|it| mirrored::is_reversed(it, partition, log.end, last_epoch))
     }
 
     fn start_locally_at(&self, start: i64) {

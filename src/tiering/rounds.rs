@@ -8,15 +8,15 @@ use std::rc::Rc;
 
 use futures_util::{StreamExt, stream};
 use ottla_client::remote::BrokerStatus;
-use ottla_remote::Result;
 use ottla_remote::copy::is_worth_tiering;
 use ottla_remote::plan::Survey;
 use ottla_remote::tier::{self, Leader};
+use ottla_remote::{Error, Result};
 use tokio::sync::{Mutex, Semaphore};
 
 use super::partition::Partition;
 use super::problems::Subject;
-use super::{Agent, spawn, unreadable};
+use super::{Agent, local, spawn, unreadable};
 use crate::replica::ReplicaKey;
 
 /// The partitions that are visited at once, and those that use the store at once.
@@ -172,6 +172,20 @@ async fn step(agent: &Agent, partition: &Partition, forced_end: i64) -> Result<b
     // With no local retention at all, the active segment is always due. It waits for the next round, or its objects would be tiny.
     survey.pending.retain(|it| it.is_sealed);
     Ok(has_stepped && (survey.needs_store() || survey.log.end < forced_end))
+}
+
+/// Uploads the segments that are due and applies local retention, without waiting for the next round.
+pub(super) async fn catch_up(agent: &Rc<Agent>, key: ReplicaKey) -> Result<()> {
+    if let Some(problem) = agent.problems.of(Subject::Store) {
+        return Err(local(problem));
+    }
+    let led = agent.led(&|topic| topic.id() == key.topic);
+    let partition = led
+        .iter()
+        .find(|it| it.key() == key)
+        .ok_or(Error::Outdated)?;
+    while step(agent, partition, 0).await? {}
+    Ok(())
 }
 
 /// Replaces lost objects, and moves the stable records of a partition into its tier, so that a backup does not need a second copy of them.

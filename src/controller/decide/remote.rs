@@ -6,6 +6,7 @@
 mod history;
 mod restore;
 
+use ottla_metadata::mirror::Phase;
 use ottla_metadata::record::{REMOTE_SINCE, Record, STAMPS_SINCE};
 use ottla_metadata::remote::{LogChange, RemoteChange, RemoteLog, RemoteStore};
 use ottla_metadata::{MetadataImage, PartitionIndex, TopicId};
@@ -170,6 +171,11 @@ fn changed_log(
         .by_id(topic)
         .and_then(|it| it.partition(index));
     if !image.is_tiered(topic) || partition.is_none_or(|it| it.leader_epoch.get() != leader_epoch) {
+        return Err(RemoteError::Outdated);
+    }
+    // A promotion or a reversal is deciding on the logs as they are.
+    let mirrored = image.mirrors().topic(topic);
+    if mirrored.is_some_and(|it| matches!(it.phase, Phase::Frozen(_))) {
         return Err(RemoteError::Outdated);
     }
     let current = image

@@ -107,6 +107,12 @@ fn a_reversal_cuts_only_the_reported_records_and_none_of_a_compacted_log() {
     };
     assert_eq!(progress.before_fetch(&copied), Ok(None));
     assert!(progress.on_divergence(&copied, offset(12)).is_err());
+    let tiered = |end| Log {
+        remote_end: Some(offset(end)),
+        ..log(15)
+    };
+    assert!(progress.before_fetch(&tiered(10)).is_ok());
+    assert!(progress.before_fetch(&tiered(11)).is_err());
     progress.rules.tombstones_last = Some(Duration::MAX);
     assert!(progress.before_fetch(&log(15)).is_err());
 }

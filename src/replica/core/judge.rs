@@ -192,7 +192,9 @@ impl Facts {
                 })
             }
             (&Removal::Reversal(asked, from), Leads(_)) if is_mirrored_in(asked) => {
-                Some(Step::Truncate(from, Fate::SetAside))
+                // T4: uploaded records are never replaced.
+                let is_local = self.floor.is_none_or(|floor| floor.end <= from);
+                is_local.then_some(Step::Truncate(from, Fate::SetAside))
             }
             (
                 &Removal::Uploaded {

@@ -99,7 +99,8 @@ impl Floor {
         let differs = at_floor
             .zip(self.last_epoch)
             .is_some_and(|(local, remote)| local != remote);
-        // A log with records of the uploader, or of a later leader, has already been found to agree.
+        // A log with records of the uploader, or of a later leader, has already been found to agree. This also holds for
+        // a mirrored log, because a leader copies only epochs below its own (X2).
         log_end < self.end || (differs && at_end < self.uploader_epoch)
     }
 }

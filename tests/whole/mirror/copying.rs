@@ -1,5 +1,7 @@
 //! What a running mirror copies, and what it refuses.
 
+mod tiered;
+
 use rustix::process::Signal;
 
 use super::{

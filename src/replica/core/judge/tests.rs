@@ -110,6 +110,17 @@ fn x1_only_the_current_mirror_removes_mirrored_records() {
 }
 
 #[test]
+fn t4_a_reversal_cuts_no_uploaded_record() {
+    let facts = Facts {
+        floor: Some(Floor::of(&RemoteLog::empty_at(15))),
+        ..leader(Writers::Mirror, true)
+    };
+    let cut = |from: u32| facts.judge(&Removal::Reversal(5.into(), from.into()));
+    assert_eq!(cut(15), Ok(Step::Truncate(15.into(), Fate::SetAside)));
+    assert_eq!(cut(14), DECLINED);
+}
+
+#[test]
 fn t1_the_local_start_stays_within_the_recorded_remote_log() {
     let ask = |is_tiered, epoch: u16, recorded: Option<u32>| {
         leader(Writers::Clients, is_tiered).judge(&Removal::Uploaded {

@@ -4,7 +4,7 @@
 //! and no error, so the other partitions of the fetch do not wait for the store.
 
 use ottla_replica::Replica;
-use ottla_storage::Offset;
+use ottla_storage::{LeaderEpoch, Offset};
 use ottla_wire::error_code::ErrorCode;
 
 use super::{Look, Moment, PartitionAsk, PartitionRead, Reader, Reading, check_epoch, read_moment};
@@ -43,7 +43,9 @@ pub(super) fn read(
         if let Some(chunk) = remote.view_at(replica.key(), offset) {
             // More records follow the chunk, so waiting would only slow the reader down.
             reading.is_urgent = true;
-            // T4: uploaded records are never replaced, so the reader's epoch needs no check.
+            // A chunk knows only its own epochs. They can still show that a mirror has copied a record that was replaced before the upload.
+            let before = chunk.epoch_at(offset.saturating_sub(1));
+            let is_replaced = ask.last_fetched_epoch < LeaderEpoch::to_wire(before);
             read_moment(
                 &Moment {
                     log: &chunk,
@@ -51,7 +53,11 @@ pub(super) fn read(
                     ..*moment
                 },
                 &PartitionAsk {
-                    last_fetched_epoch: -1,
+                    last_fetched_epoch: if is_replaced {
+                        ask.last_fetched_epoch
+                    } else {
+                        -1
+                    },
                     ..*ask
                 },
                 reader,

@@ -1,0 +1,124 @@
+//! What a lane asks of tiered storage. It never waits for an answer, because its feed serves other partitions too.
+
+use std::time::Duration;
+
+use ottla_storage::Offset;
+use ottla_storage::time::MonoMillis;
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+use super::Lane;
+use crate::broker::remote::{Answer, Call, Remote};
+use crate::clock;
+use crate::config::TopicConfig;
+use crate::mirror::progress::Log;
+use crate::replica::ReplicaKey;
+
+/// The largest portion. A lane asks for an upload after each portion, and copies one more while that upload runs.
+const PORTION_BYTES_MAX: u32 = 256 << 20;
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct Tier {
+    portion_bytes: u64,
+    /// The bytes that were appended since the current portion began.
+    appended_bytes: u64,
+    upload: Request,
+    start: Request,
+}
+
+impl Tier {
+    pub(super) fn configure(&mut self, config: &TopicConfig) {
+        self.portion_bytes = config.segment_size.min(PORTION_BYTES_MAX).into();
+    }
+
+    pub(super) fn appended(&mut self, bytes: usize) {
+        self.appended_bytes += bytes as u64;
+    }
+}
+
+/// A call of which at most one is under way.
+#[derive(Default)]
+struct Request {
+    answer: Option<oneshot::Receiver<Result<(), String>>>,
+    /// When and why the last call that has ended has failed.
+    failure: Option<(MonoMillis, String)>,
+}
+
+impl Request {
+    /// Makes the call, unless the last one is still under way or has just failed. Returns whether it did.
+    fn send(&mut self, remote: &Remote, call: impl FnOnce(Answer<()>) -> Call) -> bool {
+        let now = clock::mono();
+        match self.answer.as_mut().map(oneshot::Receiver::try_recv) {
+            Some(Err(TryRecvError::Empty)) => return false,
+            Some(Ok(result)) => self.failure = result.err().map(|reason| (now, reason)),
+            Some(Err(TryRecvError::Closed)) | None => {}
+        }
+        let (answer, answered) = oneshot::channel();
+        let is_due = self
+            .failure
+            .as_ref()
+            .is_none_or(|(at, _)| now.since(*at) >= RETRY_AFTER);
+        let is_sent = is_due
+            && remote
+                .calls
+                .get()
+                .is_some_and(|calls| calls.try_send(call(answer)).is_ok());
+        self.answer = is_sent.then_some(answered);
+        is_sent
+    }
+}
+
+impl Lane {
+    /// Asks the controller to move the start of a tiered log. Returns whether the log still starts earlier.
+    pub(in crate::mirror) fn record_start(&self, log: &Log, start: Offset) -> bool {
+        let is_needed = log.remote_end.is_some() && start > log.start;
+        if is_needed {
+            let call =
+                |answer| Call::StartAt(self.replica.key(), self.leader_epoch.get(), start, answer);
+            self.tier.borrow_mut().start.send(&self.broker.remote, call);
+        }
+        is_needed
+    }
+
+    /// Asks for an upload if a portion is full, and returns whether the next fetch has to wait for the store.
+    pub(in crate::mirror) fn awaits_store(&self, log: &Log) -> bool {
+        let mut tier = self.tier.borrow_mut();
+        let call = |answer| Call::Upload(self.replica.key(), answer);
+        if log.remote_end.is_some()
+            && tier.appended_bytes >= tier.portion_bytes
+            && tier.upload.send(&self.broker.remote, call)
+            && tier.upload.failure.is_none()
+        {
+            tier.appended_bytes = 0;
+        }
+        self.is_ahead_of_uploads(&tier, log) || self.doubts_remote_log()
+    }
+
+    /// A copy that has caught up is never held back, just as the producers of a tiered topic are not.
+    fn is_ahead_of_uploads(&self, tier: &Tier, log: &Log) -> bool {
+        log.remote_end.is_some()
+            && tier.appended_bytes >= tier.portion_bytes
+            && self.progress.borrow().is_catching_up(clock::wall(), log)
+    }
+
+    /// T4: whether the store may have records that the metadata do not know, so that nobody may write.
+    pub(super) fn doubts_remote_log(&self) -> bool {
+        let (image, ReplicaKey { topic, partition }) =
+            (self.broker.metadata.load(), self.replica.key());
+        self.replica.is_tiered()
+            && (image.may_have_forgotten_uploads(topic, partition)
+                || image.remote().is_overtaken(topic, partition))
+    }
+
+    /// Why the store keeps the partition from being copied. Uploads that are merely slow show as lag.
+    pub(super) fn store_fault(&self, log: &Log) -> Option<String> {
+        if self.doubts_remote_log() {
+            return Some("the object store may have records that the metadata do not know: see `ottla remote status`".to_owned());
+        }
+        let tier = self.tier.borrow();
+        let (_, reason) = tier.upload.failure.as_ref()?;
+        self.is_ahead_of_uploads(&tier, log).then(|| {
+            format!("the copy would fill the disk, because its uploads fail ({reason}): see `ottla remote status`")
+        })
+    }
+}

@@ -1,0 +1,88 @@
+//! What tiered storage does differently for a topic that a mirror writes. Pure.
+
+use ottla_storage::LeaderEpoch;
+
+use crate::config::Tiering;
+use crate::metadata::PartitionIndex;
+use crate::metadata::mirror::{MirroredTopic, NO_MIRROR, Phase};
+
+/// Whether a log that ends at `end`, in `last_epoch`, has records that the topic's reversal takes back.
+pub(super) fn is_reversed(
+    state: &MirroredTopic,
+    index: PartitionIndex,
+    end: i64,
+    last_epoch: Option<LeaderEpoch>,
+) -> bool {
+    state
+        .reversal
+        .as_ref()
+        .zip(last_epoch)
+        .is_some_and(|(reversal, epoch)| {
+            let shared_end = reversal.shared_ends.get(index.position());
+            epoch.get() < reversal.first_epoch && end > shared_end.copied().unwrap_or(0)
+        })
+}
+
+/// The settings that apply to a partition of the topic, or `None` while nothing may change in either tier.
+pub(super) fn restricted(
+    tiering: Tiering,
+    state: &MirroredTopic,
+    awaits_cut: bool,
+) -> Option<Tiering> {
+    match state.phase {
+        Phase::Frozen(_) => None,
+        Phase::Following if state.mirror != NO_MIRROR => Some(Tiering {
+            // The start follows the source's.
+            retention: None,
+            retention_size: None,
+            // The shared records wait too, because the cut may remove the markers of their transactions.
+            is_copying: tiering.is_copying && !awaits_cut,
+            ..tiering
+        }),
+        _ => Some(tiering),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::mirror::Reversal;
+
+    #[test]
+    fn t4_a_reversed_log_is_uploaded_only_after_its_cut() {
+        let tiering = Tiering {
+            retention: None,
+            retention_size: None,
+            local_retention: None,
+            local_retention_size: None,
+            is_copying: true,
+            copy_lag: None,
+            copy_lag_size: None,
+        };
+        let uploads = |phase, end, epoch| {
+            let state = MirroredTopic {
+                mirror: "m".to_owned(),
+                source_id: [1; 16],
+                phase,
+                complete_at: 0,
+                stops: Vec::new(),
+                reversal: Some(Reversal {
+                    shared_ends: vec![10],
+                    first_epoch: 100,
+                    own_ends: vec![15],
+                }),
+            };
+            let awaits_cut = is_reversed(
+                &state,
+                PartitionIndex::default(),
+                end,
+                LeaderEpoch::from_wire(epoch),
+            );
+            restricted(tiering, &state, awaits_cut).map(|it| it.is_copying)
+        };
+        assert_eq!(uploads(Phase::Frozen(0), 10, 3), None);
+        assert_eq!(uploads(Phase::Following, 15, 3), Some(false));
+        assert_eq!(uploads(Phase::Following, 10, 3), Some(true));
+        assert_eq!(uploads(Phase::Following, 15, 100), Some(true));
+    }
+}
