@@ -19,6 +19,7 @@ mod orders;
 mod problems;
 mod progress;
 mod promote;
+mod reread;
 mod selection;
 mod settings;
 mod source;

@@ -22,12 +22,14 @@ use tokio::time::{sleep, timeout};
 use super::copier::{Copier, refusal};
 use super::lane::{Lane, Route};
 use super::progress::WAYS_OUT;
+use super::reread::SourceLog;
 use super::source::{Source, explained};
 use crate::clock;
 use crate::fetcher::{Ask, Position, Session, said};
 use crate::metadata::{PartitionIndex, TopicId};
 use crate::replica::ReplicaKey;
 use crate::replica::following::Answer;
+use crate::replica::mirrored::Step;
 use crate::wire::Uuid;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::fetch::{
@@ -38,10 +40,10 @@ const PARTITION_BYTES_MAX: i32 = 4 << 20;
 const RESPONSE_BYTES_MAX: i32 = 8 << 20;
 /// How long the source may hold a fetch. While a partition is about to be ready, the wait starts at the minimum and doubles.
 const WAIT_MIN: Duration = Duration::from_millis(1);
-const WAIT_MAX: Duration = Duration::from_millis(500);
+pub(super) const WAIT_MAX: Duration = Duration::from_millis(500);
 const NOT_READY_PAUSE: Duration = Duration::from_millis(10);
 /// The time that a full response gets on a slow link, besides the usual timeout.
-const TRANSFER_WITHIN: Duration = Duration::from_secs(20);
+pub(super) const TRANSFER_WITHIN: Duration = Duration::from_secs(20);
 
 /// What a feed's task shares with its lanes.
 pub(super) struct Feed {
@@ -306,7 +308,7 @@ impl Task {
         frame: &Bytes,
         data: &PartitionData<'_>,
     ) -> Option<Duration> {
-        let ((lane, _), asked) = self.own(key).zip(self.session.asked(key))?;
+        let ((lane, route), asked) = self.own(key).zip(self.session.asked(key))?;
         let Some((led, log)) = lane.led().filter(|(_, log)| log.end == asked.offset) else {
             // The session would not repeat the offsets that this answer tells.
             lane.set_watched(false);
@@ -332,6 +334,17 @@ impl Task {
             }
             Answer::OutOfRange { .. } => Ok(None),
         };
+        if let Ok(Some(Step::Append(records))) = &verdict {
+            let source = SourceLog {
+                link: &self.link,
+                replica: &lane.replica,
+                topic_id: route.topic_id,
+                leader_epoch: asked.leader_epoch,
+            };
+            if !lane.admits(&source, sent_at, &log, records).await {
+                return None;
+            }
+        }
         let has_step = matches!(verdict, Ok(Some(_)));
         if lane.obey(&log, verdict).await {
             self.wait.reset();

@@ -1,6 +1,7 @@
 //! One mirrored partition that this broker leads: it carries out the verdicts of [`Progress`], and reports its state.
 
 mod tier;
+mod transactions;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -2,6 +2,8 @@
 //!
 //! X4: a step never makes the log differ from the source's. Where it might, the partition stops and keeps its records.
 
+pub(super) mod markers;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +15,9 @@ use crate::replica::mirrored::Step;
 
 /// What an operator can do about a partition whose history differs from the source's.
 pub(super) const WAYS_OUT: &str = "delete the local topic to copy it again, or keep this copy with `ottla mirror promote --force --topic`";
+
+/// What an operator can do about a partition that the source's cleaner has overtaken.
+pub(super) const COPY_AGAIN: &str = "raise delete.retention.ms at the source above the time that a copy takes, and delete the local topic to copy it again";
 
 /// A copy that has not been complete for this long is catching up.
 const CAUGHT_UP_FOR: Duration = Duration::from_mins(1);
@@ -70,6 +75,7 @@ pub(super) struct Progress {
     pub(super) complete_at: Option<WallMillis>,
     /// The source has removed no tombstone that this log needs unless `delete.retention.ms` has passed since this time.
     pub(super) safe_since: Option<WallMillis>,
+    pub(super) witnesses: markers::Witnesses,
 }
 
 impl Progress {
@@ -126,7 +132,21 @@ impl Progress {
         }
     }
 
-    /// The source has sent records, as the leader in `source_epoch`.
+    /// Whether the source may have removed a tombstone or a marker that this log needs.
+    pub(super) fn is_late(&self, now: WallMillis) -> bool {
+        self.may_have_expired(self.safe_since, now)
+    }
+
+    /// Whether the topic is compacted, and `delete.retention.ms` may have passed since a time.
+    pub(super) fn may_have_expired(&self, since: Option<WallMillis>, now: WallMillis) -> bool {
+        let lasting = [self.rules.tombstones_last, self.source_tombstones_last];
+        lasting
+            .into_iter()
+            .flatten()
+            .any(|lasting| since.is_none_or(|since| since.saturating_add(lasting) < now))
+    }
+
+    /// The source has sent records, as the leader in `source_epoch`. The lane also checks them for lost markers.
     pub(super) fn on_records(
         &self,
         now: WallMillis,
@@ -148,26 +168,11 @@ impl Progress {
                 header.base_offset() > next || header.record_count() <= header.last_offset_delta();
             next = header.next_offset();
         }
-        let rules = &self.rules;
-        let is_late = |lasting| {
-            self.safe_since
-                .is_none_or(|since| since.saturating_add(lasting) < now)
-        };
-        let mut lasting = rules
-            .tombstones_last
-            .into_iter()
-            .chain(self.source_tombstones_last);
-        let may_have_missed = has_gap && log.start < log.end && lasting.any(is_late);
-        if may_have_missed && log.has_open_transaction {
-            return Err(format!(
-                "the source has compacted records after offset {} while the mirror was more than delete.retention.ms behind, and the end of an open transaction may be among them: delete the local topic to copy it again",
-                log.end
-            ));
-        }
-        if may_have_missed && !rules.allows_missed_deletes {
+        if has_gap && log.start < log.end && self.is_late(now) && !self.rules.allows_missed_deletes
+        {
             return Err(format!(
                 "the source has compacted records after offset {} while the mirror was more than delete.retention.ms behind, so deleted keys \
-                 could stay here: delete the local topic to copy it again, or accept that with `ottla mirror alter --allow-missed-deletes`",
+                 could stay here: {COPY_AGAIN}, or accept those keys with `ottla mirror alter --allow-missed-deletes`",
                 log.end
             ));
         }

@@ -1,6 +1,7 @@
 //! X4 at the edges that whole nodes reach only by chance.
 
-use ottla_storage::batch::{BatchBuilder, NewRecord};
+use ottla_storage::batch::{BatchBuilder, NewRecord, ProducerStamp};
+use ottla_storage::{ProducerEpoch, ProducerId, Sequence};
 
 use super::*;
 
@@ -60,15 +61,27 @@ fn a_gap_is_safe_for_as_long_as_tombstones_last_after_the_last_end_that_was_reac
     assert!(!takes(&progress, 107, 60));
     progress.rules.allows_missed_deletes = true;
     assert!(takes(&progress, 999, 60));
-    let open = Log {
-        has_open_transaction: true,
-        ..log(50)
+}
+
+#[test]
+fn a_batch_vouches_only_for_its_own_transaction_and_leader() {
+    let (id, epoch) = (ProducerId::default(), LeaderEpoch::ZERO);
+    let stamp = ProducerStamp {
+        id,
+        epoch: ProducerEpoch::ZERO,
+        base_sequence: Some(Sequence::ZERO),
     };
-    assert!(
-        progress
-            .on_records(at(999), &open, batch(60).into(), LeaderEpoch::ZERO)
-            .is_err()
-    );
+    let mut builder = BatchBuilder::new()
+        .base_offset(offset(7))
+        .producer(stamp)
+        .transactional(true);
+    builder.append(&NewRecord::default()).unwrap();
+    let mut witnesses = markers::Witnesses::default();
+    witnesses.note(epoch, at(1), &builder.build().unwrap());
+    let seen_at = |epoch, end| witnesses.seen_at(epoch, id, &(offset(5)..offset(end)));
+    assert_eq!(seen_at(epoch, 8), Some(at(1)));
+    assert_eq!(seen_at(epoch, 7), None, "the batch was never appended");
+    assert_eq!(seen_at(epoch.next().unwrap(), 8), None);
 }
 
 #[test]

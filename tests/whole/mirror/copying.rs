@@ -1,5 +1,6 @@
 //! What a running mirror copies, and what it refuses.
 
+mod compacted;
 mod tiered;
 
 use rustix::process::Signal;

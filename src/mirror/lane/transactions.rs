@@ -1,0 +1,109 @@
+//! X4: a copy never passes the place of a marker that it needs and that the source has compacted away.
+//!
+//! The transaction would otherwise stay open for good, or take the outcome of its producer's next one.
+
+use std::ops::Range;
+
+use anyhow::{Context as _, Result};
+use ottla_storage::time::WallMillis;
+use ottla_storage::{Offset, ProducerId};
+
+use super::Lane;
+use crate::clock;
+use crate::mirror::progress::markers::{headers, may_lack_marker};
+use crate::mirror::progress::{COPY_AGAIN, Log};
+use crate::mirror::reread::SourceLog;
+
+/// A search usually ends at its first batch, so its reads begin small.
+const READ_BYTES_MIN: i32 = 16 << 10;
+const READ_BYTES_MAX: i32 = 4 << 20;
+
+impl Lane {
+    /// Whether the answer to a fetch that was sent at `sent_at` may be appended. Otherwise the lane stops or waits.
+    pub(in crate::mirror) async fn admits(
+        &self,
+        source: &SourceLog<'_>,
+        sent_at: WallMillis,
+        log: &Log,
+        records: &[u8],
+    ) -> bool {
+        let leader_epoch = self.leader_epoch.get();
+        match self.lost_marker(source, log, records).await {
+            // The topic may have been frozen or paused during the search.
+            _ if self.leader_epoch.get() != leader_epoch || !self.is_active() => {}
+            Ok(None) => {
+                let witnesses = &mut self.progress.borrow_mut().witnesses;
+                witnesses.note(source.leader_epoch, sent_at, records);
+                return true;
+            }
+            Ok(Some(reason)) => self.stop(reason),
+            Err(error) => self.wait(error.to_string()),
+        }
+        false
+    }
+
+    /// Returns the reason to stop, if the `records` that the source has just sent may lack the marker of an open transaction.
+    async fn lost_marker(
+        &self,
+        source: &SourceLog<'_>,
+        log: &Log,
+        records: &[u8],
+    ) -> Result<Option<String>> {
+        let now = clock::wall();
+        if !log.has_open_transaction || !self.progress.borrow().is_late(now) {
+            return Ok(None);
+        }
+        let producers = self.replica.producers().await;
+        for (id, entry) in producers.context("the local log is not open yet")? {
+            let Some(first) = entry
+                .txn_first_offset()
+                .filter(|_| may_lack_marker(records, log.end, id))
+            else {
+                continue;
+            };
+            let start = {
+                let progress = self.progress.borrow();
+                let seen_at =
+                    progress
+                        .witnesses
+                        .seen_at(source.leader_epoch, id, &(first..log.end));
+                if !progress.may_have_expired(seen_at, now) {
+                    continue;
+                }
+                first.max(progress.source_start)
+            };
+            // The last batch is the most likely one to have survived.
+            let last = entry
+                .last_batch()
+                .map_or(start, |it| it.base_offset.max(start));
+            if !has_batch(source, id, last..last.next().min(log.end)).await?
+                && !has_batch(source, id, start..last).await?
+            {
+                return Ok(Some(format!(
+                    "the source has compacted the transaction at offset {first} while the mirror was more than delete.retention.ms behind, \
+                     so its outcome is unknown: {COPY_AGAIN}"
+                )));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Whether the source still has a batch of the producer among these offsets.
+async fn has_batch(
+    source: &SourceLog<'_>,
+    producer: ProducerId,
+    mut offsets: Range<Offset>,
+) -> Result<bool> {
+    let mut bytes_max = READ_BYTES_MIN;
+    while !offsets.is_empty() {
+        for header in headers(&source.read(offsets.start, bytes_max).await?) {
+            if header.base_offset() < offsets.end && header.producer_id() == Some(producer) {
+                return Ok(true);
+            }
+            offsets.start = offsets.start.max(header.next_offset());
+        }
+        bytes_max = READ_BYTES_MAX.min(bytes_max * 4);
+    }
+    Ok(false)
+}
