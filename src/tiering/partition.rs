@@ -62,6 +62,14 @@ fn unreadable(error: ReadError) -> Error {
     }
 }
 
+/// The batch that holds an offset. An empty batch stands for records that were given up, so it belongs to no history in particular.
+fn batch_at(records: &[u8], at: i64) -> Option<BatchView<'_>> {
+    Batches::new(records)
+        .map_while(Result::ok)
+        .find(|it| it.header().last_offset().get() >= at)
+        .filter(|it| it.header().record_count() > 0)
+}
+
 impl Agent {
     /// The partitions of the chosen topics that this broker leads.
     pub(super) fn led(self: &Rc<Self>, is_chosen: &dyn Fn(&TopicImage) -> bool) -> Vec<Partition> {
@@ -241,18 +249,14 @@ impl Leader for Partition {
     }
 
     async fn contradicts(&self, chunk: &[u8], at: i64) -> Result<bool> {
-        fn batch_at(excerpt: &[u8], at: i64) -> Option<BatchView<'_>> {
-            Batches::new(Excerpt::records(excerpt)?)
-                .map_while(Result::ok)
-                .find(|it| it.header().last_offset().get() >= at)
-        }
         // A damaged local record proves nothing.
         let own = self
             .excerpt(at..i64::MAX)
             .await
             .map(|it| it.bytes)
             .unwrap_or_default();
-        let Some((own, uploaded)) = batch_at(&own, at).zip(batch_at(chunk, at)) else {
+        let batch_in = |excerpt| batch_at(Excerpt::records(excerpt)?, at);
+        let Some((own, uploaded)) = batch_in(&own).zip(batch_in(chunk)) else {
             return Ok(false);
         };
         // A record of an earlier epoch was never committed, unless the node went on from a snapshot.
@@ -278,5 +282,24 @@ impl Leader for Partition {
             self.replica
                 .drop_uploaded(self.epoch, offset(start), &recorded);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_storage::batch::{BatchBuilder, NewRecord};
+
+    use super::*;
+
+    /// T4: the filler of `--skip-lost` differed from the uploaded batch, so a recovery dropped the uploads after it.
+    #[test]
+    fn skipped_records_are_no_evidence_of_another_history() {
+        let mut builder = BatchBuilder::new();
+        builder.append(&NewRecord::default()).unwrap();
+        let mut batch = builder.build().unwrap();
+        assert!(batch_at(&batch, 0).is_some());
+        // These bytes hold the number of records.
+        batch[57..61].fill(0);
+        assert!(BatchView::parse(&batch).is_ok() && batch_at(&batch, 0).is_none());
     }
 }
