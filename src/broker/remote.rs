@@ -180,8 +180,25 @@ pub(crate) async fn serve(
 }
 
 impl Broker {
-    /// The first records of a hole, if a backup has them. See [`Call::Lend`].
+    /// The first records that a backup has in a hole, and the offset at which they begin.
     pub(crate) async fn lent_by_backup(
+        &self,
+        key: ReplicaKey,
+        mut offsets: Range<Offset>,
+        is_ordered: bool,
+    ) -> Result<Option<(Offset, Lent)>, String> {
+        while !offsets.is_empty() {
+            match self.ask_backups(key, offsets.clone(), is_ordered).await? {
+                Some(lent @ Lent::Records { .. }) => return Ok(Some((offsets.start, lent))),
+                Some(Lent::Lacks { until }) if until > offsets.start => offsets.start = until,
+                _ => break,
+            }
+        }
+        Ok(None)
+    }
+
+    /// See [`Call::Lend`].
+    async fn ask_backups(
         &self,
         key: ReplicaKey,
         offsets: Range<Offset>,

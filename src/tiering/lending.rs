@@ -3,7 +3,7 @@
 //! A backup lends a batch only if it is from the same topic id, and the local log has the batch's leader epoch at its offset.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -23,10 +23,11 @@ use crate::replica::ReplicaKey;
 use crate::replica::repair::Lent;
 use crate::replica::view::View;
 
-/// The holes that no backup has, by their first offsets. A later backup cannot have them either.
+/// The starts and the ends of the ranges that no backup has. A later backup cannot have them either.
 #[derive(Default)]
-pub(super) struct Lender(RefCell<BTreeSet<(ReplicaKey, Offset)>>);
+pub(super) struct Lender(RefCell<BTreeMap<(ReplicaKey, Offset), Offset>>);
 
+/// Returns the first records of a hole, or the offset from which a backup may have some. `None` means that there are no backups.
 pub(super) async fn lend(
     agent: &Agent,
     key: ReplicaKey,
@@ -37,9 +38,12 @@ pub(super) async fn lend(
     if is_ordered {
         agent.lender.0.borrow_mut().remove(&searched);
     }
-    if agent.lender.0.borrow().contains(&searched)
-        || (agent.broker.config.remote.url.is_none() && !image.remote().is_in_use())
-    {
+    if let Some(&until) = agent.lender.0.borrow().get(&searched) {
+        return Ok(Some(Lent::Lacks {
+            until: until.min(hole.end),
+        }));
+    }
+    if agent.broker.config.remote.url.is_none() && !image.remote().is_in_use() {
         return Ok(None);
     }
     let replica = agent.broker.replicas.find(key.topic, key.partition);
@@ -68,6 +72,7 @@ pub(super) async fn lend(
         it.recorded.is_some()
             || (it.is_partial && it.generation.saturating_add(GENERATION_MARGIN) > generation)
     };
+    let mut until = search.hole.end;
     for entry in catalog::entries(search.bucket, &image)
         .await?
         .iter()
@@ -81,7 +86,10 @@ pub(super) async fn lend(
                 .iter()
                 .filter(|it| it.key() == (key.topic, key.partition))
                 .flat_map(LogBackup::logs);
-            match logs.find(|(_, it)| (it.start..it.end).contains(&search.hole.start.get())) {
+            match logs.find(|(_, it)| it.end > search.hole.start.get()) {
+                Some((_, log)) if log.start > search.hole.start.get() => Ok(Some(Lent::Lacks {
+                    until: offset(log.start),
+                })),
                 Some((directory, log)) if tried.insert(log.lineage) => {
                     search.look_in(directory, log).await
                 }
@@ -90,12 +98,13 @@ pub(super) async fn lend(
         };
         match found.await {
             Ok(None) => {}
+            Ok(Some(Lent::Lacks { until: next })) => until = until.min(next),
             Err(error) if error.is_loss() => {}
             found => return found,
         }
     }
-    agent.lender.0.borrow_mut().insert(searched);
-    Ok(None)
+    agent.lender.0.borrow_mut().insert(searched, until);
+    Ok(Some(Lent::Lacks { until }))
 }
 
 struct Search<'a> {
@@ -120,7 +129,14 @@ impl Search<'_> {
         let Some(first) = chunks.first() else {
             return Ok(None);
         };
-        let bytes = read_chunk(self.agent, directory, first).await?;
+        let bytes = match read_chunk(self.agent, directory, first).await {
+            Err(error) if error.is_loss() => {
+                return Ok(Some(Lent::Lacks {
+                    until: offset(first.extent.end),
+                }));
+            }
+            bytes => bytes?,
+        };
         let (mut records, mut end) = (Vec::new(), None);
         for batch in batches(&bytes) {
             let header = batch.header();

@@ -136,18 +136,21 @@ impl Attempt<'_> {
         beyond
     }
 
-    /// Fills what it can from the backups, and returns the other offsets.
+    /// Fills what it can from the backups, and returns the offsets after the last repair. The next attempt sees those before it.
     async fn take_from_backups(&mut self, mut need: Need) -> Range<Offset> {
         let key = self.replica.key();
-        while !need.offsets.is_empty()
-            && let Ok(Some(lent @ Lent::Records { end, .. })) = self
-                .broker
-                .lent_by_backup(key, need.offsets.clone(), false)
-                .await
-            && self.replica.patch(need.clone(), lent).await == Ok(true)
+        while let Ok(Some((start, lent @ Lent::Records { end, .. }))) = self
+            .broker
+            .lent_by_backup(key, need.offsets.clone(), false)
+            .await
+            && let part = (Need {
+                offsets: start..need.offsets.end,
+                ..need
+            })
+            && self.replica.patch(part, lent).await == Ok(true)
         {
             self.has_repaired = true;
-            let offsets = ranges::shown(&(need.offsets.start..end));
+            let offsets = ranges::shown(&(start..end));
             tracing::info!(topic = &**self.replica.topic(), partition = key.partition.get(), %offsets, "repaired a damaged range from a backup");
             need.offsets.start = end;
         }

@@ -69,8 +69,8 @@ pub(crate) async fn lost(
             let lent = broker
                 .lent_by_backup(replica.key(), offsets.clone(), true)
                 .await;
-            if lent.map_err(SkipError::BackupsUnread)?.is_some() {
-                return Err(SkipError::InBackup(offsets.start));
+            if let Some((start, _)) = lent.map_err(SkipError::BackupsUnread)? {
+                return Err(SkipError::InBackup(start));
             }
         }
     }

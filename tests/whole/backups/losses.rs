@@ -1,6 +1,7 @@
 //! Objects that the store has lost, and records that only a backup still has.
 
 use std::fs;
+use std::time::Duration;
 
 use super::{back_up, flip_bit, lab_with, restored, three_with};
 use crate::lab::problems::Health as _;
@@ -90,6 +91,32 @@ fn a_backup_repairs_records_that_no_replica_has() {
     fs::rename(lab.path("away"), lab.path("store")).unwrap();
     assert_says(lab.node(1), &["repaired a damaged range from a backup"]);
     assert_eq!(consumed(&lab), all_but(&[]));
+}
+
+/// The backups were asked only for the first offset of a hole, so a skip also gave up the records that they had.
+#[test]
+fn a_backup_that_lacks_the_start_of_a_hole_repairs_the_rest() {
+    let mut lab = lab_with(&[]);
+    for value in 0..3 {
+        lab.run("produce t", &format!("{value:<20000}\n"));
+        back_up(&lab);
+    }
+    lab.stop(1);
+    damage(&lab, 1, &[0, 1]);
+    flip_bit(
+        &chunks(&lab)
+            .into_iter()
+            .find(|it| fs::read(it).unwrap().starts_with(&[0; 8]))
+            .unwrap(),
+    );
+    lab.start_all();
+    until("the first record is skipped", || {
+        lab.try_run("log verify -t t", "");
+        lab.try_run("log repair t --skip-lost --yes", "");
+        lab.node(1)
+            .says(&["skipped lost records"], Duration::from_millis(50))
+    });
+    assert_eq!(consumed(&lab), [1, 2]);
 }
 
 /// The returning broker took charge, and replaced the others' findings with its own empty list.
