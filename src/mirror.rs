@@ -14,6 +14,7 @@ mod freeze;
 mod groups;
 mod lane;
 mod late_writes;
+mod lending;
 mod local;
 mod orders;
 mod problems;
@@ -147,7 +148,7 @@ impl Mirrors {
                 }
             }
         };
-        tokio::join!(serve, follow);
+        tokio::join!(serve, follow, lending::run(agent.local.broker.clone()));
     }
 }
 

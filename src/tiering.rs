@@ -211,6 +211,10 @@ impl Agent {
             .borrow_mut()
             .replace(found.collect(), unchecked(sweeps::is_check_due(self)));
         self.status.store(status.map(Arc::new));
+        self.broker
+            .remote
+            .lost
+            .store(Arc::new(self.unreadable.offsets()));
     }
 
     /// Has the controller record a change, and waits until this node's image has it.

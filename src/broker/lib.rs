@@ -132,6 +132,8 @@ pub struct Broker {
     pub activity: OnceLock<Weak<dyn Activity>>,
     /// Where requests about mirrors go, once the node runs them.
     pub mirrors: OnceLock<tokio::sync::mpsc::Sender<mirrors::Call>>,
+    /// Where repairs ask for the records of a mirror's source.
+    loans: OnceLock<tokio::sync::mpsc::Sender<repair::Loan>>,
     /// The way to the records that only the object store has.
     pub remote: Arc<remote::Remote>,
     marker_holds: OnceLock<tokio::sync::mpsc::Sender<transactions::Hold>>,
@@ -206,6 +208,7 @@ impl Broker {
             callers: Arc::default(),
             activity: OnceLock::new(),
             mirrors: OnceLock::new(),
+            loans: OnceLock::new(),
             purgatory: Purgatory::new(PARKED_FETCHES_MAX),
             pulses: Pulses::default(),
             pauses,

@@ -6,10 +6,12 @@ pub mod cache;
 mod lookup;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Poll, Waker};
 
+use arc_swap::ArcSwap;
 use ottla_metadata::remote::RemoteLog;
 use ottla_metadata::{BrokerId, MetadataImage, Publisher};
 use ottla_replica::ReplicaKey;
@@ -55,6 +57,8 @@ pub struct Remote {
     cache: Mutex<Cache>,
     /// Tells the thread that readers want chunks.
     pub wanted: Notify,
+    /// The offsets of the remote logs whose objects this broker knows to be missing or damaged.
+    pub lost: ArcSwap<BTreeMap<ReplicaKey, Vec<Range<Offset>>>>,
 }
 
 impl Remote {
@@ -64,6 +68,7 @@ impl Remote {
             calls: OnceLock::new(),
             cache: Mutex::default(),
             wanted: Notify::new(),
+            lost: ArcSwap::default(),
         }
     }
 

@@ -10,6 +10,7 @@ pub(crate) mod lending;
 mod ranges;
 mod search;
 pub(crate) mod skip;
+mod source;
 mod turns;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use ottla_telemetry::clock;
 use tokio::task::JoinSet;
 
 use super::Broker;
+pub use source::Loan;
 use turns::Turns;
 
 /// The number of replicas that are repaired at the same time. Each holds one piece in memory.
@@ -100,9 +102,11 @@ impl Broker {
         ranges::divided(holes, &self.lost(key))
     }
 
-    /// The offsets that no other replica has. If there is no other replica, that is all of them.
+    /// The offsets that no other replica has. If there is neither another replica nor a mirror's source, that is all of them.
     fn lost(&self, key: ReplicaKey) -> Vec<Range<Offset>> {
-        if donors(&self.metadata.load(), key, self.id).is_some_and(|all| all.is_empty()) {
+        if donors(&self.metadata.load(), key, self.id).is_some_and(|all| all.is_empty())
+            && !self.has_source(key)
+        {
             let uploaded = self
                 .remote
                 .log(key)

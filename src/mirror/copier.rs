@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use ottla_client::{At, HostPort, Metadata, Said};
+use ottla_client::{At, HostPort, Metadata, Said, Topic};
 use ottla_storage::pace::Backoff;
 use ottla_storage::{LeaderEpoch, Offset};
 use tokio::sync::Notify;
@@ -26,7 +26,7 @@ use crate::broker::{Broker, apply};
 use crate::clock;
 use crate::metadata::MetadataImage;
 use crate::metadata::mirror::Mirror;
-use crate::replica::ReplicaKey;
+use crate::replica::{Replica, ReplicaKey};
 use crate::throttle::Throttle;
 use crate::wire::error_code::ErrorCode;
 
@@ -187,12 +187,12 @@ impl Router {
         let (at, names): (_, Vec<_>) =
             (clock::wall(), resting.iter().map(|it| it.name()).collect());
         let (ends, _) = source.offsets(&names, At::Latest).await;
+        let (starts, _) = source.offsets(&names, At::Earliest).await;
         for lane in resting {
-            if let Some(end) = ends
-                .get(&lane.name())
-                .and_then(|end| Offset::from_wire(*end))
-            {
-                lane.saw(at, end);
+            let [start, end] =
+                [&starts, &ends].map(|all| Offset::from_wire(*all.get(&lane.name())?));
+            if let Some(end) = end {
+                lane.saw(at, start, end);
             }
         }
         Ok(())
@@ -205,18 +205,7 @@ impl Router {
         metadata: &'m Metadata,
         lane: &Lane,
     ) -> Result<&'m HostPort, String> {
-        let topic = metadata.topics.get(&**lane.replica.topic());
-        let topic = topic.ok_or_else(|| refusal(ErrorCode::UnknownTopicOrPartition))?;
-        if topic.error.is_error() {
-            return Err(refusal(topic.error));
-        }
-        let leader = topic.partitions.get(&lane.index()).and_then(|it| {
-            Some((
-                &metadata.brokers.get(&it.leader?)?.address,
-                LeaderEpoch::from_wire(it.leader_epoch)?,
-            ))
-        });
-        let (address, leader_epoch) = leader.ok_or("the partition has no leader at the source")?;
+        let (topic, address, leader_epoch) = leader_of(metadata, &lane.replica)?;
         if leader_epoch >= lane.leader_epoch.get() {
             return Err("the source's leader epoch has jumped, and the next sync raises the local one above it".to_owned());
         }
@@ -245,6 +234,29 @@ impl Router {
         }
         Ok(address)
     }
+}
+
+/// The source's topic for a replica, and the address and the epoch of the partition's leader there.
+pub(super) fn leader_of<'m>(
+    metadata: &'m Metadata,
+    replica: &Replica,
+) -> Result<(&'m Topic, &'m HostPort, LeaderEpoch), String> {
+    let topic = metadata.topics.get(&**replica.topic());
+    let topic = topic.ok_or_else(|| refusal(ErrorCode::UnknownTopicOrPartition))?;
+    if topic.error.is_error() {
+        return Err(refusal(topic.error));
+    }
+    let leader = topic
+        .partitions
+        .get(&replica.key().partition.get())
+        .and_then(|it| {
+            Some((
+                topic,
+                &metadata.brokers.get(&it.leader?)?.address,
+                LeaderEpoch::from_wire(it.leader_epoch)?,
+            ))
+        });
+    leader.ok_or_else(|| "the partition has no leader at the source".to_owned())
 }
 
 /// Why a partition waits after the source has answered with this error.

@@ -323,7 +323,8 @@ impl Task {
                 self.copier.throttle.passed(clock::mono(), size as u64);
                 lane.set_watched(true);
                 let mut progress = lane.progress.borrow_mut();
-                progress.source_start = state.log_start;
+                progress.source_start = progress.source_start.max(state.log_start);
+                progress.saw_start(Offset::from_wire(data.log_start_offset), &log);
                 progress.saw(sent_at, state.high_watermark, &log);
                 progress.on_records(clock::wall(), &log, records, asked.leader_epoch)
             }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::mirror::{PartitionState, PartitionStatus};
+use ottla_client::mirror::{OffsetRange, PartitionState, PartitionStatus};
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::{LeaderEpoch, Offset};
 
@@ -209,17 +209,21 @@ impl Lane {
         }
     }
 
-    /// A fetch session says nothing about an idle partition, and that silence confirms its end.
+    /// A fetch session says nothing about an idle partition, and that silence confirms its start and its end.
     fn note_silence(&self) {
         let end = self.progress.borrow().source_end();
         if let Some((route, end)) = self.route().zip(end).filter(|_| self.is_watched.get()) {
-            self.saw(route.feed.answered_at.get(), end);
+            let start = self.progress.borrow().seen_start();
+            self.saw(route.feed.answered_at.get(), start, end);
         }
     }
 
-    pub(super) fn saw(&self, at: WallMillis, source_end: Offset) {
+    pub(super) fn saw(&self, at: WallMillis, source_start: Option<Offset>, source_end: Offset) {
         if let Some((_, log)) = self.led() {
-            self.progress.borrow_mut().saw(at, source_end, &log);
+            let mut progress = self.progress.borrow_mut();
+            // After a recovery of the quorum, the store may have a start that the metadata lack.
+            progress.saw_start(source_start.filter(|_| !self.doubts_remote_log()), &log);
+            progress.saw(at, source_end, &log);
         }
     }
 
@@ -301,7 +305,7 @@ impl Lane {
         let (led, log) = self.led().unzip();
         let mut report = PartitionReport {
             topic: self.replica.topic().to_string(),
-            status: self.status(log.as_ref()),
+            status: self.status(led.as_ref(), log.as_ref()),
             topic_id: self.replica.key().topic.to_bytes(),
             leader_epoch: self.leader_epoch.get().get(),
             // The common start is known once every in-sync follower has compared its log with the leader's.
@@ -338,7 +342,27 @@ impl Lane {
         self.store_fault(log).or_else(|| self.wait.borrow().clone())
     }
 
-    fn status(&self, log: Option<&Log>) -> PartitionStatus {
+    fn missing(&self, led: &Led, log: &Log) -> Vec<OffsetRange> {
+        // The leader uploads a lost object again if it still has the records.
+        let lost = self.broker.remote.lost.load();
+        let lost = lost
+            .get(&self.replica.key())
+            .into_iter()
+            .flatten()
+            .map(|it| it.start..it.end.min(led.log.log_start()));
+        let missing = self
+            .progress
+            .borrow()
+            .missing(log, lost.chain(led.log.holes()));
+        let ranges = missing.iter().map(|it| OffsetRange {
+            partition: self.index(),
+            start: it.start.get(),
+            end: it.end.get(),
+        });
+        ranges.collect()
+    }
+
+    fn status(&self, led: Option<&Led>, log: Option<&Log>) -> PartitionStatus {
         let (now, progress) = (clock::wall(), self.progress.borrow());
         let lag = progress
             .source_end()
@@ -350,7 +374,10 @@ impl Lane {
             .unsigned_abs();
         let wait = match log {
             None => Some("the local log is not open yet".to_owned()),
-            Some(log) => self.obstacle(now, log).or_else(|| {
+            Some(_) if led.is_some_and(|it| it.log.is_suspect() || it.log.holes().next().is_some()) => {
+Some("the local log is damaged: if `ottla log repair` shows no progress, delete the local topic to copy it again".to_owned())
+}
+Some(log) => self.obstacle(now, log).or_else(|| {
                 (lag == Some(0) && age > SILENCE_MS_MAX)
                     .then(|| "the source has not confirmed its end for a few seconds".to_owned())
             }),
@@ -372,8 +399,11 @@ impl Lane {
             stalled: since.is_some_and(|it| clock::mono().since(it) >= STALLED_AFTER),
             start_offset: log.map(|it| it.start.get()),
             end_offset: log.map(|it| it.high_watermark.get()),
-            source_start_offset: None,
-            missing: Vec::new(),
+            source_start_offset: progress.seen_start().map(Offset::get),
+            missing: led
+                .zip(log)
+                .map(|(led, log)| self.missing(led, log))
+                .unwrap_or_default(),
             source_end_offset: progress.source_end().map(Offset::get),
             lag,
             lag_ms: Some(if lag == Some(0) && state == PartitionState::Mirroring {

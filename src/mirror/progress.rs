@@ -4,6 +4,7 @@
 
 pub(super) mod markers;
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -65,7 +66,10 @@ struct Sighting {
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     pub(super) rules: Rules,
+    /// The highest log start that the source has named in the answer to a fetch. The local start follows it.
     pub(super) source_start: Offset,
+    /// The source's start and the local one, as they were at the same moment.
+    starts: Option<Range<Offset>>,
     /// The source's own `delete.retention.ms` when fetching last began. The local setting may be from before a pause.
     pub(super) source_tombstones_last: Option<Duration>,
     latest: Option<Sighting>,
@@ -94,6 +98,44 @@ impl Progress {
             // An empty log has no value that a tombstone would have to delete.
             self.safe_since = self.safe_since.max(Some(at));
         }
+    }
+
+    /// Notes where the source's log starts. A new leader there may show records again that the last one had deleted, and they do not count.
+    pub(super) fn saw_start(&mut self, start: Option<Offset>, log: &Log) {
+        if let Some(start) = start {
+            self.starts = Some(start.max(self.source_start)..log.start);
+        }
+    }
+
+    pub(super) fn seen_start(&self) -> Option<Offset> {
+        Some(self.starts.as_ref()?.start)
+    }
+
+    /// What the source has of these `holes`, and of the offsets before the log's start. The ranges are ascending and do not touch.
+    pub(super) fn missing(
+        &self,
+        log: &Log,
+        holes: impl Iterator<Item = Range<Offset>>,
+    ) -> Vec<Range<Offset>> {
+        let front = self
+            .starts
+            .as_ref()
+            .map(|it| it.start..it.end.min(log.start));
+        let start = self.seen_start().unwrap_or_default();
+        let mut all: Vec<_> = holes
+            .chain(front)
+            .map(|it| it.start.max(start)..it.end)
+            .filter(|it| !it.is_empty())
+            .collect();
+        all.sort_unstable_by_key(|it| it.start);
+        all.dedup_by(|next, last| {
+            let touches = next.start <= last.end;
+            if touches {
+                last.end = last.end.max(next.end);
+            }
+            touches
+        });
+        all
     }
 
     fn reached(&mut self, log: &Log) {
@@ -200,6 +242,7 @@ impl Progress {
             ));
         }
         self.source_start = start;
+        self.saw_start(Some(start), log);
         Ok(Some(Step::StartAt(start)))
     }
 

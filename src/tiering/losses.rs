@@ -179,7 +179,9 @@ pub(super) fn accept(agent: &Agent, report: Report) {
                 "the offsets {first} to {last} of {} cannot be read from the store: the object {name} is missing or damaged",
                 agent.name_of(key)
             );
-            agent.unreadable.add_object(key, name.nonce, last, message);
+            agent
+                .unreadable
+                .add_object(key, name.nonce, (first, last), message);
         }
     }
 }

@@ -3,14 +3,17 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
 use ottla_remote::manifest::Span;
 use ottla_remote::name::Directory;
+use ottla_storage::Offset;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
+use super::partition::offset;
 use super::{Agent, REPORT_EVERY};
 use crate::clock;
 use crate::findings::FindingsFile;
@@ -28,6 +31,9 @@ const RECHECK_EVERY: Duration = Duration::from_mins(1);
 struct Finding {
     topic: [u8; 16],
     partition: i32,
+    /// After a restart, this is unknown until the loss is found again.
+    #[serde(skip)]
+    first_offset: Option<i64>,
     last_offset: i64,
     since_ms: i64,
     message: String,
@@ -69,23 +75,45 @@ impl Unreadable {
             .collect()
     }
 
+    /// The offsets that are known to be lost in each partition.
+    pub(super) fn offsets(&self) -> BTreeMap<ReplicaKey, Vec<Range<Offset>>> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for finding in self.0.borrow().values() {
+            if let Some(key) = finding.key() {
+                let first = finding.first_offset.unwrap_or(finding.last_offset);
+                all.entry(key)
+                    .or_default()
+                    .push(offset(first)..offset(finding.last_offset).next());
+            }
+        }
+        all
+    }
+
     pub(super) fn add(&self, key: ReplicaKey, chunk: &Span, message: String) {
-        self.add_object(key, chunk.object.nonce, chunk.extent.end - 1, message);
+        self.add_object(
+            key,
+            chunk.object.nonce,
+            (chunk.object.number, chunk.extent.end - 1),
+            message,
+        );
     }
 
     pub(super) fn add_object(
         &self,
         key: ReplicaKey,
         nonce: u64,
-        last_offset: i64,
+        (first_offset, last_offset): (i64, i64),
         message: String,
     ) {
         let mut all = self.0.borrow_mut();
-        if all.len() < FINDINGS_MAX && !all.contains_key(&text(nonce)) {
+        if let Some(known) = all.get_mut(&text(nonce)) {
+            known.first_offset = Some(first_offset);
+        } else if all.len() < FINDINGS_MAX {
             tracing::error!(problem = message, "an object in the store cannot be read");
             let finding = Finding {
                 topic: key.topic.to_bytes(),
                 partition: key.partition.get(),
+                first_offset: Some(first_offset),
                 last_offset,
                 since_ms: clock::wall().as_millis(),
                 message,

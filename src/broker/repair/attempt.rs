@@ -33,6 +33,7 @@ pub(super) async fn run(broker: &Broker, replica: &Replica, failures: u32) -> bo
         has_repaired: false,
         lost: Vec::new(),
         obstacles: BTreeMap::new(),
+        source_obstacle: None,
     };
     for need in replica.needs() {
         attempt.fill(need, donors.clone()).await;
@@ -52,6 +53,8 @@ struct Attempt<'a> {
     lost: Vec<Range<Offset>>,
     /// Why donors gave no usable answer.
     obstacles: BTreeMap<BrokerId, String>,
+    /// The same for the source of a mirrored topic.
+    source_obstacle: Option<String>,
 }
 
 impl Attempt<'_> {
@@ -75,11 +78,13 @@ impl Attempt<'_> {
                 Step::Lost(offsets) => {
                     let rest = self.download(need(offsets)).await;
                     let rest = self.take_from_backups(need(rest)).await;
-                    self.lost.extend(Some(rest).filter(|it| !it.is_empty()));
+                    let lost = self.take_from_source(need(rest)).await;
+                    self.lost.extend(lost.filter(|it| !it.is_empty()));
                 }
                 Step::Unanswered(_, offsets) => {
                     let rest = self.download(need(offsets)).await;
-                    self.take_from_backups(need(rest)).await;
+                    let rest = self.take_from_backups(need(rest)).await;
+                    self.take_from_source(need(rest)).await;
                 }
             }
         }
@@ -157,6 +162,27 @@ impl Attempt<'_> {
         need.offsets
     }
 
+    /// Fills what it can from the source of a mirrored topic. Returns the other offsets, unless the source may have them.
+    async fn take_from_source(&mut self, mut need: Need) -> Option<Range<Offset>> {
+        let key = self.replica.key();
+        let obstacle = loop {
+            let (lent, end) = match self.broker.lent_by_source(key, need.offsets.clone()).await {
+                Ok(Some(lent @ Lent::Records { end, .. })) => (lent, end),
+                Ok(_) => return Some(need.offsets),
+                Err(reason) => break reason,
+            };
+            if self.replica.patch(need.clone(), lent).await != Ok(true) {
+                break "its batches could not be written to the log".to_owned();
+            }
+            self.has_repaired = true;
+            let offsets = ranges::shown(&(need.offsets.start..end));
+            tracing::info!(topic = &**self.replica.topic(), partition = key.partition.get(), %offsets, "repaired a damaged range from the mirror's source");
+            need.offsets.start = end;
+        };
+        self.source_obstacle = Some(obstacle);
+        None
+    }
+
     async fn drop_deleted(&mut self, donor: BrokerId, need: Need) {
         let (offsets, log_start) = (ranges::shown(&need.offsets), need.offsets.end);
         if self.replica.patch(need, Lent::Deleted { log_start }).await == Ok(true) {
@@ -189,6 +215,14 @@ impl Attempt<'_> {
     }
 
     fn report_obstacles(&self) {
+        if let Some(reason) = &self.source_obstacle {
+            tracing::warn!(
+                topic = &**self.replica.topic(),
+                partition = self.replica.key().partition.get(),
+                reason,
+                "the repair of a damaged log is waiting for the mirror's source"
+            );
+        }
         for (donor, reason) in &self.obstacles {
             tracing::warn!(
                 topic = &**self.replica.topic(),

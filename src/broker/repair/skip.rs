@@ -1,7 +1,7 @@
 //! Gives up the holes of a partition that this broker leads, when an operator asks for it.
 //!
 //! The other replicas are asked again first. Offsets that one of them has are never skipped, and offsets that a silent one may
-//! have, or that a backup has, are skipped only by force.
+//! have, or that a backup or a mirror's source has, are skipped only by force.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -37,6 +37,10 @@ pub(crate) enum SkipError {
         "a backup may have these offsets, and cannot be read ({0}): repair the object store, or use --force to skip them anyway"
     )]
     BackupsUnread(String),
+    #[error("the mirror's source has offset {0}, so it is not lost: wait for the repair to finish")]
+    AtSource(Offset),
+    #[error("the mirror's source may have these offsets ({0}); use --force to skip them anyway")]
+    SourceUnread(String),
 }
 
 impl SkipError {
@@ -66,6 +70,10 @@ pub(crate) async fn lost(
         };
         confirm(broker, replica, hole, force).await?;
         if !force {
+            let lent = broker.lent_by_source(replica.key(), offsets.clone()).await;
+            if lent.map_err(SkipError::SourceUnread)?.is_some() {
+                return Err(SkipError::AtSource(offsets.start));
+            }
             let lent = broker
                 .lent_by_backup(replica.key(), offsets.clone(), true)
                 .await;

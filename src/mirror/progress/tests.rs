@@ -129,3 +129,26 @@ fn a_reversal_cuts_only_the_reported_records_and_none_of_a_compacted_log() {
     progress.rules.tombstones_last = Some(Duration::MAX);
     assert!(progress.before_fetch(&log(15)).is_err());
 }
+
+#[test]
+fn only_offsets_that_the_source_was_seen_to_have_are_missing() {
+    let from = |start| Log {
+        start: offset(start),
+        ..log(50)
+    };
+    let missing = |progress: &Progress, start| {
+        let ranges = progress.missing(&from(start), std::iter::once(offset(30)..offset(40)));
+        ranges
+            .iter()
+            .map(|it| (it.start.get(), it.end.get()))
+            .collect::<Vec<_>>()
+    };
+    let mut progress = Progress::default();
+    assert_eq!(missing(&progress, 10), [(30, 40)]);
+    progress.saw_start(Some(offset(10)), &from(10));
+    assert_eq!(missing(&progress, 20), [(30, 40)], "the sighting is stale");
+    progress.saw_start(Some(offset(10)), &from(20));
+    assert_eq!(missing(&progress, 20), [(10, 20), (30, 40)]);
+    progress.saw_start(Some(offset(35)), &from(20));
+    assert_eq!(missing(&progress, 20), [(35, 40)]);
+}

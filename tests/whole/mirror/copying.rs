@@ -1,6 +1,7 @@
 //! What a running mirror copies, and what it refuses.
 
 mod compacted;
+mod holes;
 mod tiered;
 
 use rustix::process::Signal;

@@ -1,0 +1,58 @@
+//! Asks the source of a mirrored topic for records that this cluster has lost.
+
+use std::ops::Range;
+
+use ottla_metadata::mirror::NO_MIRROR;
+use ottla_replica::ReplicaKey;
+use ottla_replica::repair::Lent;
+use ottla_storage::Offset;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::Broker;
+use crate::remote::Answer;
+
+/// A request for the first records of a hole. The answer is `None` if the source has another history, and an error if it may have them.
+#[non_exhaustive]
+pub struct Loan {
+    pub key: ReplicaKey,
+    pub hole: Range<Offset>,
+    pub answer: Answer<Option<Lent>>,
+}
+
+impl Broker {
+    /// The requests that the part of the node that runs mirrors has to answer. Only the first caller gets any.
+    pub fn loans(&self) -> mpsc::Receiver<Loan> {
+        let (sender, loans) = mpsc::channel(super::ATTEMPTS_MAX);
+        self.loans.get_or_init(|| sender);
+        loans
+    }
+
+    pub(super) fn has_source(&self, key: ReplicaKey) -> bool {
+        let image = self.metadata.load();
+        let state = image.mirrors().topic(key.topic);
+        state.is_some_and(|it| it.mirror != NO_MIRROR && it.promotion().is_none())
+    }
+
+    /// See [`Loan`].
+    pub(super) async fn lent_by_source(
+        &self,
+        key: ReplicaKey,
+        hole: Range<Offset>,
+    ) -> Result<Option<Lent>, String> {
+        if hole.is_empty() || !self.has_source(key) {
+            return Ok(None);
+        }
+        let answered = async {
+            let (answer, answered) = oneshot::channel();
+            self.loans
+                .get()?
+                .send(Loan { key, hole, answer })
+                .await
+                .ok()?;
+            answered.await.ok()
+        };
+        answered
+            .await
+            .ok_or("this broker is starting or stopping")?
+    }
+}
