@@ -20,6 +20,7 @@ mod convert;
 mod cursor;
 mod elections;
 mod engine;
+mod erase;
 mod error;
 pub mod fs;
 mod handler;

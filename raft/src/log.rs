@@ -28,4 +28,5 @@ mod suite_tests;
 
 pub(crate) use recovery::{set_aside, verify};
 pub(crate) use salvage::{Intact, salvage};
+pub(crate) use segment::SPARE;
 pub(crate) use store::LogStore;

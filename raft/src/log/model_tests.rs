@@ -27,6 +27,7 @@ enum Step {
     Leap(u64),
     Vote(u64),
     Commit(usize),
+    Seal,
     Reopen,
 }
 
@@ -39,6 +40,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         1 => (0..5_u64).prop_map(Step::Leap),
         1 => (1..4_u64).prop_map(Step::Vote),
         1 => (0..4_usize).prop_map(Step::Commit),
+        1 => Just(Step::Seal),
         2 => Just(Step::Reopen),
     ]
 }
@@ -142,6 +144,9 @@ async fn step(log: &mut LogStore, fs: &Memory, model: &mut Model, step: Step) {
                 model.committed = Some(*id);
                 log.save_committed(Some((*id).into())).await.unwrap();
             }
+        }
+        Step::Seal => {
+            log.seal().await.unwrap();
         }
         Step::Reopen => {
             // A truncation that nothing followed may be forgotten: openraft would repeat it.

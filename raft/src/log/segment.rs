@@ -11,7 +11,7 @@ use std::sync::Arc;
 use crate::fs::{File, Fs};
 
 /// The segment written in advance, waiting for its number.
-pub(super) const SPARE: &str = "spare.log";
+pub(crate) const SPARE: &str = "spare.log";
 const UNFINISHED: &str = "unfinished.log";
 const CHUNK: usize = 256 << 10;
 

@@ -358,6 +358,24 @@ impl LogStore {
         self.submit_and_wait(Vec::new()).await
     }
 
+    /// Seals every segment that holds an entry, and returns the index up to which a purge must go to remove them all.
+    pub(crate) async fn seal(&self) -> io::Result<Option<u64>> {
+        let (reply, done) = oneshot::channel();
+        // This bypasses `submit`, because a truncation must wait for the write that replaces its entries.
+        let job = Job {
+            ops: vec![Op::Seal],
+            done: Done::Sealed(reply),
+        };
+        drop(self.queue.send(job).await);
+        done.await
+            .map_err(|_| io::Error::other("the log's writer is gone"))?
+    }
+
+    /// Whether the next segment is there. If it is not, the writer looks for space again.
+    pub(crate) async fn has_spare(&self) -> bool {
+        self.has_ordinary_room(usize::MAX).await
+    }
+
     /// Has a snapshot up to `snapshot` take the place of a log whose last entry sorts before it.
     ///
     /// The power went between a received snapshot and the removal of what it replaces. openraft

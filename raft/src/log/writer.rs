@@ -44,6 +44,8 @@ pub(super) enum Op {
         last: Option<LogIdRecord>,
     },
     Purge(LogIdRecord),
+    /// Begins the next segment if the active one holds an entry.
+    Seal,
 }
 
 /// Who waits for the sync.
@@ -53,6 +55,8 @@ pub(super) enum Done {
     Reply(oneshot::Sender<io::Result<()>>),
     /// Asks for a spare that takes so many bytes of entries, and is told whether the disk had space for it.
     Room(usize, oneshot::Sender<bool>),
+    /// Is told the highest index of an entry in the sealed segments.
+    Sealed(oneshot::Sender<io::Result<Option<u64>>>),
 }
 
 /// A segment that will not change any more.
@@ -243,6 +247,10 @@ impl Writer {
                 Done::Append(callback) => callback.log_io_completed(result),
                 // Fails if the caller no longer waits.
                 Done::Reply(sender) => drop(sender.send(result)),
+                Done::Sealed(sender) => {
+                    let last = self.sealed.iter().filter_map(|it| it.last_index).max();
+                    drop(sender.send(result.map(|()| last)));
+                }
                 Done::Room(size, sender) => {
                     let made = result.and_then(|()| self.enlarge_spare(size));
                     let is_refused = made.as_ref().is_err_and(is_full);
@@ -312,6 +320,13 @@ impl Writer {
             Op::Truncate { since, last } => {
                 self.push(Kind::Truncate, &archive::to_bytes(&since), None)?;
                 self.state.last = last;
+            }
+            Op::Seal => {
+                if self.active.last_index.is_some() {
+                    self.flush()?;
+                    self.roll(0)?;
+                }
+                self.begin_if_blank();
             }
             Op::Purge(upto) => {
                 self.push(Kind::Purge, &archive::to_bytes(&upto), None)?;

@@ -355,3 +355,39 @@ async fn a_large_command_is_not_applied_on_the_thread_that_sends_heartbeats() {
     assert_ne!(applied_on(100 << 10).await, this_thread());
     raft.shutdown().await;
 }
+
+#[test]
+fn an_erasure_empties_the_log_and_survives_a_power_cut_at_every_step() {
+    for (changes, seed) in (0..30).flat_map(|changes| (0..4).map(move |seed| (changes, seed))) {
+        runtime().block_on(async {
+            let disk = SimDisk::new();
+            let (raft, _) = begin(&disk, config()).await;
+            raft.propose(b"hunter2".to_vec()).await.unwrap();
+            disk.crash_in(changes, seed);
+            let erased = raft.erase_history().await;
+            assert!(
+                erased.is_ok() || changes < 29,
+                "the cuts must cover the whole erasure"
+            );
+            raft.shutdown().await;
+            disk.call_off_crash();
+            disk.crash(seed);
+
+            let (raft, journal) = open(&disk).await.unwrap();
+            lead(&raft).await;
+            assert_eq!(journal.commands(), [b"hunter2"]);
+            raft.erase_history().await.unwrap();
+            let mut files = Raft::files(&disk.mount(), "/q".as_ref()).unwrap();
+            files.retain(|path| {
+                disk.read(path)
+                    .unwrap()
+                    .windows(7)
+                    .any(|it| it == b"hunter2")
+            });
+            assert!(
+                matches!(&*files, [only] if only.starts_with("/q/snapshots")),
+                "{files:?}"
+            );
+        });
+    }
+}
