@@ -203,10 +203,7 @@ pub(super) fn import(
                 Verdict::Taken(log, groups) => {
                     job.note(&log, report);
                     entries.extend(log.state.map(|state| (job.directory, job.key, state)));
-                    let reason = "ottla does not have this group protocol; see docs/import.md";
-                    report
-                        .left_out
-                        .extend(groups.into_iter().map(|group| Finding::new(group, &reason)));
+                    report.left_out.extend(groups.into_iter().map(left_out));
                 }
                 Verdict::Refused(reason) => {
                     writes.store(false, Ordering::Relaxed);
@@ -256,6 +253,17 @@ impl Job {
     }
 }
 
+const SHARE_GROUP: &str = "share group";
+
+fn left_out(group: String) -> Finding {
+    let reason = if group.starts_with(SHARE_GROUP) {
+        "its position is not imported, so set its start offsets before its workers connect; see docs/queues.md"
+    } else {
+        "ottla does not have this group protocol; see docs/import.md"
+    };
+    Finding::new(group, &reason)
+}
+
 /// Keeps the set of the share groups and streams groups that exist, whose records ottla's coordinator skips.
 fn note_foreign_groups(batch: &BatchView<'_>, groups: &mut BTreeSet<String>) {
     let Ok(records) = batch.records(RECORDS_BYTES_MAX) else {
@@ -264,7 +272,7 @@ fn note_foreign_groups(batch: &BatchView<'_>, groups: &mut BTreeSet<String>) {
     for record in records.iter().flatten() {
         let mut key = Reader::new(record.key.unwrap_or_default());
         let group = match (key.i16(), key.string()) {
-            (Ok(11), Ok(name)) => format!("share group {name}"),
+            (Ok(11), Ok(name)) => format!("{SHARE_GROUP} {name}"),
             (Ok(17), Ok(name)) => format!("streams group {name}"),
             _ => continue,
         };
@@ -273,5 +281,16 @@ fn note_foreign_groups(batch: &BatchView<'_>, groups: &mut BTreeSet<String>) {
         } else {
             groups.remove(&group);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    /// The report denied that ottla has share groups.
+    #[test]
+    fn a_share_group_is_told_how_to_continue() {
+        let reason = |group: &str| super::left_out(group.to_owned()).reason;
+        assert!(reason("share group a").contains("start offsets"));
+        assert!(reason("streams group a").contains("does not have"));
     }
 }
