@@ -6,6 +6,7 @@ use ottla_client::{Client, told};
 use ottla_wire::error_code::ErrorCode;
 
 use super::{Named, counted, find, send};
+use crate::configs::{self, Kind};
 use crate::output::named;
 use crate::{confirm, say, topic};
 
@@ -31,6 +32,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             named(&topics)
         );
     }
+    check_unprotected(&mut client, &topics).await?;
     if !options.yes {
         confirm::deletion_of(&if topics.is_empty() {
             format!("mirror {name}, which a reversal and the detection of late writes need")
@@ -59,9 +61,26 @@ fn unpromoted(mirror: MirrorStatus) -> Vec<String> {
     topics.map(|topic| topic.name).collect()
 }
 
+/// The controller decides on each topic alone, so it would delete the others and leave the mirror incomplete.
+async fn check_unprotected(client: &mut Client, topics: &[String]) -> Result<()> {
+    let found = configs::described(client, Kind::Topic, topics, &["delete.protection"]).await?;
+    let protected: Vec<_> = found
+        .into_iter()
+        .filter_map(|(topic, value)| value.trim().eq_ignore_ascii_case("true").then_some(topic))
+        .collect();
+    if let Some(first) = protected.first() {
+        bail!(
+            "nothing was deleted, because delete.protection is set on {}: lift it in this cluster first, as in `ottla topic alter {first} --set delete.protection=false`",
+            named(&protected)
+        );
+    }
+    Ok(())
+}
+
 async fn delete_topics(client: &mut Client, mirror: &str) -> Result<()> {
     // Topics may have been added or promoted while the command waited for the confirmation.
     let names = unpromoted(find(client, mirror).await?);
+    check_unprotected(client, &names).await?;
     let request = topic::delete_request(&names, client.timeout_ms());
     let answer = client.call_any(&request).await?;
     for topic in &answer.decode()?.responses {

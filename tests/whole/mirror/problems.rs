@@ -1,6 +1,6 @@
 //! A mirror reports into the list of problems.
 
-use super::{create, mirror_of, node, source};
+use super::{create, mirror_of, node, read, source, status};
 use crate::lab::http::{http_address, shows};
 use crate::lab::problems::Health as _;
 use crate::repair::{damage, fill};
@@ -84,4 +84,20 @@ fn late_writes_are_remembered_without_the_source() {
     target.until_problem("mirror-late-writes", "topic:t");
     target.run("mirror delete m --yes", "");
     target.until_cured("mirror-late-writes");
+}
+
+/// The command paused the mirror and deleted the other topics before it failed.
+#[test]
+fn a_protected_topic_stops_the_deletion_before_anything_changes() {
+    let source = source();
+    source.run("topic create vault -c delete.protection=true", "");
+    let target = mirror_of(&source);
+    let delete = "mirror delete m --delete-topics --yes";
+    target
+        .try_run(delete, "")
+        .assert_failed(&["delete.protection", "vault"]);
+    assert_eq!(status(&target)["state"], "running");
+    assert_eq!(read(&target), "a\nb\n");
+    target.run("topic alter vault --set delete.protection=false", "");
+    target.run(delete, "");
 }
