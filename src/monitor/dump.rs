@@ -24,7 +24,9 @@ pub const DUMPS: [(&str, Dump); 5] = [
 /// Every dump. The length of [`DUMPS`] is part of its public type, so further ones are added here.
 pub(crate) fn all() -> impl Iterator<Item = (&'static str, Dump)> {
     let problems: Dump = |monitor| format!("{:#}\n", json!(monitor.problems()));
-    DUMPS.into_iter().chain([("problems.json", problems)])
+    DUMPS
+        .into_iter()
+        .chain([("problems.json", problems), ("mirrors.jsonl", mirrors)])
 }
 
 const NOT_JOINED: &str = "\"this node has not joined a quorum yet\"\n";
@@ -95,6 +97,27 @@ fn topics(monitor: &Monitor) -> String {
                 "removing": ids(&state.removing_replicas),
             })
         }))
+    }))
+}
+
+/// The options of each mirror, the states of its topics, and this broker's part of its status.
+fn mirrors(monitor: &Monitor) -> String {
+    let Some(broker) = monitor.broker.get() else {
+        return NOT_JOINED.to_owned();
+    };
+    let (image, reports) = (broker.metadata.image(), monitor.mirror_reports.load());
+    lines(image.mirrors().iter().map(|(name, mirror)| {
+        let topics = image.mirrors().topics_of(name);
+        let topics = topics.map(|(id, state)| (id.to_string(), format!("{state:?}")));
+        json!({
+            "mirror": &**name,
+            "state": mirror.state,
+            "source_cluster_id": mirror.source_cluster,
+            "options": mirror.options,
+            "promoted": mirror.promoted,
+            "topics": topics.collect::<Value>(),
+            "status": reports.iter().find(|it| it.mirror == **name),
+        })
     }))
 }
 

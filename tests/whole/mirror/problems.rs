@@ -36,6 +36,11 @@ fn a_broken_mirror_shows_everywhere_and_blocks_no_restart() {
     shows(&http, "/debug/problems.json", &["mirror-sync-failed"]);
     shows(
         &http,
+        "/debug/mirrors.jsonl",
+        &[r#""sync_interval_ms":1000"#, "cannot connect to the source"],
+    );
+    shows(
+        &http,
         "/metrics",
         &[r#"ottla_problems{code="mirror-sync-failed",severity="warning"} 1"#],
     );
