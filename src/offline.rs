@@ -5,6 +5,7 @@
 
 pub(crate) mod import;
 mod incarnation;
+mod mirrors;
 pub(crate) mod recovery;
 pub(crate) mod restore;
 mod target;

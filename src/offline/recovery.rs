@@ -98,6 +98,7 @@ pub(crate) fn prepare(
             .warnings
             .push(plan::hold_store(&old, &mut new)?.to_owned());
     }
+    report.warnings.extend(plan::mirror_warnings(&old, &new));
     let generation = plan::next_generation(&request, &report.inventory);
     let incarnation = incarnation::new(generation, uuid::Uuid::new_v4().into_bytes());
     report

@@ -76,6 +76,7 @@ async fn restore(
         nodes,
         secrets,
         keeps_records: request.keeps_records,
+        pauses_mirrors: request.pauses_mirrors || request.keeps_records,
     };
     let image = plan.image()?;
     check_own_store(config, &image, &chosen)?;
@@ -207,6 +208,11 @@ fn incarnation(plan: &image::Plan<'_>, image: &MetadataImage, skipped: &[Finding
         plan.secrets.is_some(),
         plan.keeps_records
     ]);
-    let hash = SipHasher13::new().hash(inputs.to_string().as_bytes());
+    let mut inputs = inputs.to_string();
+    // Further inputs count only where they have an effect, so that a restore that an earlier release began can be continued.
+    if plan.pauses_mirrors && image.mirrors().iter().next().is_some() {
+        inputs += "paused";
+    }
+    let hash = SipHasher13::new().hash(inputs.as_bytes());
     super::incarnation::new(0, hash.as_bytes())
 }

@@ -32,9 +32,13 @@ pub(crate) struct Options {
     /// Leave out users and other secrets, so that backup.passphrase is not needed
     #[arg(long)]
     without_secrets: bool,
-    /// Set retention.ms=-1 on all topics, so that the records of an old backup do not expire at the start
+    /// Set retention.ms=-1 on all topics, so that the records of an old backup do not expire at the start;
+    /// implies --pause-mirrors
     #[arg(long)]
     keep_records: bool,
+    /// Start with the mirrors paused, so that they do not delete what their sources have deleted
+    #[arg(long)]
+    pause_mirrors: bool,
     /// Restore a topic or one partition without its records, for example because the store has lost some
     /// of them (repeatable)
     #[arg(long, value_name = "TOPIC[:PARTITION]")]
@@ -69,6 +73,7 @@ pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
         only_lists: options.list,
         omits_secrets: options.without_secrets,
         keeps_records: options.keep_records,
+        pauses_mirrors: options.pause_mirrors,
         skipped_topics: options.skip_topic,
         is_dry_run: options.dry_run,
     };

@@ -21,6 +21,7 @@ pub struct RestoreRequest {
     pub keeps_records: bool,
     pub skipped_topics: Vec<String>,
     pub is_dry_run: bool,
+    pub pauses_mirrors: bool,
 }
 
 impl RestoreRequest {
@@ -29,6 +30,7 @@ impl RestoreRequest {
         let switches = [
             self.omits_secrets.then_some("--without-secrets"),
             self.keeps_records.then_some("--keep-records"),
+            self.pauses_mirrors.then_some("--pause-mirrors"),
         ];
         let skipped = self
             .skipped_topics

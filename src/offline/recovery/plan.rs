@@ -11,11 +11,14 @@ use ottla_storage::time::WallMillis;
 use super::error::RecoveryError;
 use crate::controller::decide::check_name;
 use crate::metadata::image::{KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
-use crate::metadata::record::{FEATURE, NODES_SINCE, Record, STAMPS_SINCE};
+use crate::metadata::record::{
+    FEATURE, FEATURE_MAX, MIRRORS_SINCE, NODES_SINCE, Record, STAMPS_SINCE,
+};
 use crate::metadata::remote::RemoteStore;
 use crate::metadata::{
     BrokerId, GROUP_TOPIC, MetadataImage, PartitionIndex, TRANSACTION_TOPIC, TopicId, is_internal,
 };
+use crate::offline::mirrors;
 
 /// Adopting a partition creates all lower ones, so a wrong number in a report must not be believed.
 const PARTITION_MAX: u32 = 1_000_000;
@@ -81,7 +84,11 @@ pub(super) fn decide(
         keeps_records: request.keeps_records,
         now,
     };
-    let new = old.recovered(&recovery).map_err(RecoveryError::Image)?;
+    let mut new = old.recovered(&recovery).map_err(RecoveryError::Image)?;
+    if request.keeps_records {
+        new.apply_records(&mirrors::pauses(&new))
+            .map_err(RecoveryError::Image)?;
+    }
     let mut plan = losses(old, &new, &recovery, &seen);
     for ((id, _), mut found) in unknown {
         let topic = new.existing_or_kept(id).filter(|_| adopted.contains(&id));
@@ -118,6 +125,21 @@ pub(super) fn hold_store(
     Ok(
         "this metadata does not know the cluster's prefix in the object store. After the start, the cluster looks for it and tiers its topics again: see `ottla remote status`. This needs feature level 15, so install this release on every node.",
     )
+}
+
+/// What becomes of the mirrors, and of the feature level that they need.
+pub(super) fn mirror_warnings(old: &MetadataImage, new: &MetadataImage) -> Vec<String> {
+    let mut warnings: Vec<_> = mirrors::warnings(new, "--keep-records").collect();
+    if old.feature_level() == 0 {
+        warnings.push("if this cluster had mirrors, they are lost. Their adopted topics become writable and no longer follow the source; see docs/recovery.md.".to_owned());
+        let level = new.feature_level();
+        if level < FEATURE_MAX {
+            warnings.push(format!(
+                "the feature level is lost, and the cluster starts at level {level} of {FEATURE_MAX}. Mirrors, for example, need at least level {MIRRORS_SINCE}. Run `ottla cluster upgrade` after the start."
+            ));
+        }
+    }
+    warnings
 }
 
 /// A generation above those of all known survivors.

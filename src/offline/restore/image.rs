@@ -13,6 +13,7 @@ use crate::metadata::mirror::PRODUCER_ID_MARGIN;
 use crate::metadata::record::{PartitionState, REMOTE_SINCE, Record, Resource};
 use crate::metadata::{MetadataImage, Overrides, epochs, is_internal};
 use crate::offline::import::image::{at_level, awaited_broker, leaderless};
+use crate::offline::mirrors;
 
 const CONTRADICTION: &str = "the backup contradicts itself";
 
@@ -31,6 +32,7 @@ pub(super) struct Plan<'a> {
     /// `None` if secrets are left out.
     pub(super) secrets: Option<Vec<Record>>,
     pub(super) keeps_records: bool,
+    pub(super) pauses_mirrors: bool,
 }
 
 impl Plan<'_> {
@@ -105,6 +107,9 @@ impl Plan<'_> {
                 key: "retention.ms".to_owned(),
                 value: Some("-1".to_owned()),
             });
+        }
+        if self.pauses_mirrors {
+            records.extend(mirrors::pauses(&image));
         }
         image.apply_records(&records).context(CONTRADICTION)?;
         Ok(image)

@@ -12,10 +12,10 @@ use super::image::{Plan, replication_factor};
 use super::logs::{Job, settings_of};
 use crate::clock;
 use crate::config::{Layers, NodeConfig, agreement};
-use crate::metadata::mirror::MirrorState;
 use crate::metadata::record::{Record, Resource};
 use crate::metadata::{MetadataImage, TopicId};
 use crate::offline::import::settings;
+use crate::offline::mirrors;
 
 pub(super) fn of(
     plan: &Plan<'_>,
@@ -153,15 +153,7 @@ fn warnings(plan: &Plan<'_>, image: &MetadataImage, config: &NodeConfig) -> Resu
     if config.rack.is_some() && count > 1 {
         warnings.push("replicas are placed without regard to racks. Spread them with `ottla reassign` after the start.".to_owned());
     }
-    for (name, _) in image
-        .mirrors()
-        .iter()
-        .filter(|(_, it)| it.state == MirrorState::Running)
-    {
-        warnings.push(format!(
-            "the mirror {name} connects to its source as soon as the cluster starts."
-        ));
-    }
+    warnings.extend(mirrors::warnings(image, "--pause-mirrors"));
     Ok(warnings)
 }
 

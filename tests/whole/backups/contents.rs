@@ -164,3 +164,37 @@ fn topics_that_are_created_during_a_backup_do_not_spoil_it() {
     });
     assert!(backup.wait().unwrap().success());
 }
+
+/// The mirror followed the source's log start at once, in spite of `--keep-records`.
+#[test]
+fn a_standby_is_restored_or_recovered_with_its_mirror_paused() {
+    let (source, mut standby) = (Lab::start(), lab_with(&[]));
+    source.run("topic create t -p 1", "");
+    source.run("produce t", "1\n");
+    standby.run(
+        &format!(
+            "mirror create m --source {} --sync-interval 1s",
+            source.address(1)
+        ),
+        "",
+    );
+    standby.run("mirror status m --wait", "");
+    back_up(&standby);
+    standby.stop(1);
+    source.run("topic trim t --all --yes", "");
+    let check = |lab: &Lab, report: &str| {
+        assert_has(report, "the mirror m starts paused");
+        assert_has(&lab.try_run("mirror list", "").stdout(), "paused");
+        assert_eq!(consumed(lab), [1]);
+    };
+    for flag in ["--pause-mirrors", "--keep-records"] {
+        let (new, report) = restored(&standby, flag);
+        check(&new, &report);
+    }
+    let recovered = standby.try_run(
+        "quorum recover --data data-1 --keep-records --yes --json",
+        "",
+    );
+    standby.start_all();
+    check(&standby, &recovered.succeeded());
+}

@@ -82,7 +82,11 @@ fn a_single_node_recovers_from_a_damaged_log_and_adopts_what_it_had_set_aside() 
     lab.kill(1);
 
     fs::remove_dir_all(lab.data(1).join("raft")).unwrap();
-    lab.recover(1, "--yes --adopt-all").succeeded();
+    let report = lab.recover(1, "--yes --adopt-all --json").succeeded();
+    assert!(
+        report.contains("had mirrors") && report.contains("starts at level 9"),
+        "{report}"
+    );
     lab.start_all();
     lab.run("produce early", "three\n");
     assert_eq!(lab.read_first("early", 3), "one\ntwo\nthree\n");
