@@ -77,15 +77,20 @@ async fn restore(
         secrets,
         keeps_records: request.keeps_records,
         pauses_mirrors: request.pauses_mirrors || request.keeps_records,
+        own: &config.values,
     };
     let image = plan.image()?;
     check_own_store(config, &image, &chosen)?;
-    let incarnation = incarnation(&plan, &image, &skipped);
+    let raised = plan.raised_defaults()?.into_iter();
+    let raised: Vec<_> = raised
+        .map(|(name, value)| format!("-c {name}={value}"))
+        .collect();
+    let incarnation = incarnation(&plan, &image, &skipped, &raised);
     let jobs = logs::find(&chosen.backup, &image, config)?;
     let mut report = report::of(&plan, &image, config, &jobs)?;
     report.restore_id = cluster_id(incarnation);
     report.left_out.extend(skipped);
-    report.choices = request.choices();
+    report.choices = [request.choices(), raised].concat();
     report.warnings.extend(chosen.later_partial.map(|id| {
         format!("backup {id} is newer, but partial. `--backup {id} --dry-run` shows what it lacks.")
     }));
@@ -192,7 +197,12 @@ fn check_own_store(config: &NodeConfig, image: &MetadataImage, chosen: &Chosen) 
 }
 
 /// An id that is equal on all nodes that were restored in the same way. Its generation is 0, so no node of the old cluster can rejoin.
-fn incarnation(plan: &image::Plan<'_>, image: &MetadataImage, skipped: &[Finding]) -> Uuid {
+fn incarnation(
+    plan: &image::Plan<'_>,
+    image: &MetadataImage,
+    skipped: &[Finding],
+    raised: &[String],
+) -> Uuid {
     // The image's digest would do, but it depends on the secrets.
     let origin = if image.remote().inherited_bytes() > 0 {
         plan.url
@@ -213,6 +223,7 @@ fn incarnation(plan: &image::Plan<'_>, image: &MetadataImage, skipped: &[Finding
     if plan.pauses_mirrors && image.mirrors().iter().next().is_some() {
         inputs += "paused";
     }
+    inputs += &raised.concat();
     let hash = SipHasher13::new().hash(inputs.as_bytes());
     super::incarnation::new(0, hash.as_bytes())
 }

@@ -205,7 +205,8 @@ impl fmt::Display for Waiting {
                 f,
                 "this node and {} were not restored in the same way, or were not imported from the same metadata of Kafka: run \
                  `ottla cluster restore` for every node with the same --from, --backup, --nodes, --keep-records, --pause-mirrors, \
-                 --skip-topic and --without-secrets, or `ottla import kafka` with the same --metadata, so that all report the same id",
+                 --skip-topic, --without-secrets and retention settings, \
+                 or `ottla import kafka` with the same --metadata, so that all report the same id",
                 List(&nodes(peers))
             ),
             Self::OtherNode { wanted, found } => write!(

@@ -33,6 +33,8 @@ pub(super) struct Plan<'a> {
     pub(super) secrets: Option<Vec<Record>>,
     pub(super) keeps_records: bool,
     pub(super) pauses_mirrors: bool,
+    /// The settings of this node.
+    pub(super) own: &'a StaticConfig,
 }
 
 impl Plan<'_> {
@@ -115,12 +117,27 @@ impl Plan<'_> {
         Ok(image)
     }
 
-    /// The old nodes' defaults that keep more than the built-in ones. Without them, a node whose file was lost would delete records.
+    /// The dynamic defaults that the restore sets.
     pub(super) fn kept_defaults(&self) -> Result<Overrides> {
-        let built_in = agreement::defaults(
-            &Layers::of_static(&StaticConfig::default()),
-            &MetadataImage::default(),
-        );
+        let mut kept = self.old_defaults()?;
+        kept.extend(self.raised_defaults()?);
+        Ok(kept)
+    }
+
+    /// This node's values that keep even more than the old defaults, which would otherwise override them.
+    pub(super) fn raised_defaults(&self) -> Result<Overrides> {
+        let (old, mut own) = (self.old_defaults()?, defaults_of(self.own));
+        own.retain(|name, own| {
+            old.get(name).is_some_and(|old| {
+                agreement::keeps_more(name, own, old) && !agreement::keeps_more(name, old, own)
+            })
+        });
+        Ok(own)
+    }
+
+    /// The old nodes' defaults that keep more than the built-in ones. Without them, a node whose file was lost would delete records.
+    fn old_defaults(&self) -> Result<Overrides> {
+        let built_in = defaults_of(&StaticConfig::default());
         let mut kept = self.backup.defaults()?;
         kept.retain(|name, value| {
             broker_keys::find(name)
@@ -160,6 +177,10 @@ impl Plan<'_> {
             _ => true,
         }
     }
+}
+
+fn defaults_of(node: &StaticConfig) -> Overrides {
+    agreement::defaults(&Layers::of_static(node), &MetadataImage::default())
 }
 
 /// The number of replicas that the partition has once its move is over.

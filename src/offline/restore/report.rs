@@ -164,8 +164,14 @@ fn changed_settings(
     config: &NodeConfig,
 ) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
+    let raised = plan.raised_defaults()?;
     for (name, value) in plan.kept_defaults()? {
-        warnings.push(format!("{name}={value} of the old nodes becomes a dynamic default of the cluster, which wins over the nodes' files. `ottla broker config` changes it."));
+        let whose = if raised.contains_key(&name) {
+            "this node"
+        } else {
+            "the old nodes"
+        };
+        warnings.push(format!("{name}={value} of {whose} becomes a dynamic default of the cluster, which wins over the nodes' files. `ottla broker config` changes it."));
     }
     let own = agreement::defaults(
         &Layers {

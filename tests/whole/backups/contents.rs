@@ -98,6 +98,19 @@ fn a_restore_keeps_the_old_defaults_or_names_them() {
     );
 }
 
+/// The old default became a dynamic one, and won over the longer retention of the new node.
+#[test]
+fn a_restore_does_not_shorten_the_retention_of_the_new_node() {
+    let lab = lab_with(&["log.retention.hours=720"]);
+    lab.run("topic create t", "");
+    back_up(&lab);
+    let (new, report) = restored(&lab, "-c log.retention.ms=-1");
+    assert_has(&report, "log.retention.ms=-1 of this node");
+    let settings = new.run("topic describe t -c", "");
+    let is_retention = |line: &&str| line.trim_start().starts_with("retention.ms");
+    assert_has(settings.lines().find(is_retention).unwrap(), "-1");
+}
+
 #[test]
 fn an_offline_partition_makes_a_backup_partial_unless_it_is_excluded() {
     let mut lab = three_with(&[]);
