@@ -49,6 +49,7 @@ mod log_sizes;
 mod memory;
 mod names;
 mod old_brokers;
+mod old_secrets;
 mod probe;
 pub(crate) mod quorum;
 mod systemd;

@@ -8,7 +8,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use ottla_metadata::image::{RecordError, Rejection};
-use ottla_metadata::record::{DecodeError, Entry};
+use ottla_metadata::record::{DecodeError, Entry, Record};
 use ottla_metadata::snapshot::{self, LoadError};
 use ottla_metadata::{ImageVersion, MetadataImage, Publisher};
 use ottla_raft::{LogIndex, StateMachine};
@@ -81,6 +81,7 @@ pub struct MetadataMachine {
     publisher: Publisher,
     on_fatal: OnFatal,
     lowered: watch::Sender<Option<LogIndex>>,
+    mirror_writes: watch::Sender<()>,
     is_stopped: bool,
 }
 
@@ -101,6 +102,7 @@ impl MetadataMachine {
             publisher,
             on_fatal,
             lowered: watch::Sender::new(None),
+            mirror_writes: watch::Sender::new(()),
             is_stopped: false,
         }
     }
@@ -109,6 +111,11 @@ impl MetadataMachine {
     /// build does not read: only a snapshot that covers it lets one open the log.
     pub fn lowered(&self) -> watch::Receiver<Option<LogIndex>> {
         self.lowered.subscribe()
+    }
+
+    /// Changes after each snapshot that was restored, and after each entry that stores or removes a mirror, even a rejected one.
+    pub fn mirror_writes(&self) -> watch::Receiver<()> {
+        self.mirror_writes.subscribe()
     }
 
     fn stop(&mut self, error: &MachineError) -> Vec<u8> {
@@ -141,6 +148,13 @@ impl StateMachine for MetadataMachine {
         }
         self.image = Arc::new(outcome.image);
         self.publisher.publish(self.image.clone());
+        if entry
+            .records
+            .iter()
+            .any(|it| matches!(it, Record::Mirror { .. }))
+        {
+            self.mirror_writes.send_replace(());
+        }
         let applied = match outcome.rejection {
             None => Applied::Done(self.image.version()),
             Some(Rejection::Stale { .. }) => Applied::Stale,
@@ -169,6 +183,7 @@ impl StateMachine for MetadataMachine {
         })?;
         self.image = Arc::new(image);
         self.publisher.publish(self.image.clone());
+        self.mirror_writes.send_replace(());
         Ok(())
     }
 }

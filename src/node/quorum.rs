@@ -23,6 +23,7 @@ use super::directories::{Directories, cluster_id};
 use super::identity::QuorumListener;
 use super::log_sizes;
 use super::old_brokers::OldBrokers;
+use super::old_secrets::OldSecrets;
 use super::probe::TcpProber;
 use super::{Disks, Ending, Endings, StartError};
 use crate::broker::admin::Admin;
@@ -388,7 +389,12 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
     });
     let node = quorum.node;
     let machine = MetadataMachine::new(publisher.clone(), on_fatal);
-    let lowered = machine.lowered();
+    let (lowered, mirror_writes) = (machine.lowered(), machine.mirror_writes());
+    let old_secrets = OldSecrets {
+        disk: quorum.disk.clone(),
+        dir: quorum.log_dir.clone(),
+        metadata: publisher.clone(),
+    };
     let (controller, requests) = queues();
     let registry = Registry {
         metadata: publisher.clone(),
@@ -414,6 +420,7 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
         tokio::task::spawn_local(take_snapshots(member.raft.clone(), snapshot_interval));
     }
     tokio::task::spawn_local(write_anew(member.raft.clone(), publisher.clone(), lowered));
+    tokio::task::spawn_local(old_secrets.run(member.raft.clone(), mirror_writes));
     let quorum = RaftQuorum::new(member.raft.clone());
     let (measured, sizes) = watch::channel(None);
     tokio::task::spawn_local(log_sizes::run(

@@ -6,6 +6,7 @@ mod certificates;
 mod console;
 mod http;
 mod logins;
+mod mirrors;
 mod quotas;
 mod sasl;
 mod stores;

@@ -16,6 +16,9 @@ use crate::Security;
 /// A secret is part of one metadata record. A trust store with all public authorities takes less than half of this.
 const BYTES_MAX: usize = 512 << 10;
 
+/// Every secret begins with one of these texts. A node finds the replaced ones in its files by them.
+pub const BEGINNINGS: [&str; 2] = [r#"{"tls":null,"logins":["#, r#"{"tls":{"identity_pem":"#];
+
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Stored {

@@ -1,0 +1,110 @@
+//! Removes the credentials that no mirror has any more from the quorum's files.
+//!
+//! The node searches the files themselves and keeps no record of what is due. It therefore makes no difference whether it was down or
+//! was killed meanwhile, or which release replaced the credentials. It searches at its start, and whenever a mirror is stored.
+
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use memchr::memmem;
+use ottla_client::mirror::login::BEGINNINGS;
+use ottla_raft::Raft;
+use ottla_raft::fs::Fs;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::metadata::{MetadataImage, Publisher};
+
+/// The least time between two searches.
+const DISTANCE: Duration = Duration::from_secs(1);
+const RETRY_AFTER: Duration = Duration::from_mins(1);
+
+#[derive(Clone)]
+pub(super) struct OldSecrets {
+    pub(super) disk: Arc<dyn Fs>,
+    /// The quorum's directory.
+    pub(super) dir: PathBuf,
+    pub(super) metadata: Publisher,
+}
+
+impl OldSecrets {
+    pub(super) async fn run(self, raft: Raft, mut mirror_writes: watch::Receiver<()>) {
+        // A node without any metadata would take all credentials for replaced ones.
+        drop(raft.applied().wait_for(Option::is_some).await);
+        mirror_writes.mark_changed();
+        while mirror_writes.changed().await.is_ok() {
+            sleep(DISTANCE).await;
+            mirror_writes.mark_unchanged();
+            let this = self.clone();
+            let found = tokio::task::spawn_blocking(move || this.search()).await;
+            match found.map_err(io::Error::other).flatten() {
+                Ok(false) => {}
+                Ok(true) => {
+                    if raft.erase_history().await.is_err() {
+                        return;
+                    }
+                    tracing::info!(
+                        "removed the replaced credentials of mirrors from the quorum's files"
+                    );
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot search {} for the replaced credentials of mirrors, and will try again", self.dir.display());
+                    sleep(RETRY_AFTER).await;
+                    mirror_writes.mark_changed();
+                }
+            }
+        }
+    }
+
+    /// Returns whether a file that is in use holds replaced credentials.
+    fn search(&self) -> io::Result<bool> {
+        let mut is_found = false;
+        for path in Raft::files(&*self.disk, &self.dir)? {
+            match self.search_file(&path) {
+                Ok(has_some) => is_found |= has_some,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) if is_aside(&path) => {
+                    tracing::warn!(%error, "{} may hold the replaced credentials of a mirror: delete it", path.display());
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(is_found)
+    }
+
+    /// A file that was set aside may be the last trace of lost metadata, so it stays, and only the credentials in it are overwritten.
+    fn search_file(&self, path: &Path) -> io::Result<bool> {
+        let file = self.disk.open_to_read(path)?;
+        let mut bytes = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
+        file.read_at(0, &mut bytes)?;
+        let places = replaced(&bytes, &self.metadata.image());
+        if places.is_empty() || !is_aside(path) {
+            return Ok(!places.is_empty());
+        }
+        let file = self.disk.open(path)?;
+        for place in places {
+            file.write_at(place.start as u64, &vec![0; place.len()])?;
+        }
+        file.sync().map(|()| false)
+    }
+}
+
+fn is_aside(path: &Path) -> bool {
+    path.extension().is_some_and(|it| it == "aside")
+}
+
+/// The places of the credentials that no mirror has. Each ends before the next control character, which their JSON does not contain.
+fn replaced(bytes: &[u8], image: &MetadataImage) -> Vec<Range<usize>> {
+    let secrets = image.mirrors().iter().map(|(_, it)| it.secret.0.as_bytes());
+    let current: Vec<_> = secrets.filter(|it| !it.is_empty()).collect();
+    let starts = BEGINNINGS
+        .iter()
+        .flat_map(|it| memmem::find_iter(bytes, it));
+    starts
+        .filter(|start| !current.iter().any(|it| bytes[*start..].starts_with(it)))
+        .map(|start| start..start + bytes[start..].iter().take_while(|it| **it >= b' ').count())
+        .collect()
+}
