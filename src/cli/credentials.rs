@@ -119,6 +119,15 @@ pub(super) fn properties(
     path: &Path,
     is_wanted: fn(&str) -> bool,
 ) -> Result<BTreeMap<String, String>> {
+    properties_leaving(path, is_wanted, &mut |_| false)
+}
+
+/// The same, but a placeholder stays if the file does not list its provider and `stays` accepts it.
+pub(super) fn properties_leaving(
+    path: &Path,
+    is_wanted: fn(&str) -> bool,
+    stays: &mut dyn FnMut(&str) -> bool,
+) -> Result<BTreeMap<String, String>> {
     /// The file may be a pipe, which can be read only once.
     static FIRST: OnceLock<(PathBuf, Vec<(String, String)>)> = OnceLock::new();
     let pairs = match FIRST.get() {
@@ -128,7 +137,7 @@ pub(super) fn properties(
     FIRST.get_or_init(|| (path.to_owned(), pairs.clone()));
     let wanted = pairs.into_iter().filter(|(key, _)| is_wanted(key));
     let env = Sources::with_process_env(Vec::new(), None).env;
-    providers::resolve_for_client(&wanted.collect(), &env)
+    providers::resolve_leaving(&wanted.collect(), &env, stays)
         .map_err(|error| anyhow!("{}: {error}", path.display()))
 }
 

@@ -42,6 +42,24 @@ impl Connection {
         within: Duration,
         security: &Arc<Security>,
     ) -> Result<Self, ClientError> {
+        let Some(renewal) = &security.renewal else {
+            return Self::open_with(address, within, security).await;
+        };
+        let current = Box::pin(renewal.current())
+            .await
+            .map_err(ClientError::Credentials)?;
+        let opened = Self::open_with(address, within, &current).await;
+        if matches!(opened, Err(ClientError::Login { .. })) {
+            renewal.note_refusal().await;
+        }
+        opened
+    }
+
+    async fn open_with(
+        address: &HostPort,
+        within: Duration,
+        security: &Arc<Security>,
+    ) -> Result<Self, ClientError> {
         let limits = PeerLimits {
             in_flight_count: IN_FLIGHT_MAX,
             response_bytes: RESPONSE_SIZE_MAX,
@@ -61,6 +79,10 @@ impl Connection {
         let versions = Versions::ask(&connection, within).await;
         connection.versions = versions.map_err(|error| security.explain(error))?;
         Ok(connection)
+    }
+
+    pub(super) fn has_logged_in(&self) -> bool {
+        self.security.login().is_some()
     }
 
     pub(super) fn has_served(&self) -> bool {

@@ -93,6 +93,9 @@ pub enum ClientError {
     },
     #[error("broker {broker} is not among the brokers that the cluster lists; try again")]
     UnknownBroker { broker: i32 },
+    /// A reference could not be read, or a token could not be fetched. Nothing was sent.
+    #[error("the credentials are not available: {}", printable(.0))]
+    Credentials(String),
 }
 
 impl ClientError {

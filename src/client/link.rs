@@ -74,7 +74,7 @@ impl Link {
         let version = connection.version_of(request)?;
         let answer = connection.call(request, version, self.timeout + held).await;
         if matches!(answer, Err(ClientError::Closed { .. }))
-            && self.security.login().is_none()
+            && !connection.has_logged_in()
             && !connection.has_served()
             && let Some(mechanisms) = self.required_login().await
         {

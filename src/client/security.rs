@@ -12,6 +12,7 @@ use ottla_security::tls::ClientTls;
 
 use super::address::HostPort;
 use super::error::ClientError;
+use super::mirror::login::Renewal;
 use super::relay::Relay;
 
 /// How [`PeerError::Login`] begins when the mechanism is refused; the offered ones follow.
@@ -29,6 +30,8 @@ pub struct Security {
     current: AtomicUsize,
     /// Inside a node there are no connections: this takes the requests, in the name of the console's user.
     pub(super) relay: Option<Arc<dyn Relay>>,
+    /// If the credentials can change, this supplies those of each new connection.
+    pub(super) renewal: Option<Box<Renewal>>,
 }
 
 impl Security {
@@ -38,12 +41,20 @@ impl Security {
             logins,
             current: AtomicUsize::new(0),
             relay: None,
+            renewal: None,
         }
     }
 
     pub(super) fn relayed(relay: Arc<dyn Relay>) -> Self {
         Self {
             relay: Some(relay),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn renewed(renewal: Renewal) -> Self {
+        Self {
+            renewal: Some(Box::new(renewal)),
             ..Self::default()
         }
     }

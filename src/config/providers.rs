@@ -59,6 +59,18 @@ pub fn resolve_for_client(
     properties: &BTreeMap<String, String>,
     env: &[(String, String)],
 ) -> Result<BTreeMap<String, String>, ConfigError> {
+    resolve_leaving(properties, env, &mut |_| false)
+}
+
+/// As [`resolve_for_client`], but a placeholder stays if its provider is not listed and `stays` accepts it.
+///
+/// # Errors
+/// Another placeholder cannot be resolved.
+pub fn resolve_leaving(
+    properties: &BTreeMap<String, String>,
+    env: &[(String, String)],
+    stays: &mut dyn FnMut(&str) -> bool,
+) -> Result<BTreeMap<String, String>, ConfigError> {
     let given = |key: &str| properties.get(key).cloned();
     let providers = Providers { given: &given, env };
     let resolved = properties.iter().map(|(key, value)| {
@@ -66,7 +78,7 @@ pub fn resolve_for_client(
             .iter()
             .any(|prefix| key.starts_with(prefix));
         let value = if is_read {
-            providers.resolve(key, value)?
+            providers.resolve_leaving(key, value, stays)?
         } else {
             value.clone()
         };
@@ -83,14 +95,32 @@ pub(crate) struct Providers<'a> {
 
 impl Providers<'_> {
     pub(crate) fn resolve(&self, key: &str, value: &str) -> Result<String, ConfigError> {
+        self.resolve_leaving(key, value, &mut |_| false)
+    }
+
+    fn resolve_leaving(
+        &self,
+        key: &str,
+        value: &str,
+        stays: &mut dyn FnMut(&str) -> bool,
+    ) -> Result<String, ConfigError> {
         let (mut resolved, mut rest) = (String::new(), value);
         while let Some(placeholder) = first_placeholder(rest) {
-            let found = self.find(&placeholder);
+            let text = &rest[placeholder.place.clone()];
+            let found = if !self.is_listed(placeholder.alias) && stays(text) {
+                Ok(text.to_owned())
+            } else {
+                self.find(&placeholder)
+            };
             resolved += &rest[..placeholder.place.start];
             resolved += &found.map_err(|reason| ConfigError::refused(key, reason))?;
             rest = &rest[placeholder.place.end..];
         }
         Ok(resolved + rest)
+    }
+
+    fn is_listed(&self, alias: &str) -> bool {
+        list_items(&(self.given)(KEY).unwrap_or_default()).contains(&alias)
     }
 
     fn setting(&self, alias: &str, name: &str) -> Option<String> {
@@ -102,7 +132,7 @@ impl Providers<'_> {
         let Placeholder {
             alias, path, key, ..
         } = *placeholder;
-        if !list_items(&(self.given)(KEY).unwrap_or_default()).contains(&alias) {
+        if !self.is_listed(alias) {
             // The text may be part of a password, so the error does not repeat it.
             return Err(format!(
                 "has a placeholder ${{PROVIDER:...}} whose provider is not listed in {KEY}. For ${{env:NAME}}, add {KEY}=env and {KEY}.env.class={PACKAGE}EnvVarConfigProvider"

@@ -2,6 +2,7 @@
 
 pub(crate) mod accounts;
 mod token;
+mod token_login;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,6 +19,7 @@ use super::{ConfigError, jaas};
 use accounts::Accounts;
 
 pub use token::TokenConfig;
+pub use token_login::{ClientCredentials, TokenLogin, TokenOrigin};
 
 /// A way to log in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

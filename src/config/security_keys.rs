@@ -99,6 +99,8 @@ pub(super) static SECURITY_KEYS: &[ConfigKey] = &[
         "How many connections a second each listener accepts; further ones wait.")),
     dynamic(key("max.connections.per.ip.overrides", Kind::String, Some(""),
         "Limits that replace max.connections.per.ip for some addresses: `host:count,...`.")),
+    key("mirror.login.allowlist", Kind::List, Some(""),
+        "What mirrors may use on this node to log in at their sources: file:PATH for a file or a directory, env:NAME, and the URLs of token endpoints."),
     key("open.to.all", Kind::Boolean, Some("false"),
         "Says that listeners beyond loopback are meant to be without authentication, which ends the warning."),
     key("quota.window.num", Kind::Int, Some("11"),

@@ -103,6 +103,13 @@ pub struct MirrorOptions {
 )]
 pub struct SourceSecret(pub String);
 
+impl SourceSecret {
+    /// Whether it has a reference or uses OAUTHBEARER, which brokers understand from feature level 16 on.
+    pub fn is_version_2(&self) -> bool {
+        self.0.ends_with(r#","version":2}"#)
+    }
+}
+
 impl fmt::Debug for SourceSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("(hidden)")

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use ottla_client::mirror::login;
 use ottla_client::{At, Client, ClientError, Isolation, Metadata, Said, Topics};
+use ottla_security::allowlist::Allowlist;
 
 use super::access::{Access, Quota};
 use super::listed;
@@ -16,6 +17,7 @@ use crate::config::ConfigSource;
 use crate::metadata::acl::{ANY, Acl, Operation, PatternType, Permission, ResourceType};
 use crate::metadata::mirror::{Mirror, MirrorOptions};
 use crate::metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
+use crate::metadata::record::FAILOVER_SINCE;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::describe_acls::DescribeAclsRequest;
 use crate::wire::messages::describe_client_quotas::DescribeClientQuotasRequest;
@@ -39,12 +41,19 @@ pub(super) struct Source {
 
 impl Source {
     /// The first request opens the first connection.
-    pub(super) fn of(_broker: &Broker, mirror: &Mirror) -> Result<Self> {
+    pub(super) fn of(broker: &Broker, mirror: &Mirror) -> Result<Self> {
         let addresses = mirror.options.source.iter().map(|it| {
             it.parse()
                 .map_err(|expected| anyhow!("the source {it}: {expected}"))
         });
-        let security = login::security(&mirror.secret).map_err(anyhow::Error::msg)?;
+        ensure!(
+            !mirror.secret.is_version_2()
+                || broker.metadata.load().feature_level() >= FAILOVER_SINCE,
+            "references to secrets and OAUTHBEARER need feature level {FAILOVER_SINCE}: upgrade all nodes, and run `ottla cluster upgrade`"
+        );
+        let allowlist = Allowlist::of(&broker.config.values);
+        let security =
+            login::security_within(&mirror.secret, allowlist).map_err(anyhow::Error::msg)?;
         let client = Client::new(
             addresses.collect::<Result<_>>()?,
             REQUEST_WITHIN,
@@ -303,6 +312,7 @@ pub(super) fn explained(error: ClientError) -> anyhow::Error {
         } => anyhow!(
             "the source at {address} refused the login: {reason}; check sasl.mechanism and sasl.jaas.config {FILE}"
         ),
+        ClientError::Credentials(reason) => anyhow!("cannot log in at the source: {reason}"),
         error => anyhow!("the source: {error}"),
     }
 }

@@ -1,4 +1,4 @@
-//! The HTTP client that fetches a token issuer's keys and the pages of the debug bundle.
+//! The HTTP client that fetches tokens, their issuer's keys and the pages of the debug bundle.
 
 use std::error::Error;
 use std::io;

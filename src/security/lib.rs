@@ -6,6 +6,7 @@
 //! The public items of this crate exist for ottla's own parts and tests.
 
 pub mod access;
+pub mod allowlist;
 pub mod audit;
 pub mod authorizer;
 pub mod client;
@@ -16,6 +17,7 @@ mod keystore;
 pub mod logins;
 pub mod messages;
 pub mod node_secret;
+pub mod oauth;
 pub mod policy;
 pub mod principal;
 mod renewal;

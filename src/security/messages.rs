@@ -1,5 +1,7 @@
 //! The messages of the mechanisms PLAIN (RFC 4616) and OAUTHBEARER (RFC 7628).
 
+use std::collections::BTreeMap;
+
 /// Separates the fields of an OAUTHBEARER message.
 const SEPARATOR: char = '\u{1}';
 
@@ -58,6 +60,15 @@ impl<'a> Bearer<'a> {
     }
 
     /// The message that logs in as the token's subject.
+    /// Appends SASL extensions to a token, in the form in which they follow it in the message.
+    pub fn extended(token: &str, extensions: &BTreeMap<String, String>) -> String {
+        extensions
+            .iter()
+            .fold(token.to_owned(), |text, (name, value)| {
+                format!("{text}{SEPARATOR}{name}={value}")
+            })
+    }
+
     pub fn encode(token: &str) -> Vec<u8> {
         format!("n,,{SEPARATOR}auth=Bearer {token}{SEPARATOR}{SEPARATOR}").into_bytes()
     }

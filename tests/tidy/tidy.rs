@@ -554,11 +554,11 @@ fn settings_are_called_used_if_somebody_reads_them() {
         // It only refuses values.
         "src/config/security/classes.rs",
     ];
-    /// Reads a client's properties, some of which have the names of a broker's.
-    const CLIENT: &str = "src/cli/credentials.rs";
+    /// These read a client's properties, some of which have the names of a broker's.
+    const CLIENT: &[&str] = &["src/cli/credentials.rs", "src/config/sasl/token_login.rs"];
     let sources = sources(&["src"]);
     let readers = sources.iter().filter(|(path, _)| {
-        !TABLES.contains(&path.as_str()) && path.as_str() != CLIENT && !is_test_file(path)
+        !TABLES.contains(&path.as_str()) && !CLIENT.contains(&path.as_str()) && !is_test_file(path)
     });
     let code: String = readers.map(|(_, text)| production_part(text)).collect();
     let mut found = Vec::new();

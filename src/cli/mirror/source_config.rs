@@ -4,20 +4,23 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, Error, Result, anyhow, bail};
-use ottla_client::mirror::login;
-use ottla_config::sasl::PasswordLogin;
+use ottla_client::mirror::login::{self, References};
+use ottla_config::sasl::{Mechanism, PasswordLogin, TokenLogin};
 use ottla_config::security::Lookup;
 use ottla_config::tls::TlsConfig;
 use ottla_metadata::mirror::SourceSecret;
 
-use crate::credentials::{BOOTSTRAP_SERVERS, password_mechanisms, properties, protocol};
+use crate::credentials::{BOOTSTRAP_SERVERS, password_mechanisms, properties_leaving, protocol};
 
 pub(super) fn read(path: &Path) -> Result<SourceSecret> {
-    let properties = properties(path, |key| key != BOOTSTRAP_SERVERS)?;
-    secret(&properties).map_err(|error| anyhow!("{}: {error}", path.display()))
+    let mut references = References::default();
+    let properties = properties_leaving(path, |key| key != BOOTSTRAP_SERVERS, &mut |it| {
+        references.note(it)
+    })?;
+    secret(&properties, &references).map_err(|error| anyhow!("{}: {error}", path.display()))
 }
 
-fn secret(properties: &BTreeMap<String, String>) -> Result<SourceSecret> {
+fn secret(properties: &BTreeMap<String, String>, references: &References) -> Result<SourceSecret> {
     // Otherwise a wrong file would silently turn encryption off.
     if properties
         .get("security.protocol")
@@ -28,21 +31,26 @@ fn secret(properties: &BTreeMap<String, String>) -> Result<SourceSecret> {
     let given = |key: &str| properties.get(key).cloned();
     let settings = Lookup::new(&given);
     let protocol = protocol(&settings).map_err(Error::msg)?;
-    let mut logins = Vec::new();
-    if protocol.has_sasl() {
-        let chosen = settings
-            .text("sasl.mechanism")
-            .map(|name| login::mechanism(&name));
+    let (mut logins, mut token) = (Vec::new(), None);
+    let name = settings.text("sasl.mechanism");
+    if protocol.has_sasl()
+        && name.as_deref().and_then(Mechanism::parse) == Some(Mechanism::OAuthBearer)
+    {
+        token = Some(TokenLogin::resolve(&settings)?);
+    } else if protocol.has_sasl() {
+        let chosen = name.as_deref().map(login::mechanism);
         for mechanism in
             password_mechanisms(chosen.transpose().map_err(Error::msg)?, protocol.has_tls())
         {
             logins.push(PasswordLogin::resolve(&settings, mechanism)?.context(
-                "sasl.jaas.config lacks a username or a password: a mirror logs in with SCRAM or PLAIN, which need both",
+                "sasl.jaas.config lacks a username or a password: SCRAM and PLAIN need both",
             )?);
         }
     }
     let tls = protocol.has_tls().then(|| TlsConfig::resolve(&settings));
-    login::secret(tls.transpose()?, logins).map_err(Error::msg)
+    references
+        .secret(tls.transpose()?, logins, token)
+        .map_err(Error::msg)
 }
 
 #[cfg(test)]
@@ -71,7 +79,9 @@ mod tests {
             let properties = pairs
                 .map(|(key, value)| (key.to_owned(), value.to_owned()))
                 .collect();
-            let error = secret(&properties).unwrap_err().to_string();
+            let error = secret(&properties, &References::default())
+                .unwrap_err()
+                .to_string();
             assert!(error.contains(cause), "{file}: {error}");
         }
     }

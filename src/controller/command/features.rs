@@ -175,4 +175,9 @@ pub enum FeatureErrorKind {
     /// Older releases would apply their own retention to the topic's uploaded records.
     #[error("A mirrored topic uses tiered storage: promote it, or delete and purge it.")]
     TiersMirroredTopic,
+    /// Older releases could not read the mirror's credentials.
+    #[error(
+        "A mirror logs in with OAUTHBEARER or a reference to a secret: give it other credentials, or delete it."
+    )]
+    HasMirrorLogin,
 }

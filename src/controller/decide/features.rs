@@ -109,6 +109,14 @@ fn update_one(
         _ if wanted < FAILOVER_SINCE && tiers_mirrored_topic(image) => {
             return Err(FeatureErrorKind::TiersMirroredTopic);
         }
+        _ if wanted < FAILOVER_SINCE
+            && image
+                .mirrors()
+                .iter()
+                .any(|(_, it)| it.secret.is_version_2()) =>
+        {
+            return Err(FeatureErrorKind::HasMirrorLogin);
+        }
         _ if wanted < MIRRORS_SINCE && has_mirrors(image) => {
             return Err(FeatureErrorKind::HasMirrors);
         }

@@ -1,0 +1,91 @@
+//! The settings with which a client logs in through OAUTHBEARER.
+
+use std::collections::BTreeMap;
+
+use super::issuer_tls;
+use crate::jaas::{self, JvmOptions};
+use crate::security::Lookup;
+use crate::tls::TlsConfig;
+use crate::{ConfigError, Secret};
+
+const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+/// Kafka has no such setting.
+const TOKEN: &str = "sasl.oauthbearer.token";
+
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct TokenLogin {
+    pub origin: TokenOrigin,
+    /// The SASL extensions of KIP-342.
+    pub extensions: BTreeMap<String, String>,
+}
+
+/// Where a client gets its token.
+#[derive(Debug)]
+pub enum TokenOrigin {
+    Given(Secret),
+    /// The path of a `file:` URL.
+    File(String),
+    Endpoint(Box<ClientCredentials>),
+}
+
+/// The client credentials grant of RFC 6749, section 4.4.
+#[derive(Debug)]
+pub struct ClientCredentials {
+    pub url: String,
+    pub id: String,
+    pub secret: Secret,
+    pub scope: Option<String>,
+    /// Whether the id and the secret are URL-encoded, as the RFC demands. Kafka's default is not to.
+    pub encodes_header: bool,
+    pub tls: TlsConfig,
+}
+
+impl TokenLogin {
+    /// As in Kafka, a property goes before the older option of the JAAS line.
+    ///
+    /// # Errors
+    /// The settings are incomplete or contradict each other.
+    pub fn resolve(settings: &Lookup<'_>) -> Result<Self, ConfigError> {
+        let line = settings.text(jaas::KEY);
+        let options = line
+            .as_deref()
+            .map(jaas::options)
+            .transpose()?
+            .unwrap_or_default();
+        let find = |key, option| settings.text(key).or_else(|| options.get(option).cloned());
+        let need = |key, option| {
+            let reason = format!("a token endpoint needs it, or {option} in {}", jaas::KEY);
+            find(key, option).ok_or_else(|| ConfigError::refused(key, reason))
+        };
+        let origin = match (settings.text(URL), settings.text(TOKEN)) {
+            (None, Some(token)) => TokenOrigin::Given(token.into()),
+            (Some(url), None) => match url.strip_prefix("file:") {
+                Some(path) => TokenOrigin::File(path.strip_prefix("//").unwrap_or(path).to_owned()),
+                None => TokenOrigin::Endpoint(Box::new(ClientCredentials {
+                    url,
+                    id: need("sasl.oauthbearer.client.credentials.client.id", "clientId")?,
+                    secret: need(
+                        "sasl.oauthbearer.client.credentials.client.secret",
+                        "clientSecret",
+                    )?
+                    .into(),
+                    scope: find("sasl.oauthbearer.scope", "scope"),
+                    encodes_header: settings.flag("sasl.oauthbearer.header.urlencode"),
+                    tls: issuer_tls(&options, &JvmOptions::default())?,
+                })),
+            },
+            _ => {
+                let reason = format!("a login with OAUTHBEARER needs either it or {TOKEN}");
+                return Err(ConfigError::refused(URL, reason));
+            }
+        };
+        let extensions = options
+            .into_iter()
+            .filter_map(|(name, value)| Some((name.strip_prefix("extension_")?.to_owned(), value)));
+        Ok(Self {
+            origin,
+            extensions: extensions.collect(),
+        })
+    }
+}
