@@ -10,7 +10,7 @@ use ottla_remote::backup::Backup;
 use crate::config::{Layers, StaticConfig, agreement, broker_keys};
 use crate::metadata::image::{COUNTER_MARGIN, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS};
 use crate::metadata::mirror::PRODUCER_ID_MARGIN;
-use crate::metadata::record::{PartitionState, REMOTE_SINCE, Record, Resource};
+use crate::metadata::record::{FAILOVER_SINCE, PartitionState, REMOTE_SINCE, Record, Resource};
 use crate::metadata::{MetadataImage, Overrides, epochs, is_internal};
 use crate::offline::import::image::{at_level, awaited_broker, leaderless};
 use crate::offline::mirrors;
@@ -87,7 +87,7 @@ impl Plan<'_> {
             next: after_promotions.max(after_recoveries),
         });
 
-        let mut image = at_level(REMOTE_SINCE);
+        let mut image = at_level(records.iter().map(level_of).fold(REMOTE_SINCE, u16::max));
         image.apply_records(&records).context(CONTRADICTION)?;
         let mut records = self.backup.inheritance(&image, self.url, self.generation);
         records.extend(
@@ -176,6 +176,17 @@ impl Plan<'_> {
             }
             _ => true,
         }
+    }
+}
+
+/// The feature level that a restored cluster needs for this record.
+fn level_of(record: &Record) -> u16 {
+    match record {
+        Record::MirrorHistory { .. } => FAILOVER_SINCE,
+        Record::Mirror {
+            value: Some(it), ..
+        } if it.secret.is_version_2() => FAILOVER_SINCE,
+        _ => REMOTE_SINCE,
     }
 }
 
