@@ -7,26 +7,35 @@
 
 mod aborts;
 mod access;
+mod acls;
+mod complete;
 mod copier;
 mod create;
 mod feed;
+mod fork;
 mod freeze;
+mod group_settings;
 mod groups;
+mod history;
 mod lane;
 mod late_writes;
 mod lending;
 mod local;
 mod orders;
+mod origin;
 mod problems;
 mod progress;
 mod promote;
 mod reread;
+mod reversal;
 mod selection;
 mod settings;
 mod source;
+mod starts;
 mod status;
 mod sync;
 mod topics;
+mod verify;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -296,6 +305,7 @@ fn runs_alike(old: &Mirror, new: &Mirror) -> bool {
         && old.secret == new.secret
         && old.source_cluster == new.source_cluster
         && old.state == new.state
+        && old.promoted == new.promoted
 }
 
 /// Runs `work` until the result is dropped.

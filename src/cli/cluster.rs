@@ -6,7 +6,7 @@ mod enforcement;
 mod health;
 pub mod restore;
 mod status;
-mod upgrade;
+pub(crate) mod upgrade;
 mod view;
 
 use anyhow::{Result, bail};

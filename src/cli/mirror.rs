@@ -8,12 +8,16 @@ mod list;
 mod progress;
 mod promote;
 mod receipt;
+mod resume;
 mod source_config;
 mod status;
+mod switch;
+mod verify;
 
 use std::io::{self, Write};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use ottla_client::mirror::{MirrorStatus, Order, Receipt};
 use ottla_client::{Client, ClientError};
 use ottla_wire::error_code::ErrorCode;
@@ -21,6 +25,7 @@ use serde::Serialize;
 
 use crate::Reporting;
 use crate::output::{Report, counted, print, printable};
+use crate::waiting::Waiting;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
@@ -37,9 +42,13 @@ pub(super) enum Command {
     /// Stop copying until the mirror is resumed
     Pause(Named),
     /// Continue a paused mirror, and retry its stopped partitions
-    Resume(Named),
+    Resume(resume::Options),
     /// Stop mirroring topics and make them writable
     Promote(promote::Options),
+    /// Make this cluster the active one, and make the ottla cluster that was its source follow it
+    Switch(Box<switch::Options>),
+    /// Compare the copy with its source, including every record (exit code 1 if they differ)
+    Verify(verify::Options),
     /// Delete a mirror and its credentials
     #[command(visible_alias = "rm")]
     Delete(delete::Options),
@@ -60,7 +69,9 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::Status(options) => status::run(options).await,
         Command::Alter(options) => alter::run(*options).await,
         Command::Pause(named) => named.change(&Order::Pause, "paused").await,
-        Command::Resume(named) => named.change(&Order::Resume, "resumed").await,
+        Command::Resume(options) => resume::run(options).await,
+        Command::Switch(options) => switch::run(*options).await,
+        Command::Verify(options) => verify::run(options).await,
         Command::Promote(options) => promote::run(options).await,
         Command::Delete(options) => delete::run(options).await,
     }
@@ -106,6 +117,31 @@ async fn send(client: &mut Client, name: &str, order: &Order) -> Result<Receipt>
             }
             _ => explain(error),
         })
+}
+
+/// Repeats an order while the broker says that waiting will help.
+async fn repeat(
+    client: &mut Client,
+    name: &str,
+    order: &Order,
+    within: Duration,
+) -> Result<Receipt> {
+    let mut waiting = Waiting::new(within);
+    let step = if matches!(order, Order::Promote { .. }) {
+        "promotion"
+    } else {
+        "reversal"
+    };
+    loop {
+        let receipt = send(client, name, order).await?;
+        let Some(reason) = &receipt.waiting_for else {
+            return Ok(receipt);
+        };
+        ensure!(
+            waiting.pause(reason).await,
+            "the {step} timed out: {reason}; run the command again once that has passed"
+        );
+    }
 }
 
 async fn find(client: &mut Client, name: &str) -> Result<MirrorStatus> {

@@ -1,6 +1,7 @@
 //! The orders and the status of mirrors, which `ManageMirror` and `DescribeMirrors` carry as JSON.
 
 pub mod login;
+mod reports;
 
 use std::time::Duration;
 
@@ -12,6 +13,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::{Client, ClientError, told};
+
+pub use reports::{Compared, Holder, KeptTopic, KeyedRecord, SincePromotion, SplitTransaction};
 
 /// How long a broker may work on an order. It asks the source several times, and a promotion copies the offsets of all groups.
 const ORDER_WITHIN: Duration = Duration::from_mins(5);
@@ -27,6 +30,9 @@ pub enum Order {
         /// Takes over the local topics that the source has mirrored and promoted.
         reverse: bool,
         dry_run: bool,
+        /// Lets the dry run of a reversal assume that the source has been promoted, and answer with [`Receipt::waiting_for`].
+        #[serde(default)]
+        before_promotion: bool,
     },
     /// Replaces the options. Other addresses need the secret again, so that a stored password cannot be sent elsewhere.
     Alter {
@@ -44,15 +50,31 @@ pub enum Order {
     },
     /// Is refused while the mirror has a topic that is neither promoted nor deleted.
     Delete,
+    /// Mirrors topics again that were promoted and then deleted in this cluster.
+    CopyAgain {
+        topics: Vec<String>,
+    },
+    /// Follows a source that was recovered or restored.
+    AcceptSource {
+        dry_run: bool,
+    },
+    /// Runs a sync now, and reports what the copy will go on lacking.
+    Sync,
+    /// Compares some records of a partition with the source's.
+    Verify {
+        topic: String,
+        partition: i32,
+        from: i64,
+    },
 }
 
 impl Order {
     /// What the audit log says about the order.
     pub const fn action(&self) -> &'static str {
         match self {
-            Self::Create { dry_run: true, .. } | Self::Promote { dry_run: true, .. } => {
-                "validate only"
-            }
+            Self::Create { dry_run: true, .. }
+            | Self::Promote { dry_run: true, .. }
+            | Self::AcceptSource { dry_run: true } => "validate only",
             Self::Create { reverse: true, .. } => "create reversed",
             Self::Create { .. } => "create",
             Self::Alter { .. } => "alter",
@@ -61,12 +83,17 @@ impl Order {
             Self::Promote { force: true, .. } => "promote by force",
             Self::Promote { .. } => "promote",
             Self::Delete => "delete",
+            Self::CopyAgain { .. } => "copy again",
+            Self::AcceptSource { .. } => "accept a new source",
+            Self::Sync => "sync",
+            Self::Verify { .. } => "verify",
         }
     }
 }
 
 /// What became of an order that was not refused.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Receipt {
     /// Why a promotion cannot happen yet. Nothing was changed, and the order can be repeated.
     pub waiting_for: Option<String>,
@@ -78,15 +105,28 @@ pub struct Receipt {
     pub quotas: usize,
     /// What the operator should know, such as a setting that is not copied.
     pub notes: Vec<String>,
+    /// Everything that the copy is known to lack.
+    pub missing: Vec<String>,
+    /// What a reversal or a new source changes in this cluster's topics, ACLs and quotas.
+    pub changes: Vec<String>,
+    pub split_transactions: Vec<SplitTransaction>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compared: Option<Compared>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct TopicReceipt {
     pub name: String,
     pub partitions: usize,
     pub promotion: Option<Promotion>,
     /// The offsets that a reversal sets aside.
     pub set_aside: Vec<OffsetRange>,
+    /// These offsets contain transactions that the forced promotion has aborted, and that this cluster may have committed.
+    pub aborted: Vec<OffsetRange>,
+    /// The offsets that the source has deleted since the promotion.
+    pub trimmed: Vec<OffsetRange>,
+    pub kept: Option<KeptTopic>,
 }
 
 /// Offsets of one partition, from `start` up to but not including `end`.
@@ -107,10 +147,19 @@ pub struct MirrorStatus {
     pub sync: SyncStatus,
     /// The topics, by name.
     pub topics: Vec<TopicStatus>,
+    /// Whether the copy has everything that the source had when it last answered.
+    #[serde(default)]
+    pub complete: bool,
+    /// Why it is not complete.
+    #[serde(default)]
+    pub missing: Vec<String>,
+    #[serde(default)]
+    pub since_promotion: SincePromotion,
 }
 
 /// The result of the last comparison of topics, settings, offsets, ACLs and quotas with the source.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct SyncStatus {
     /// When the last comparison without a problem began, in milliseconds since 1970.
     pub synced_at_ms: Option<i64>,
@@ -121,6 +170,12 @@ pub struct SyncStatus {
     pub problems: Vec<String>,
     /// What the mirror leaves out on purpose.
     pub notes: Vec<String>,
+    /// The offsets that the source deleted before they were copied, until an operator accepts that.
+    pub missed: Vec<String>,
+    /// The partitions that start later than the source's, but lack only records that its retention is about to delete.
+    pub expired_starts: Vec<(String, i32)>,
+    /// The partitions that had a hole or a missing start.
+    pub lacking: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

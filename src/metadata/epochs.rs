@@ -63,6 +63,11 @@ pub(crate) const fn is_near_source(local: i32, source: i32) -> bool {
     local < source.saturating_add(MIRROR_LEAD / 2)
 }
 
+/// Whether `later` is further above `epoch` than elections and reversals take a partition, which shows a recovery or a restore.
+pub const fn is_jump(epoch: i32, later: i32) -> bool {
+    later > epoch.saturating_add(ERA_LENGTH / 2)
+}
+
 /// Makes the new partitions among `records` begin in `leader_epoch`.
 pub fn beginning_in(leader_epoch: i32, mut records: Vec<Record>) -> Vec<Record> {
     for record in &mut records {

@@ -1,17 +1,71 @@
 //! The last step of a forced promotion: it aborts the transactions whose markers will never arrive from the source.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use ottla_client::mirror::SplitTransaction;
 use ottla_client::{Client, ClientError, Topics};
+use ottla_storage::time::WallMillis;
 
+use super::freeze::Endings;
 use super::local::{Local, topics_of};
+use super::status::Gathered;
 use crate::clock;
+use crate::metadata::MetadataImage;
 use crate::metadata::mirror::{OpenTransaction, Phase};
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
+
+/// This allows for the default of `transaction.max.timeout.ms`, and for the difference between two clusters' clocks.
+const TRANSACTIONS_LAST: Duration = Duration::from_mins(20);
+
+/// The producers whose transactions a promotion at `endings` may split. A transaction that has ended in one partition may be missing
+/// from another one altogether, unless it ended before `complete_at`. A marker does not say to which transaction it belongs, so no
+/// outcome is derived from other partitions.
+pub(super) fn split_transactions(
+    image: &MetadataImage,
+    gathered: &Gathered,
+    endings: &Endings,
+    complete_at: Option<WallMillis>,
+) -> Vec<SplitTransaction> {
+    let since = complete_at.map(|it| it.saturating_sub(TRANSACTIONS_LAST).as_millis());
+    let mut found = BTreeMap::<i64, SplitTransaction>::new();
+    for (name, ending) in endings {
+        for open in &ending.aborted {
+            found
+                .entry(open.producer_id)
+                .or_default()
+                .open_in
+                .push(format!("{name}-{}", open.partition));
+        }
+        for (index, report) in image
+            .topics()
+            .by_name(name)
+            .into_iter()
+            .flat_map(|it| gathered.about(it))
+        {
+            let Some(producers) = report.and_then(|it| it.producers.as_ref()) else {
+                continue;
+            };
+            for (id, at) in &producers.ended {
+                if Some(*at) >= since && producers.open.iter().all(|it| it.producer_id != *id) {
+                    found
+                        .entry(*id)
+                        .or_default()
+                        .ended_in
+                        .push(format!("{name}-{index}"));
+                }
+            }
+        }
+    }
+    found
+        .into_iter()
+        .map(|(producer_id, it)| SplitTransaction { producer_id, ..it })
+        .collect()
+}
 
 /// Aborts the transactions of the promotions that are at least `age` old, and then makes their topics writable.
 pub(super) async fn finish(local: &Local, mirror: &str, age: Duration) -> Result<()> {

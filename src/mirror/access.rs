@@ -1,16 +1,15 @@
-//! Decides which of the source's ACLs and quotas a mirror copies. It never changes one that it has not created itself.
+//! Decides which of the source's ACLs and quotas a mirror copies. It changes only those that it has created or taken over.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::mirror::SyncStatus;
+use ottla_client::mirror::{SincePromotion, SyncStatus};
 
-use super::listed;
+use super::acls::{Names, Reach, literals};
 use super::selection::Selection;
-use crate::metadata::MetadataImage;
-use crate::metadata::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
-use crate::metadata::mirror::Mirror;
+use crate::metadata::acl::{Acl, Permission};
+use crate::metadata::mirror::{Mirror, MirrorHistory};
 use crate::metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
-use crate::security::principal::EVERYBODY;
+use crate::metadata::{MetadataImage, is_internal};
 
 pub(super) type Quota = (QuotaEntity, QuotaKey, QuotaValue);
 
@@ -26,93 +25,135 @@ pub(super) struct Access {
 pub(super) struct Here<'a> {
     pub(super) image: &'a MetadataImage,
     pub(super) selection: &'a Selection,
-    /// The names of the mirror's topics.
-    pub(super) topics: BTreeSet<&'a str>,
+    pub(super) followed: Names<'a>,
+    pub(super) promoted: Names<'a>,
     pub(super) is_creation: bool,
     pub(super) has_authorizer: bool,
 }
 
 impl Access {
-    /// Updates the lists in `mirror`. Returns whether the controller has to store it.
+    /// Updates the lists in `mirror` and `history`.
     pub(super) fn copy_into(
         &self,
-        mirror: &mut Mirror,
+        (mirror, history): (&mut Mirror, &mut MirrorHistory),
         here: &Here<'_>,
         status: &mut SyncStatus,
-    ) -> bool {
-        let mut is_change = false;
-        if let Some(acls) = &self.acls {
-            let acls = here.acls(acls, mirror, status);
-            is_change |=
-                acls != mirror.acls || !acls.iter().all(|it| here.image.acls().contains(it));
-            mirror.acls = acls;
+    ) {
+        if let Some(source) = &self.acls {
+            let reach = here.reach(mirror, history);
+            let shared = reach.choose(&source.iter().cloned().collect(), &mut status.notes);
+            status.acls = shared.len();
+            let mut chosen = reach.with_remains(shared.clone(), &mut status.notes);
+            // A promoted topic's ACLs no longer follow the source, but a reversal has to know them.
+            history
+                .shared_acls
+                .retain(|it| literals(it, &here.promoted).next().is_some());
+            history.shared_acls.extend(shared);
+            history.shared_acls.sort_unstable();
+            history.shared_acls.dedup();
+            chosen.retain(|it| {
+                mirror.acls.binary_search(it).is_ok() || !here.image.acls().contains(it)
+            });
+            history.inherited_acls.retain(|it| chosen.contains(it));
+            mirror.acls = chosen.into_iter().collect();
+            if status.acls > 0 && !here.has_authorizer {
+                status.notes.push("the copied ACLs have no effect, because this cluster has no authorizer: set authorizer.class.name".to_owned());
+            }
         }
-        if let Some(quotas) = &self.quotas {
-            let quotas = here.quotas(quotas, &mirror.quotas, status);
-            is_change |=
-                quotas != mirror.quotas || quotas.iter().any(|it| here.quota(it).is_none());
-            mirror.quotas = quotas;
+        if let Some(source) = &self.quotas {
+            mirror.quotas = here.quotas(source, &mirror.quotas, status);
+            history.shared_quotas = source
+                .iter()
+                .map(|(entity, key, _)| (entity.clone(), *key))
+                .collect();
+            history.shared_quotas.sort_unstable();
         }
         if !self.unknown_quotas.is_empty() {
             status.notes.push(format!(
                 "these quotas are not copied, because ottla does not support them: {}",
-                listed(&self.unknown_quotas)
+                self.unknown_quotas.join(", ")
             ));
         }
-        is_change
+    }
+
+    /// In a reversal, gives the mirror this cluster's ACLs and quotas that the source has too, or is known to have removed. The next
+    /// sync then treats them as copies.
+    pub(super) fn adopt(
+        &self,
+        (mirror, history): (&mut Mirror, &mut MirrorHistory),
+        here: &Here<'_>,
+        since: &SincePromotion,
+        notes: &mut Vec<String>,
+    ) {
+        const STAYS: &str = "stays, because nothing shows that the source has removed it";
+        if let Some(source) = &self.acls {
+            let (reach, source) = (
+                here.reach(mirror, history),
+                source.iter().collect::<BTreeSet<_>>(),
+            );
+            let is_removed = |acl: &Acl| since.removed_acls.contains(&acl.to_string());
+            let (mut adopted, mut shared) = (Vec::new(), Vec::new());
+            for acl in here.image.acls().iter().filter(|it| reach.concerns(it)) {
+                let was_there = |it: &Acl| source.contains(it) || is_removed(it);
+                shared.extend(was_there(acl).then(|| acl.clone()));
+                // The source may have had a wildcard or a prefix only as literal ACLs.
+                if was_there(acl)
+                    || literals(acl, &here.followed)
+                        .any(|it| it.permission == Permission::Allow && was_there(&it))
+                {
+                    adopted.push(acl.clone());
+                } else {
+                    notes.push(format!(
+                        "only this cluster has the ACL \"{acl}\", which {STAYS}"
+                    ));
+                }
+            }
+            adopted.sort_unstable();
+            shared.sort_unstable();
+            history.shared_acls = shared;
+            history.inherited_acls.clone_from(&adopted);
+            mirror.acls = adopted;
+        }
+        if let Some(source) = &self.quotas {
+            let source: BTreeSet<_> = source
+                .iter()
+                .map(|(entity, key, _)| (entity, *key))
+                .collect();
+            for (entity, key, value) in here.image.quotas().iter() {
+                if source.contains(&(entity, key))
+                    || since
+                        .removed_quotas
+                        .contains(&(entity.to_string(), key.name().to_owned()))
+                {
+                    mirror.quotas.push((entity.clone(), key, value));
+                } else {
+                    notes.push(format!(
+                        "only this cluster has the quota {} for {entity}, which {STAYS}",
+                        key.name()
+                    ));
+                }
+            }
+        }
     }
 }
 
 impl Here<'_> {
-    fn acls(&self, source: &[Acl], mirror: &Mirror, status: &mut SyncStatus) -> Vec<Acl> {
-        let mut copied = Vec::new();
-        let source: BTreeSet<_> = source
-            .iter()
-            .filter(|acl| self.is_concerned_by(acl) && !mirror.has_released(acl))
-            .collect();
-        for acl in source {
-            let (is_owned, exists) = (
-                mirror.acls.binary_search(acl).is_ok(),
-                self.image.acls().contains(acl),
-            );
-            let denies_writes = acl.permission == Permission::Deny
-                && matches!(acl.operation, Operation::Write | Operation::IdempotentWrite);
-            // A denial for one user that is older than the mirror is a lasting rule, and dropping it would widen that user's rights.
-            let is_lasting = acl.principal != EVERYBODY && (self.is_creation || is_owned);
-            if denies_writes && !is_lasting && !exists {
-                status.notes.push(format!("the ACL \"{acl}\" is not copied, because it looks like a fence for the source's producers: if it should hold here too, add it with `ottla acl add`"));
-                continue;
-            }
-            if denies_writes
-                || (acl.permission, acl.operation) == (Permission::Deny, Operation::All)
-            {
-                status.notes.push(format!("the ACL \"{acl}\" holds here too: if it is only a fence for the source's producers, remove it after the promotion"));
-            }
-            status.acls += 1;
-            if is_owned || !exists {
-                copied.push(acl.clone());
-            }
+    fn reach<'r>(&'r self, mirror: &'r Mirror, history: &'r MirrorHistory) -> Reach<'r> {
+        let names = self.image.topics().iter().map(|it| &**it.name());
+        Reach {
+            selection: self.selection,
+            followed: self.followed.clone(),
+            promoted: self.promoted.clone(),
+            local: names
+                .filter(|it| {
+                    !is_internal(it) && !self.followed.contains(it) && !self.promoted.contains(it)
+                })
+                .collect(),
+            existing: self.image.acls(),
+            owned: &mirror.acls,
+            history,
+            is_creation: self.is_creation,
         }
-        if status.acls > 0 && !self.has_authorizer {
-            status.notes.push("the copied ACLs have no effect, because this cluster has no authorizer: set authorizer.class.name".to_owned());
-        }
-        copied
-    }
-
-    fn is_concerned_by(&self, acl: &Acl) -> bool {
-        let name = acl.name.as_str();
-        self.selection.is_everything()
-            || match (acl.resource_type, acl.pattern_type) {
-                (ResourceType::Topic, PatternType::Literal) => {
-                    name == WILDCARD || self.selection.has_topic(name) || self.topics.contains(name)
-                }
-                (ResourceType::Topic, PatternType::Prefixed) => self
-                    .topics
-                    .range(name..)
-                    .next()
-                    .is_some_and(|it| it.starts_with(name)),
-                (kind, _) => matches!(kind, ResourceType::Group | ResourceType::TransactionalId),
-            }
     }
 
     fn quota(&self, (entity, key, _): &Quota) -> Option<QuotaValue> {
@@ -130,16 +171,15 @@ impl Here<'_> {
         };
         let (mut copied, local): (Vec<_>, Vec<_>) = source.iter().cloned().partition(is_free);
         copied.sort_by(|one, other| (&one.0, one.1).cmp(&(&other.0, other.1)));
-        let differing = local
-            .iter()
-            .filter(|it| self.quota(it) != Some(it.2))
-            .count();
-        if differing > 0 {
+        status.quotas = source.len();
+        for (entity, key, value) in local.iter().filter(|it| self.quota(it) != Some(it.2)) {
+            status.quotas -= 1;
             status.notes.push(format!(
-                "this cluster keeps its own value for {differing} of the source's quotas"
+                "the source has the quota {}={} for {entity}, and this cluster keeps its own value",
+                key.name(),
+                value.get()
             ));
         }
-        status.quotas = source.len() - differing;
         copied
     }
 }

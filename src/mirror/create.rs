@@ -1,37 +1,63 @@
 //! Creates a mirror with its first topics. Everything that the mirror will ask of the source is tried before anything is stored.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context as _, Result, ensure};
 use ottla_client::mirror::{Receipt, SyncStatus, TopicReceipt};
-use ottla_client::{At, Isolation, Metadata, Topics};
+use ottla_client::{At, Metadata, Topics};
 
-use super::access::Here;
-use super::local::{Local, topics_of};
-use super::source::{Offsets, explained, partitions_of};
-use super::status::set_aside;
+use super::access::{Access, Here};
+use super::acls::Names;
+use super::groups::Groups;
+use super::local::{Local, edited, effects};
+use super::reversal::Plan;
+use super::settings::Described;
+use super::source::{explained, partitions_of};
 use super::sync::Syncer;
-use super::{freeze, groups, listed, topics};
-use crate::broker::apply::topic_config;
+use super::{group_settings, history, listed, origin, topics};
+use crate::clock;
 use crate::controller::decide::check_name;
-use crate::metadata::mirror::{Mirror, MirrorChange, MirroredTopic, Phase, Reversal};
-use crate::metadata::{MetadataImage, TopicId};
+use crate::metadata::MetadataImage;
+use crate::metadata::mirror::{Mirror, MirrorChange, MirrorHistory, MirrorState, SourceSecret};
+use crate::metadata::record::{FAILOVER_SINCE, Record};
 
-/// The phase of a topic between the start of its reversal and the cut.
-pub(super) const REVERSING: Phase = Phase::Frozen(0);
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Direction {
+    Forward,
+    Reverse,
+    /// The dry run of a reversal whose source is not promoted yet.
+    ReverseLater,
+}
+
+/// A new mirror, and what it has read from its source.
+struct Creation<'a> {
+    sync: Syncer<'a>,
+    mirror: Mirror,
+    is_reversal: bool,
+    metadata: Metadata,
+    wanted: Vec<String>,
+    described: Described,
+    access: Access,
+    group_settings: group_settings::Settings,
+    plan: Plan,
+}
 
 pub(super) async fn create(
     local: &Local,
     name: &str,
     mut mirror: Mirror,
-    reverse: bool,
+    direction: Direction,
     dry_run: bool,
 ) -> Result<Receipt> {
     ensure!(
         check_name(name).is_ok(),
         "the name of a mirror has up to 249 letters, digits, dots, dashes and underscores"
     );
-    check_unused(&local.image(), name)?;
+    let (image, is_reversal) = (local.image(), direction != Direction::Forward);
+    if let Some(old) = replaced(&image, name, is_reversal)?
+        && old.options.source == mirror.options.source
+        && mirror.secret == SourceSecret::default()
+    {
+        mirror.secret = old.secret.clone();
+    }
     let mut sync = Syncer::new(local, name, &mirror)?;
     let (cluster_id, metadata) = sync
         .source
@@ -44,73 +70,203 @@ pub(super) async fn create(
         "the source is this cluster: --source names the cluster to copy from, and --bootstrap the one to copy to"
     );
     mirror.source_cluster = cluster_id;
-    check_named(&mirror.options.topics, &metadata)?;
-    let wanted = topics::wanted(&local.image(), (name, &mirror), &sync.selection, &metadata);
+    sync.incarnation = origin::incarnation(&mut sync.source).await?;
+    if !is_reversal {
+        check_named(&mirror.options.topics, &metadata)?;
+    }
+
+    let wanted = topics::wanted(&image, (name, &mirror), &sync.selection, &metadata);
+    topics::compare_sets(
+        &image,
+        (name, &mirror),
+        (&sync.selection, &[]),
+        &metadata,
+        &mut sync.status,
+    );
     let partitions = partitions_of(&metadata, &wanted);
     sync.source.check_readable(&wanted).await?;
     sync.source.offsets(&partitions, At::Latest).await.1?;
     let described = sync.source.settings(&wanted).await?;
     let access = sync.source.access(&mirror.options).await?;
-    if let Some(groups) = sync.groups(false).await? {
+    let (groups, mut group_settings) = (sync.groups(false).await?, group_settings::Settings::new());
+    if let Some(groups) = &groups {
         groups.check(
             &partitions.into_iter().map(|it| (it, 0..=0)).collect(),
             &mut sync.status,
         );
+        group_settings = sync.read_group_settings(groups).await?;
     }
     if wanted.is_empty() {
         sync.status
             .notes
             .push("the source shows the mirror's user no topic that the mirror selects".to_owned());
     }
-    let reversed = if reverse {
-        plan_reversal(&mut sync, &metadata, &wanted).await?
-    } else {
-        BTreeMap::new()
+    let (mut plan, mut own_groups) = (Plan::default(), None);
+    if is_reversal {
+        plan = Plan::make(
+            &mut sync,
+            (&metadata, &described),
+            direction == Direction::ReverseLater,
+        )
+        .await?;
+        own_groups = Some(Groups::read_local(&mut local.client(), &|_| true).await?);
+    }
+
+    let mut creation = Creation {
+        sync,
+        mirror,
+        is_reversal,
+        metadata,
+        wanted,
+        described,
+        access,
+        group_settings,
+        plan,
     };
-    let before = sync.status.clone();
-    let mut decide = |image: &MetadataImage| {
-        check_unused(image, name)?;
-        sync.status = before.clone();
-        let topics =
-            sync.comparison(image, &metadata)
-                .changes(&described, &reversed, &mut sync.status);
-        sync.check()?;
-        let here = Here {
-            image,
-            selection: &sync.selection,
-            topics: wanted.iter().map(String::as_str).collect(),
-            is_creation: true,
-            has_authorizer: local.broker.security.access.has_authorizer(),
+    let mut outcome = creation.store(dry_run || is_reversal).await?;
+    if let Some(own) = own_groups {
+        if !dry_run {
+            outcome = creation.reverse(&own, groups.as_ref()).await?;
+        }
+        outcome
+            .changes
+            .extend(own.to_carry_over(groups.as_ref(), &creation.plan));
+    }
+    // The command line of an earlier release prints only the notes.
+    let kept = listed(creation.plan.kept.keys());
+    if !kept.is_empty() {
+        outcome.notes.push(format!("the reversal deletes these local topics, which `ottla topic deleted` then lists as restorable: {kept}"));
+    }
+    outcome.topics = creation.receipts();
+    Ok(outcome)
+}
+
+impl Creation<'_> {
+    async fn store(&self, validate_only: bool) -> Result<Receipt> {
+        let mut outcome = Receipt::default();
+        let mut decide = |image: &MetadataImage| {
+            Ok(MirrorChange {
+                validate_only,
+                ..self.decide(image, &mut outcome)?
+            })
         };
-        let mut mirror = mirror.clone();
-        access.copy_into(&mut mirror, &here, &mut sync.status);
-        Ok(MirrorChange {
+        self.sync.local.update(self.sync.name, &mut decide).await?;
+        Ok(outcome)
+    }
+
+    async fn reverse(&mut self, own: &Groups, source: Option<&Groups>) -> Result<Receipt> {
+        let local = self.sync.local;
+        let mut notes = match source {
+            Some(source) => own.yield_to(local, source, &self.plan).await?,
+            None => Vec::new(),
+        };
+        let mut outcome = self.store(false).await?;
+        let finished = async {
+            notes.extend(own.carry_over(local, source, &self.plan).await?);
+            self.sync
+                .store_access(&self.access, &self.wanted, true)
+                .await?;
+            self.plan.finish(local, self.sync.name).await
+        };
+        finished.await.context("the topics are read-only and no record is lost, but the reversal is not finished: run `ottla mirror resume`")?;
+        outcome.notes.extend(notes);
+        Ok(outcome)
+    }
+
+    fn decide(&self, image: &MetadataImage, outcome: &mut Receipt) -> Result<MirrorChange> {
+        let Self {
+            sync, access, plan, ..
+        } = self;
+        let (name, mut status, mut mirror) = (sync.name, sync.status.clone(), self.mirror.clone());
+        let old = replaced(image, name, self.is_reversal)?;
+        ensure!(
+            old.is_none_or(|it| it.source_cluster == mirror.source_cluster),
+            "the promoted mirror {name} has another source: delete it, or choose another name"
+        );
+        let topics =
+            sync.comparison(image, &self.metadata)
+                .changes(&self.described, plan, &mut status);
+        ensure!(status.problems.is_empty(), status.problems.join(". "));
+        let mut history = MirrorHistory {
+            source_incarnation: sync.incarnation.clone(),
+            is_reversal: self.is_reversal,
+            ..MirrorHistory::default()
+        };
+        let here = Here {
+            followed: self
+                .wanted
+                .iter()
+                .chain(plan.kept.keys())
+                .map(String::as_str)
+                .collect(),
+            promoted: Names::new(),
+            is_creation: true,
+            ..sync.here(image, &[])
+        };
+        let mut changes = Vec::new();
+        if self.is_reversal {
+            access.adopt(
+                (&mut mirror, &mut history),
+                &here,
+                &plan.since,
+                &mut status.notes,
+            );
+            // A mirror removes only what it owns, so the rights change in a second step.
+            let (mut between, mut after) = (image.clone(), mirror.clone());
+            between.apply_records(&[Record::of_mirror(name, &mirror)])?;
+            access.copy_into((&mut after, &mut history.clone()), &here, &mut status);
+            changes = effects(
+                &MirrorChange {
+                    mirror: Some(after),
+                    ..MirrorChange::default()
+                },
+                name,
+                &between,
+            );
+            if mirror.options.copy_groups {
+                changes.extend(group_settings::adopt(
+                    &mut history,
+                    image,
+                    &self.group_settings,
+                    &plan.since,
+                ));
+            }
+        } else {
+            access.copy_into((&mut mirror, &mut history), &here, &mut status);
+        }
+        let mut change = MirrorChange {
             mirror: Some(mirror),
             topics,
-            validate_only: dry_run,
-            ..MirrorChange::default()
-        })
-    };
-    local.update(name, &mut decide).await?;
-    finish_reversal(local, name).await.context("the topics are read-only and nothing is set aside yet, and `ottla mirror resume` finishes the reversal")?;
-    let image = local.image();
-    let stored = topics_of(&image, name);
-    let topics = wanted.iter().map(|topic| {
-        let state = stored
-            .get(topic.as_str())
-            .map(|(_, state)| *state)
-            .or_else(|| reversed.get(topic));
-        TopicReceipt {
-            name: topic.clone(),
-            partitions: metadata
-                .topics
-                .get(topic)
-                .map_or(0, |it| it.partitions.len()),
-            promotion: None,
-            set_aside: state.map(set_aside).unwrap_or_default(),
+            addition: history::stored(image, name, history),
+            ..edited(image, name, &|_, state| state.mirror.clear())
+        };
+        if !plan.kept.is_empty() {
+            change.addition.keep = plan.kept.values().map(|id| id.to_bytes()).collect();
+            change.addition.now_ms = clock::wall().as_millis();
         }
-    });
-    Ok(receipt(topics.collect(), sync.status))
+        if self.is_reversal {
+            changes.splice(..0, effects(&change, name, image));
+        }
+        *outcome = Receipt {
+            changes,
+            ..receipt(Vec::new(), status)
+        };
+        Ok(change)
+    }
+
+    fn receipts(self) -> Vec<TopicReceipt> {
+        let mut receipts = self.plan.receipts;
+        for name in self.wanted {
+            let receipt = receipts.entry(name.clone()).or_default();
+            receipt.partitions = self
+                .metadata
+                .topics
+                .get(&name)
+                .map_or(0, |it| it.partitions.len());
+            receipt.name = name;
+        }
+        receipts.into_values().collect()
+    }
 }
 
 pub(super) fn receipt(
@@ -124,21 +280,34 @@ pub(super) fn receipt(
     }: SyncStatus,
 ) -> Receipt {
     Receipt {
-        waiting_for: None,
         topics,
         groups,
         acls,
         quotas,
         notes,
+        ..Receipt::default()
     }
 }
 
-fn check_unused(image: &MetadataImage, name: &str) -> Result<()> {
+/// The promoted mirror of this name, which a reversal replaces. Any other mirror of that name is an error.
+fn replaced<'i>(
+    image: &'i MetadataImage,
+    name: &str,
+    is_reversal: bool,
+) -> Result<Option<&'i Mirror>> {
+    let Some(old) = image.mirrors().find(name) else {
+        return Ok(None);
+    };
+    let is_over = old.state == MirrorState::Promoted
+        && !image
+            .mirrors()
+            .topics_of(name)
+            .any(|(id, it)| it.is_read_only() && image.topics().by_id(id).is_some());
     ensure!(
-        image.mirrors().find(name).is_none(),
-        "a mirror named {name} already exists: change it with `ottla mirror alter`, or choose another name"
+        is_reversal && is_over && image.feature_level() >= FAILOVER_SINCE,
+        "a mirror named {name} already exists: change it with `ottla mirror alter`, delete it if it is promoted, or choose another name"
     );
-    Ok(())
+    Ok(Some(old))
 }
 
 pub(super) fn check_named(names: &[String], source: &Metadata) -> Result<()> {
@@ -165,121 +334,4 @@ fn is_this_cluster(local: &Local, cluster_id: &str, source: &Metadata) -> bool {
                 .values()
                 .any(|it| it.address.host == own.host && it.address.port == own.port)
         })
-}
-
-/// The first states of the local topics that the source has mirrored and promoted.
-async fn plan_reversal(
-    sync: &mut Syncer<'_>,
-    metadata: &Metadata,
-    wanted: &[String],
-) -> Result<BTreeMap<String, MirroredTopic>> {
-    let theirs = sync.source.client.mirrors(None).await.map_err(explained);
-    let theirs = theirs
-        .context("--reverse needs an ottla cluster as the source, and Describe on that cluster")?;
-    let theirs: BTreeMap<_, _> = theirs
-        .iter()
-        .flat_map(|it| &it.topics)
-        .map(|it| (&it.name, it))
-        .collect();
-    let (image, mut client, mut states) =
-        (sync.local.image(), sync.local.client(), BTreeMap::new());
-    for name in wanted {
-        let Some((own, source)) = image.topics().by_name(name).zip(metadata.topics.get(name))
-        else {
-            continue;
-        };
-        let copy = theirs.get(name).filter(|it| {
-            it.source_id == own.id().to_string() && it.id == TopicId::new(source.id).to_string()
-        });
-        let copy = copy.with_context(|| format!("topic {name}: the source has no mirror that copied the local topic, so the two may have nothing in common: delete the local topic, or leave it out with --exclude"))?;
-        let promotion = copy.promotion.as_ref().with_context(|| {
-            format!(
-                "topic {name}: the source still mirrors it: run `ottla mirror promote` there first"
-            )
-        })?;
-        ensure!(
-            own.partitions()
-                .all(|(_, it)| it.leader_epoch.get() < promotion.first_epoch),
-            "topic {name}: its leader epochs have passed the source's, as they do in a recovery or an earlier reversal: delete the local topic to copy it again"
-        );
-        ensure!(
-            own.partition_count() <= source.partitions.len(),
-            "topic {name}: it has {} partitions here, so give it as many at the source first",
-            own.partition_count()
-        );
-        let partitions: Vec<_> = own
-            .partitions()
-            .map(|(index, _)| (name.clone(), index.get()))
-            .collect();
-        let ends = client
-            .all_offsets(&partitions, At::Latest, Isolation::ReadUncommitted)
-            .await
-            .context("this cluster's partitions need leaders")?;
-        let own_ends = ends.into_values().map(Option::unwrap_or_default).collect();
-        let state = MirroredTopic {
-            mirror: sync.name.to_owned(),
-            source_id: *source.id.as_bytes(),
-            phase: REVERSING,
-            complete_at: promotion.at_ms,
-            stops: Vec::new(),
-            reversal: Some(Reversal {
-                shared_ends: promotion.end_offsets.clone(),
-                first_epoch: promotion.first_epoch,
-                own_ends,
-            }),
-        };
-        if topic_config(sync.local.broker.here(), &image, own.id())
-            .cleanup
-            .compact
-            && !set_aside(&state).is_empty()
-        {
-            sync.status.notes.push(format!("topic {name} is compacted, so its partitions with extra records stop instead of being cut: save what you need, and delete the local topic to copy it again"));
-        }
-        states.insert(name.clone(), state);
-    }
-    groups::rewind(
-        sync.local,
-        &cuts(states.iter().map(|(name, state)| (name.as_str(), state))),
-        true,
-    )
-    .await?;
-    Ok(states)
-}
-
-/// Where the partitions are cut that have records of their own.
-fn cuts<'a>(topics: impl Iterator<Item = (&'a str, &'a MirroredTopic)>) -> Offsets {
-    topics
-        .flat_map(|(name, state)| {
-            set_aside(state)
-                .into_iter()
-                .map(move |it| ((name.to_owned(), it.partition), it.start))
-        })
-        .collect()
-}
-
-/// Records where the logs have ended now that nobody writes, moves the groups back, and lets the leaders cut and follow.
-pub(super) async fn finish_reversal(local: &Local, name: &str) -> Result<()> {
-    let (_, ends) = freeze::settle(local, name, &REVERSING).await?;
-    if ends.is_empty() {
-        return Ok(());
-    }
-    local
-        .edit_topics(name, &|topic, state| {
-            if let Some((reversal, ending)) = state.reversal.as_mut().zip(ends.get(&**topic.name()))
-            {
-                reversal.own_ends.clone_from(&ending.end_offsets);
-            }
-        })
-        .await?;
-    let image = local.image();
-    let topics = topics_of(&image, name)
-        .into_iter()
-        .filter(|(_, (_, state))| state.phase == REVERSING);
-    groups::rewind(
-        local,
-        &cuts(topics.map(|(name, (_, state))| (name, state))),
-        false,
-    )
-    .await?;
-    freeze::thaw(local, name, &REVERSING).await
 }

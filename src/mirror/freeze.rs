@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use ottla_client::RETRY_BACKOFF;
+use ottla_client::mirror::Receipt;
 use tokio::time::{Instant, sleep};
 
 use super::groups::Bounds;
@@ -23,6 +24,16 @@ pub(super) type Endings = BTreeMap<String, Promotion>;
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct NotYet(pub(super) String);
+
+impl NotYet {
+    /// The answer to a command that repeats its order. Any other error stays one.
+    pub(super) fn into_receipt(error: anyhow::Error) -> Result<Receipt> {
+        error.downcast().map(|Self(reason)| Receipt {
+            waiting_for: Some(reason),
+            ..Receipt::default()
+        })
+    }
+}
 
 /// What a promotion at the reported ends would store.
 pub(super) fn ending(

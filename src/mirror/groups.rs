@@ -1,22 +1,31 @@
-//! Copies the committed offsets of consumer groups.
+//! Copies the committed offsets of consumer groups, and the start offsets of share groups.
 //!
 //! An offset is stored without its leader epoch, because it may have been moved into the local log, where that epoch does not fit.
+
+mod requests;
+mod switching;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use ottla_client::mirror::SyncStatus;
 use ottla_client::{Client, ClientError, Committed, CommittedOffsets, Said, Topics};
+use tokio::time::Instant;
 
+use super::acls::Names;
+use super::complete::named;
+use super::history;
 use super::listed;
 use super::local::Local;
-use super::source::{Offsets, explained};
+use super::source::explained;
+use super::sync::Syncer;
+use crate::config::agreement;
+use crate::metadata::record::SHARE_GROUPS_SINCE;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::list_groups::ListGroupsRequest;
-use crate::wire::messages::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
+
+pub(super) use switching::{renew, rewind};
 
 /// The local log start and high watermark of each partition whose offsets are copied.
 pub(super) type Bounds = BTreeMap<(String, i32), RangeInclusive<i64>>;
@@ -33,8 +42,27 @@ pub(super) enum Occasion {
     DryRun,
 }
 
+/// What one sync has to know about the last one.
+#[derive(Default)]
+pub(super) struct Memory {
+    source: BTreeMap<String, Group>,
+    renewed_at: Option<Instant>,
+}
+
+struct Rules<'a> {
+    bounds: &'a Bounds,
+    /// After a reversal, it says nothing that a group has had members here.
+    is_reversal: bool,
+    /// Whether equal offsets are committed again, so that they do not expire.
+    renews: bool,
+}
+
+#[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct Group {
+    is_classic: bool,
     has_members: bool,
+    /// A share group does not show that, so it always follows the source while it has no members.
     has_had_members: bool,
     is_shared: bool,
     /// `None` if its coordinator has refused to tell them.
@@ -65,11 +93,18 @@ impl Groups {
                 .collect();
             let mut offsets = link.committed_with(&names, require_stable).await?;
             for (name, listed) in names.into_iter().zip(&response.groups) {
+                let is_shared = listed.protocol_type == "share";
                 let group = Group {
+                    is_classic: listed.group_type.is_empty()
+                        || listed.group_type.eq_ignore_ascii_case("classic"),
                     has_members: !matches!(&*listed.group_state, "" | "Empty" | "Dead"),
-                    has_had_members: !listed.protocol_type.is_empty(),
-                    is_shared: listed.protocol_type == "share",
-                    offsets: offsets.remove(&name),
+                    has_had_members: !is_shared && !listed.protocol_type.is_empty(),
+                    is_shared,
+                    offsets: if is_shared {
+                        requests::start_offsets(&link, &name).await?
+                    } else {
+                        offsets.remove(&name)
+                    },
                 };
                 groups.insert(name, group);
             }
@@ -77,7 +112,10 @@ impl Groups {
         Ok(Self(groups))
     }
 
-    async fn read_local(client: &mut Client, is_wanted: &dyn Fn(&str) -> bool) -> Result<Self> {
+    pub(super) async fn read_local(
+        client: &mut Client,
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> Result<Self> {
         Self::read(client, is_wanted, false)
             .await
             .context("cannot list this cluster's groups")
@@ -101,14 +139,25 @@ impl Groups {
         .await?
         .0;
         // The question would make a source that has never had a group create its offsets topic.
-        unlisted.retain(|_, it| it.is_about(bounds) && !(it.has_had_members && self.is_empty()));
+        unlisted.retain(|_, it| {
+            it.is_about(bounds) && !((it.has_had_members || it.is_shared) && self.is_empty())
+        });
         for (name, group) in unlisted {
-            let offsets = match source.committed(&name).await {
+            let offsets = if group.is_shared {
+                async {
+                    requests::start_offsets(&source.coordinator(&name).await?.link, &name).await
+                }
+                .await
+            } else {
+                source.committed(&name).await.map(Some)
+            };
+            let offsets = match offsets {
                 Err(ClientError::Refused {
                     code: ErrorCode::GroupAuthorizationFailed | ErrorCode::GroupIdNotFound,
                     ..
-                }) => continue,
-                offsets => Some(offsets.map_err(explained)?),
+                })
+                | Ok(None) => continue,
+                offsets => offsets.map_err(explained)?,
             };
             self.0.insert(
                 name,
@@ -134,74 +183,121 @@ impl Groups {
 
     /// Counts the groups that have an offset in one of the partitions, and says which groups cannot be copied.
     pub(super) fn check(&self, bounds: &Bounds, status: &mut SyncStatus) {
-        let named = |is_meant: fn(&Group) -> bool| {
-            let names = listed(
-                self.0
-                    .iter()
-                    .filter(|(_, it)| is_meant(it))
-                    .map(|(name, _)| name),
-            );
-            Some(names).filter(|it| !it.is_empty())
-        };
         status.groups = self.0.values().filter(|it| it.is_about(bounds)).count();
-        if let Some(names) = named(|it| it.is_shared) {
-            status
-                .notes
-                .push(format!("share groups are not copied: {names}"));
-        }
-        if let Some(names) = named(|it| !it.is_shared && it.offsets.is_none()) {
+        let names = self
+            .0
+            .iter()
+            .filter(|(_, it)| it.offsets.is_none())
+            .map(|(name, _)| name.as_str())
+            .collect::<Vec<_>>()
+            .join(", ");
+        if !names.is_empty() {
             status.problems.push(format!("the source does not tell the offsets of the groups {names}: if that lasts, grant the mirror's user Describe on them, or choose others with --group or --no-groups"));
         }
+    }
+
+    /// The groups that can have settings.
+    pub(super) fn with_settings(&self) -> impl Iterator<Item = &String> {
+        self.0
+            .iter()
+            .filter(|(_, it)| !it.is_classic)
+            .map(|(name, _)| name)
+    }
+
+    /// The groups that have an offset in one of these topics.
+    pub(super) fn of_topics(&self, topics: &Names<'_>) -> Vec<String> {
+        let reads = |group: &Group| {
+            group
+                .offsets
+                .iter()
+                .flatten()
+                .any(|((topic, _), _)| topics.contains(topic.as_str()))
+        };
+        self.0
+            .iter()
+            .filter(|(_, it)| reads(it))
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 
     /// Commits these groups' offsets in this cluster, where they differ.
     pub(super) async fn copy(
         &self,
-        local: &Local,
+        sync: &mut Syncer<'_>,
         bounds: &Bounds,
         occasion: Occasion,
-        status: &mut SyncStatus,
     ) -> Result<()> {
+        let (local, status, memory) = (sync.local, &mut sync.status, &mut sync.memory);
         self.check(bounds, status);
-        let mut client = local.client();
+        let (image, mut client) = (local.image(), local.client());
+        let retention = agreement::duration(
+            &local.broker.config_layers(&image, None),
+            &image,
+            "offsets.retention.minutes",
+        );
+        let rules = Rules {
+            bounds,
+            is_reversal: history::of(&image, sync.name).is_reversal,
+            renews: memory
+                .renewed_at
+                .is_none_or(|it| it.elapsed() >= retention / 10),
+        };
         let here = Self::read_local(&mut client, &|name| self.0.contains_key(name)).await?;
         let (mut moved, mut ahead, mut failed) =
             (Vec::new(), Vec::new(), BTreeMap::<String, Vec<_>>::new());
         for (name, group) in self.0.iter().filter(|(_, it)| it.is_about(bounds)) {
-            let own = here.0.get(name);
-            let mut kept = Vec::new();
-            let is_done = match group.commits_over(own, bounds, &mut kept) {
+            if group.is_shared && image.feature_level() < SHARE_GROUPS_SINCE {
+                status.notes.push(format!(
+                    "the share group {name} is not copied: run `ottla cluster upgrade`"
+                ));
+                continue;
+            }
+            let (own, mut kept) = (here.0.get(name), Vec::new());
+            let commits = group.commits_over(own, memory.source.get(name), &rules, &mut kept);
+            let is_done = match &commits {
                 Ok(commits) if !commits.is_empty() && own.is_some_and(|it| it.has_members) => {
                     Ok(false)
                 }
                 Ok(_) if occasion == Occasion::DryRun => Ok(true),
-                Ok(commits) => commit(&mut client, name, &commits).await?,
-                Err(code) => Err(code),
+                Ok(commits) => requests::store(&mut client, name, group.is_shared, commits).await?,
+                Err(code) => Err(*code),
             };
             if !kept.is_empty() {
                 ahead.push(format!("{name} ({})", listed(kept)));
             }
             match is_done {
-                Ok(true) => {}
-                Ok(false) => moved.push(name),
-                Err(code) => failed.entry(Said(code).to_string()).or_default().push(name),
+                Ok(true) => {
+                    memory.source.insert(name.clone(), group.clone());
+                }
+                Ok(false) => moved.push(format!(
+                    "{name} ({})",
+                    named(commits.iter().flatten().map(|it| it.0))
+                )),
+                Err(code) => failed
+                    .entry(Said(code).to_string())
+                    .or_default()
+                    .push(name.as_str()),
             }
         }
+        memory.source.retain(|name, _| self.0.contains_key(name));
+        if rules.renews {
+            memory.renewed_at = Some(Instant::now());
+        }
         if !ahead.is_empty() {
-            status.notes.push(format!("consumers of these groups have read further in this cluster than at the source, and keep their offsets: {}; if that was only a trial, move them back with `ottla group reset-offsets`", listed(ahead)));
+            status.notes.push(format!("consumers of these groups have read further in this cluster than at the source, and keep their offsets: {}; if that was only a trial, move them back with `ottla group reset-offsets`", ahead.join(", ")));
         }
         if occasion != Occasion::Sync && !moved.is_empty() {
-            status.problems.push(format!("these groups have members in this cluster, which must stop so that their offsets can be copied: {}", listed(moved)));
+            status.problems.push(format!("these groups have members in this cluster, which must stop so that their offsets can be copied: {}", moved.join(", ")));
         } else if !moved.is_empty() {
             status.notes.push(format!(
                 "these groups have members in this cluster, so their offsets are not copied: {}",
-                listed(moved)
+                moved.join(", ")
             ));
         }
         status.problems.extend(failed.iter().map(|(reason, names)| {
             format!(
                 "the offsets of the groups {} were not copied: {reason}",
-                listed(names)
+                names.join(", ")
             )
         }));
         Ok(())
@@ -216,135 +312,59 @@ impl Group {
             .any(|(key, _)| bounds.contains_key(key))
     }
 
-    /// What has to be committed so that the local group `own` goes on where this one is. Offsets that stay ahead are added to `kept`.
+    fn offset(&self, key: &(String, i32)) -> Option<&Committed> {
+        self.offsets.as_ref()?.get(key)?.as_ref().ok()?.as_ref()
+    }
+
+    /// What has to be committed so that the local group `own` goes on where this one is. `earlier` is this group at the last sync.
+    /// Offsets that stay ahead are added to `kept`.
     fn commits_over(
         &self,
         own: Option<&Self>,
-        bounds: &Bounds,
+        earlier: Option<&Self>,
+        rules: &Rules<'_>,
         kept: &mut Vec<String>,
     ) -> Result<Commits<'_>, ErrorCode> {
-        let own_offsets = own
-            .map(|it| {
-                it.offsets
-                    .as_ref()
-                    .ok_or(ErrorCode::CoordinatorNotAvailable)
-            })
-            .transpose()?;
+        if own.is_some_and(|it| it.offsets.is_none()) {
+            return Err(ErrorCode::CoordinatorNotAvailable);
+        }
         let mut commits = Vec::new();
         for (key, committed) in self.offsets.iter().flatten() {
-            let Some(log) = bounds.get(key) else { continue };
-            let Some(Committed {
-                offset, metadata, ..
-            }) = committed.as_ref().map_err(|code| *code)?
-            else {
+            let Some(log) = rules.bounds.get(key) else {
+                continue;
+            };
+            let Some(there) = committed.as_ref().map_err(|code| *code)? else {
                 continue;
             };
             // Outside the log, a consumer would reset its position and might skip records.
-            let offset = (*offset).max(*log.start()).min(*log.end());
-            let is_settled = match own_offsets.and_then(|it| it.get(key)) {
-                // Consumers that have moved here may only be restarting. Only a consumer commits a leader epoch.
-                Some(Ok(Some(it)))
-                    if it.leader_epoch.is_some() || own.is_some_and(|own| own.has_had_members) =>
-                {
-                    if it.offset > offset {
+            let offset = there.offset.max(*log.start()).min(*log.end());
+            let is_settled = own
+                .and_then(|own| Some((own, own.offset(key)?)))
+                .is_some_and(|(own, here)| {
+                    // Consumers that have moved here may only be restarting. Only a consumer commits a leader epoch.
+                    let has_moved =
+                        here.leader_epoch.is_some() || (own.has_had_members && !rules.is_reversal);
+                    let is_replay = earlier
+                        .and_then(|it| it.offset(key))
+                        .is_some_and(|it| it.offset > there.offset);
+                    if here.offset > offset && (own.has_members || (has_moved && !is_replay)) {
                         kept.push(format!(
                             "{}-{} at {} instead of {offset}",
-                            key.0, key.1, it.offset
+                            key.0, key.1, here.offset
                         ));
+                        true
+                    } else if own.has_members || own.is_shared {
+                        here.offset.max(*log.start()) == offset
+                    } else {
+                        here.offset == offset
+                            && !rules.renews
+                            && (has_moved || here.metadata == there.metadata)
                     }
-                    it.offset >= offset
-                }
-                Some(Ok(Some(it))) => it.offset == offset && it.metadata == *metadata,
-                _ => false,
-            };
+                });
             if !is_settled {
-                commits.push((key, offset, metadata.as_str()));
+                commits.push((key, offset, there.metadata.as_str()));
             }
         }
         Ok(commits)
     }
-}
-
-/// Moves the local offsets back that lie beyond `ends`, because a reversal puts other records there.
-pub(super) async fn rewind(local: &Local, ends: &Offsets, is_check: bool) -> Result<()> {
-    let mut client = local.client();
-    for (name, group) in Groups::read_local(&mut client, &|_| true).await?.0 {
-        let offsets = group.offsets.with_context(|| {
-            format!("the coordinator of the group {name} is not ready: try again")
-        })?;
-        let beyond = offsets.iter().filter_map(|(key, committed)| {
-            let (end, committed) = (*ends.get(key)?, committed.as_ref().ok()?.as_ref()?);
-            (committed.offset > end).then_some((key, end, committed.metadata.as_str()))
-        });
-        let beyond: Commits<'_> = beyond.collect();
-        let is_done = if is_check {
-            Ok(beyond.is_empty() || !group.has_members)
-        } else {
-            commit(&mut client, &name, &beyond).await?
-        };
-        match is_done {
-            Ok(true) => {}
-            Ok(false) => bail!(
-                "the group {name} has read records that the reversal sets aside, and still has members: stop its consumers first"
-            ),
-            Err(code) => bail!(
-                "the offsets of the group {name} cannot be moved back: {}",
-                Said(code)
-            ),
-        }
-    }
-    Ok(())
-}
-
-/// The inner result is `false` if the coordinator has refused because the group has members.
-async fn commit(
-    client: &mut Client,
-    group: &str,
-    commits: &Commits<'_>,
-) -> Result<Result<bool, ErrorCode>> {
-    if commits.is_empty() {
-        return Ok(Ok(true));
-    }
-    let topics = commits
-        .chunk_by(|one, next| one.0.0 == next.0.0)
-        .map(|commits| {
-            let partitions =
-                commits.iter().map(
-                    |((_, index), offset, metadata)| OffsetCommitRequestPartition {
-                        partition_index: *index,
-                        committed_offset: *offset,
-                        committed_leader_epoch: -1,
-                        committed_metadata: Some((*metadata).into()),
-                    },
-                );
-            OffsetCommitRequestTopic {
-                name: commits[0].0.0.as_str().into(),
-                partitions: partitions.collect(),
-                ..OffsetCommitRequestTopic::default()
-            }
-        });
-    let request = OffsetCommitRequest {
-        group_id: group.into(),
-        topics: topics.collect(),
-        ..OffsetCommitRequest::default()
-    };
-    let answer = client
-        .call_coordinator(group, &request)
-        .await
-        .with_context(|| format!("cannot commit the offsets of the group {group}"))?;
-    let partitions = answer
-        .decode()?
-        .topics
-        .into_iter()
-        .flat_map(|it| it.partitions);
-    Ok(
-        match partitions
-            .map(|it| it.error_code)
-            .find(|code| code.is_error())
-        {
-            None => Ok(true),
-            Some(ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress) => Ok(false),
-            Some(code) => Err(code),
-        },
-    )
 }

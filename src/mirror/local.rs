@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use ottla_client::mirror::from_json;
-use ottla_client::{Client, RETRY_BACKOFF, Topics};
+use ottla_client::{Client, RETRY_BACKOFF, Topics, printable};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use super::history;
 use super::status::{BrokerReport, Gathered, Scope};
 use crate::broker::Broker;
-use crate::metadata::mirror::{Mirror, MirrorChange, MirroredTopic};
+use crate::metadata::mirror::{Mirror, MirrorChange, MirrorHistory, MirroredTopic};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::quorum::Carriers;
 use crate::relay::Relay;
@@ -86,7 +87,19 @@ impl Local {
                 .as_deref()
                 .unwrap_or_else(|| response.error_code.message());
             match response.error_code {
-                ErrorCode::None => return Ok(()),
+                ErrorCode::None => {
+                    for effect in effects(&change, name, &image)
+                        .iter()
+                        .filter(|_| !change.validate_only)
+                    {
+                        tracing::info!(
+                            mirror = name,
+                            "the mirror has changed {}",
+                            printable(effect)
+                        );
+                    }
+                    return Ok(());
+                }
                 ErrorCode::InvalidUpdateVersion | ErrorCode::NotController
                     if Instant::now() < deadline =>
                 {
@@ -108,6 +121,23 @@ impl Local {
     ) -> Result<()> {
         self.update(name, &mut |image| Ok(edited(image, name, edit)))
             .await
+    }
+
+    pub(super) async fn edit_history(
+        &self,
+        name: &str,
+        edit: &dyn Fn(&MetadataImage, &mut MirrorHistory),
+    ) -> Result<()> {
+        let mut decide = |image: &MetadataImage| {
+            find(image, name)?;
+            let mut history = history::of(image, name);
+            edit(image, &mut history);
+            Ok(MirrorChange {
+                addition: history::stored(image, name, history),
+                ..MirrorChange::default()
+            })
+        };
+        self.update(name, &mut decide).await
     }
 
     /// Asks every live broker about the partitions that it leads. Those of a broker that does not answer are missing.
@@ -167,4 +197,13 @@ pub(super) fn edited(
         states: states.collect(),
         ..MirrorChange::default()
     }
+}
+
+/// One line for each topic, ACL and quota that a change affects.
+pub(super) fn effects(change: &MirrorChange, name: &str, image: &MetadataImage) -> Vec<String> {
+    change
+        .effects(name, image)
+        .iter()
+        .map(|(resource, effect)| format!("{resource}: {effect}"))
+        .collect()
 }

@@ -3,9 +3,14 @@
 use anyhow::{Result, anyhow, ensure};
 use ottla_client::mirror::{Order, Receipt};
 
-use super::local::{Local, edited, find};
+use super::create::{self, Direction};
+use super::freeze::NotYet;
+use super::local::{Local, edited, find, topics_of};
+use super::origin::{self, NEW_SOURCE};
+use super::reversal::Plan;
+use super::selection::Selection;
 use super::sync::Syncer;
-use super::{create, promote};
+use super::{history, promote, verify};
 use crate::controller::command::MirrorError;
 use crate::metadata::MetadataImage;
 use crate::metadata::mirror::{
@@ -45,6 +50,7 @@ pub(super) async fn carry_out(
             paused,
             reverse,
             dry_run,
+            before_promotion,
         } => {
             let state = if paused {
                 MirrorState::Paused
@@ -60,7 +66,17 @@ pub(super) async fn carry_out(
                 acls: Vec::new(),
                 quotas: Vec::new(),
             };
-            return create::create(local, name, mirror, reverse, dry_run).await;
+            let direction = match (reverse, before_promotion && dry_run) {
+                (false, _) => Direction::Forward,
+                (true, false) => Direction::Reverse,
+                (true, true) => Direction::ReverseLater,
+            };
+            let created = Box::pin(create::create(local, name, mirror, direction, dry_run)).await;
+            return if direction == Direction::ReverseLater {
+                created.or_else(NotYet::into_receipt)
+            } else {
+                created
+            };
         }
         Order::Promote {
             topics,
@@ -75,10 +91,27 @@ pub(super) async fn carry_out(
                 })
                 .await?;
         }
-        Order::Resume => resume(local, name).await?,
+        Order::Resume => return resume(local, name).await,
+        Order::CopyAgain { topics } => {
+            local
+                .update(name, &mut |image| copy_again(image, name, &topics))
+                .await?;
+        }
+        Order::AcceptSource { dry_run } => return origin::accept(local, name, dry_run).await,
+        Order::Sync => return verify::sync(local, name).await,
+        Order::Verify {
+            topic,
+            partition,
+            from,
+        } => return verify::records(local, name, (topic, partition), from).await,
         Order::Delete => {
             local
-                .update(name, &mut |image| find(image, name).map(removal))
+                .update(name, &mut |image| {
+                    Ok(removal(
+                        find(image, name)?,
+                        history::of(image, name).is_reversal,
+                    ))
+                })
                 .await?;
         }
     }
@@ -86,8 +119,10 @@ pub(super) async fn carry_out(
 }
 
 /// A mirror that was never promoted takes its ACLs and quotas along. The next one would count them as local, and never revoke them.
-fn removal(old: &Mirror) -> MirrorChange {
-    let is_abandoned = old.promoted.is_empty() && old.state != MirrorState::Promoted;
+/// After a reversal they stay, because they were this cluster's own.
+fn removal(old: &Mirror, is_reversal: bool) -> MirrorChange {
+    let is_abandoned =
+        !is_reversal && old.promoted.is_empty() && old.state != MirrorState::Promoted;
     let mirror = is_abandoned.then(|| Mirror {
         acls: Vec::new(),
         quotas: Vec::new(),
@@ -120,18 +155,69 @@ fn with_state(
     })
 }
 
-async fn resume(local: &Local, name: &str) -> Result<()> {
-    create::finish_reversal(local, name).await?;
+async fn resume(local: &Local, name: &str) -> Result<Receipt> {
+    let mut plan = Plan::default();
+    plan.finish(local, name).await?;
     let mut decide = |image: &MetadataImage| {
-        let change = edited(image, name, &|_, state| {
+        let mut stops = topics_of(image, name)
+            .into_values()
+            .flat_map(|(_, it)| &it.stops);
+        ensure!(stops.all(|it| it.reason != NEW_SOURCE), NEW_SOURCE);
+        let mut change = edited(image, name, &|_, state| {
             state.stops.clear();
             if matches!(state.phase, Phase::Frozen(_)) {
                 state.phase = Phase::Following;
             }
         });
+        let mut history = history::of(image, name);
+        // Whoever only ends a pause has not decided about lost records.
+        if find(image, name)?.state == MirrorState::Running {
+            for missed in &mut history.missed {
+                missed.is_accepted = true;
+            }
+        }
+        change.addition = history::stored(image, name, history);
         with_state(image, name, MirrorState::Running, change)
     };
-    local.update(name, &mut decide).await
+    local.update(name, &mut decide).await?;
+    let kept = plan.receipts.values().filter_map(|it| {
+        Some(format!(
+            "the topic {} is copied again, because {}; `ottla topic deleted` shows the old one",
+            it.name,
+            it.kept.as_ref()?.reason
+        ))
+    });
+    Ok(Receipt {
+        notes: kept.collect(),
+        ..Receipt::default()
+    })
+}
+
+fn copy_again(image: &MetadataImage, name: &str, topics: &[String]) -> Result<MirrorChange> {
+    let mut mirror = find(image, name)?.clone();
+    ensure!(
+        mirror.state != MirrorState::Promoted,
+        "the mirror {name} is promoted as a whole: create another mirror for these topics"
+    );
+    let selection = Selection::of(&mirror.options)?;
+    for topic in topics {
+        ensure!(
+            selection.has_topic(topic),
+            "the mirror does not select the topic {topic}: change that with `ottla mirror alter`"
+        );
+        ensure!(
+            image
+                .topics()
+                .by_name(topic)
+                .is_none_or(|it| image.mirrors().writer_of(it.id()) == Some(name)),
+            "the topic {topic} is writable in this cluster: delete it first, so that the mirror can copy it again"
+        );
+    }
+    mirror.promoted.retain(|it| !topics.contains(it));
+    Ok(MirrorChange {
+        mirror: Some(mirror),
+        ..MirrorChange::default()
+    })
 }
 
 async fn alter(
@@ -166,11 +252,17 @@ async fn alter(
         let change = edited(image, name, &|_, state| {
             if options.allow_missed_deletes && !old.options.allow_missed_deletes {
                 // A partition that has another reason stops again.
-                state.stops.clear();
+                state.stops.retain(|it| it.reason == NEW_SOURCE);
             }
         });
+        let mut mirror = altered(old)?;
+        if mirror.state != MirrorState::Promoted {
+            mirror
+                .promoted
+                .retain(|it| !added.contains(it) || image.topics().by_name(it).is_some());
+        }
         Ok(MirrorChange {
-            mirror: Some(altered(old)?),
+            mirror: Some(mirror),
             ..change
         })
     };

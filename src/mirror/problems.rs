@@ -33,6 +33,21 @@ pub(super) fn publish(reports: &[BrokerReport], image: &MetadataImage, reporter:
             found.push(problem(name, Code::MirrorLateWrites, &text).affecting("topic", topics));
         }
         let Some(sync) = &report.sync else { continue };
+        for (ranges, text) in [
+            (
+                &sync.missed,
+                "could not copy records before its source deleted them",
+            ),
+            (&sync.lacking, "lacks records that its source has"),
+        ] {
+            if !ranges.is_empty() {
+                found.push(problem(
+                    name,
+                    Code::MirrorIncomplete,
+                    &format!("{text}: {}", listed(ranges)),
+                ));
+            }
+        }
         let is_running = image
             .mirrors()
             .find(name)

@@ -8,20 +8,23 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use ottla_client::mirror::{PartitionState, Receipt, SyncStatus, TopicReceipt};
+use ottla_client::mirror::{Receipt, SyncStatus, TopicReceipt, TopicStatus};
 use ottla_client::{At, RETRY_BACKOFF};
 use tokio::time::{Instant, sleep};
 
-use super::create::{REVERSING, receipt};
+use super::complete::{Gaps, check_ends, named};
+use super::create::receipt;
 use super::freeze::{Endings, NotYet, SETTLE_WITHIN, ending, settle, thaw};
-use super::groups::{Bounds, Occasion};
+use super::groups::{self, Bounds, Occasion};
 use super::local::{Local, edited, find, topics_of};
+use super::reversal::REVERSING;
 use super::selection::is_chosen;
 use super::source::{Offsets, partitions_of};
-use super::status::Scope;
+use super::status::{self, Gathered, Scope};
 use super::sync::Syncer;
-use super::{aborts, listed};
-use crate::metadata::mirror::{MirrorChange, MirrorState, Phase, Promotion};
+use super::{aborts, history, listed, topics};
+use crate::clock;
+use crate::metadata::mirror::{MirrorChange, MirrorState, Phase};
 use crate::metadata::{MetadataImage, TopicImage};
 
 /// The source's ends must stand still for this many looks, a second apart.
@@ -49,12 +52,7 @@ pub(super) async fn promote(
     } else {
         planned(local, name, topics, dry_run).await
     };
-    result.or_else(|error| {
-        error.downcast().map(|NotYet(reason)| Receipt {
-            waiting_for: Some(reason),
-            ..Receipt::default()
-        })
-    })
+    result.or_else(NotYet::into_receipt)
 }
 
 async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) -> Result<Receipt> {
@@ -79,14 +77,25 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
         // An earlier attempt may have been interrupted.
         attempt.set_phase(&Phase::Following).await?;
     }
+    sync.check_origin(&metadata).await?;
+    sync.access(&metadata).await?;
+    // The ACLs are copied once more at the end, with the same notes.
+    sync.status = SyncStatus {
+        synced_at_ms: Some(clock::wall().as_millis()),
+        ..SyncStatus::default()
+    };
     sync.topics(&metadata, topics).await?;
     sync.check()?;
     let attempt = Attempt::new(local, name, topics)?;
     let ends = attempt.steady_ends(&mut sync).await?;
-    let endings = attempt.preview(true).await?;
-    check_complete(&endings, &ends)?;
+    let gathered = local.gather(Some(name), Scope::Producers).await?;
+    sync.starts(&gathered).await?;
+    sync.store_missed(&gathered).await?;
+    Gaps::of(&attempt.statuses(&gathered, &sync.status), &sync.status).check()?;
+    let endings = attempt.preview(&gathered)?;
+    check_ends(&endings, &ends)?;
     if dry_run {
-        sync.access().await?;
+        sync.access(&metadata).await?;
         copy_offsets(
             &mut sync,
             &ends.into_iter().map(|(key, end)| (key, 0..=end)).collect(),
@@ -96,11 +105,12 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
     }
     let promoted = async {
         let (bounds, endings) = attempt.freeze().await?;
-        sync.access().await?;
+        sync.access(&metadata).await?;
         copy_offsets(&mut sync, &bounds)
             .await
             .map_err(|error| NotYet(format!("{error:#}")))?;
-        check_complete(&endings, &attempt.source_ends(&mut sync).await?)?;
+        check_ends(&endings, &attempt.source_ends(&mut sync).await?)?;
+        attempt.check_frozen(&mut sync).await?;
         attempt.store(&endings).await
     };
     attempt.or_thaw(promoted.await).await?;
@@ -109,24 +119,85 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
 
 async fn by_force(local: &Local, name: &str, topics: &[String], dry_run: bool) -> Result<Receipt> {
     let attempt = Attempt::new(local, name, topics)?;
-    let status = attempt.last_known_lag().await?;
-    let forced = |endings: Endings| {
-        endings
-            .into_iter()
-            .map(|(name, it)| (name, Promotion { forced: true, ..it }))
-            .collect()
-    };
-    if !attempt.is_repeat()? {
-        if dry_run {
-            return Ok(receipt(
-                receipts(forced(attempt.preview(false).await?)),
-                status,
-            ));
-        }
-        let promoted = async { attempt.store(&forced(attempt.freeze().await?.1)).await };
-        attempt.or_thaw(promoted.await).await?;
+    if attempt.is_repeat()? {
+        let notes = vec!["the topics were already promoted; the log of the broker that did it lists what a forced promotion left behind".to_owned()];
+        return attempt
+            .finish(
+                topics,
+                SyncStatus {
+                    notes,
+                    ..SyncStatus::default()
+                },
+            )
+            .await;
     }
-    attempt.finish(topics, status).await
+    let mut known = status::of_cluster(local, Some(name))
+        .await?
+        .pop()
+        .context("the mirror has just been deleted")?;
+    known
+        .topics
+        .retain(|it| attempt.names.binary_search(&it.name).is_ok());
+    let missing = Gaps::of(&known.topics, &known.sync).all();
+    let behind = known
+        .topics
+        .iter()
+        .flat_map(|it| &it.partitions)
+        .map(|it| it.lag_ms.filter(|_| it.lag == Some(0)));
+    let complete_at = behind
+        .map(|ms| Some(clock::wall().saturating_sub(Duration::from_millis(ms?))))
+        .min()
+        .flatten();
+    let mut status = SyncStatus {
+        notes: known.sync.notes,
+        ..SyncStatus::default()
+    };
+    if !known.options.copy_groups {
+        status
+            .notes
+            .push("the mirror has not copied the offsets or settings of any group".to_owned());
+    }
+
+    let promoted = async {
+        let frozen = if dry_run {
+            None
+        } else {
+            Some(attempt.freeze().await?)
+        };
+        let gathered = local.gather(Some(name), Scope::Producers).await?;
+        let (bounds, mut endings) = match frozen {
+            Some(frozen) => frozen,
+            None => (Bounds::new(), attempt.preview(&gathered)?),
+        };
+        for ending in endings.values_mut() {
+            ending.forced = true;
+        }
+        let split = aborts::split_transactions(&local.image(), &gathered, &endings, complete_at);
+        if !dry_run {
+            status.notes.extend(groups::renew(local, &bounds).await);
+            tracing::warn!(mirror = name, ?missing, split_transactions = ?split, notes = ?status.notes, "the mirror is promoted by force");
+            attempt.store(&endings).await?;
+        }
+        anyhow::Ok((endings, split))
+    };
+    let promoted = promoted.await.map_err(|error| match error.downcast() {
+        Ok(NotYet(reason)) => NotYet(format!(
+            "{reason}, or promote the other topics first with --except and that topic's name"
+        ))
+        .into(),
+        Err(error) => error,
+    });
+    let (endings, split_transactions) = attempt.or_thaw(promoted).await?;
+    let outcome = if dry_run {
+        receipt(receipts(endings), status)
+    } else {
+        attempt.finish(topics, status).await?
+    };
+    Ok(Receipt {
+        missing,
+        split_transactions,
+        ..outcome
+    })
 }
 
 impl<'a> Attempt<'a> {
@@ -195,58 +266,56 @@ impl<'a> Attempt<'a> {
                 "the source's end has just moved in {moved}"
             ))),
             [.., moved] => bail!(
-                "the source's end still moves in {moved}: stop the producers that write there, or deny them Write with an ACL"
+                "the source's end still moves in {moved}: stop the producers that write there, or deny Write to User:* with an ACL"
             ),
         }
     }
 
-    /// A note about the records that a forced promotion is known to leave behind.
-    async fn last_known_lag(&self) -> Result<SyncStatus> {
-        let (gathered, image) = (
-            self.local.gather(Some(self.mirror), Scope::Broker).await?,
-            self.local.image(),
+    fn statuses(&self, gathered: &Gathered, sync: &SyncStatus) -> Vec<TopicStatus> {
+        let mut topics = gathered.topics(&self.local.image(), self.mirror, sync);
+        topics.retain(|it| self.names.binary_search(&it.name).is_ok());
+        topics
+    }
+
+    /// The source may have got a topic since the first check, and a log may have lost records.
+    async fn check_frozen(&self, sync: &mut Syncer<'_>) -> Result<()> {
+        let (metadata, image) = (sync.source.metadata(None).await?, self.local.image());
+        let wanted = topics::wanted(
+            &image,
+            (self.mirror, find(&image, self.mirror)?),
+            &sync.selection,
+            &metadata,
         );
-        let topics = topics_of(&image, self.mirror)
-            .into_values()
-            .filter(|(topic, _)| self.has(topic));
-        let lags = topics
-            .flat_map(|(topic, _)| gathered.about(topic))
-            .filter_map(|(_, report)| report?.status.lag);
-        let lag = lags.fold(0, u64::saturating_add);
-        let note = (lag > 0).then(|| format!("the mirror had a lag of {lag} when it last heard from the source, and those records stay behind"));
-        Ok(SyncStatus {
-            notes: note.into_iter().collect(),
-            ..SyncStatus::default()
-        })
+        let new = listed(
+            wanted
+                .iter()
+                .filter(|it| self.is_whole && self.names.binary_search(it).is_err()),
+        );
+        ensure!(
+            new.is_empty(),
+            NotYet(format!("the source has just created the topic {new}"))
+        );
+        let mut topics = self.statuses(
+            &self.local.gather(Some(self.mirror), Scope::Broker).await?,
+            &sync.status,
+        );
+        for topic in &mut topics {
+            topic.partitions.retain(|it| !it.missing.is_empty());
+        }
+        Gaps::of(&topics, &sync.status).check()
     }
 
     /// Where the logs end at this moment.
-    async fn preview(&self, must_follow: bool) -> Result<Endings> {
-        let gathered = self
-            .local
-            .gather(Some(self.mirror), Scope::Producers)
-            .await?;
-        let (image, mut endings) = (self.local.image(), Endings::new());
-        for (name, (topic, state)) in topics_of(&image, self.mirror)
+    fn preview(&self, gathered: &Gathered) -> Result<Endings> {
+        let image = self.local.image();
+        let topics = topics_of(&image, self.mirror)
             .into_iter()
-            .filter(|(_, (it, _))| self.has(it))
-        {
-            for status in gathered
-                .partitions(topic, state)
-                .into_iter()
-                .filter(|_| must_follow)
-            {
-                let reason = format!(
-                    "{name}-{}: {}",
-                    status.partition,
-                    status.reason.unwrap_or_default()
-                );
-                ensure!(status.state != PartitionState::Stopped, reason);
-                ensure!(status.state == PartitionState::Mirroring, NotYet(reason));
-            }
-            endings.insert(name.to_owned(), ending(&image, &gathered, topic, false)?);
-        }
-        Ok(endings)
+            .filter(|(_, (it, _))| self.has(it));
+        topics
+            .map(|(name, (topic, _))| {
+                Ok((name.to_owned(), ending(&image, gathered, topic, false)?))
+            })
+            .collect()
     }
 
     async fn set_phase(&self, phase: &Phase) -> Result<()> {
@@ -264,7 +333,7 @@ impl<'a> Attempt<'a> {
         settle(self.local, self.mirror, &self.frozen).await
     }
 
-    async fn or_thaw(&self, result: Result<()>) -> Result<()> {
+    async fn or_thaw<T>(&self, result: Result<T>) -> Result<T> {
         if result.is_err() {
             let thawed = thaw(self.local, self.mirror, &self.frozen).await;
             thawed.context("the promotion has failed, and the topics stay frozen until you run it again or run `ottla mirror resume`")?;
@@ -296,10 +365,13 @@ impl<'a> Attempt<'a> {
             mirror.promoted.extend(endings.keys().cloned());
             mirror.promoted.sort_unstable();
             mirror.promoted.dedup();
+            let mut history = history::of(image, self.mirror);
             if self.is_whole {
                 mirror.state = MirrorState::Promoted;
+                history.promoted_topics = history::promoted_topics(image, self.mirror);
             }
             Ok(MirrorChange {
+                addition: history::stored(image, self.mirror, history),
                 mirror: Some(mirror),
                 ..change
             })
@@ -336,52 +408,14 @@ impl<'a> Attempt<'a> {
     }
 }
 
-fn named<'a>(partitions: impl Iterator<Item = &'a (String, i32)>) -> String {
-    listed(partitions.map(|(topic, index)| format!("{topic}-{index}")))
-}
-
 fn receipts(endings: Endings) -> Vec<TopicReceipt> {
     let receipts = endings.into_iter().map(|(name, it)| TopicReceipt {
         name,
         partitions: it.end_offsets.len(),
         promotion: Some(it),
-        set_aside: Vec::new(),
+        ..TopicReceipt::default()
     });
     receipts.collect()
-}
-
-fn check_complete(endings: &Endings, source: &Offsets) -> Result<(), NotYet> {
-    let own = endings.iter().flat_map(|(name, it)| {
-        (0..)
-            .zip(&it.end_offsets)
-            .map(|(index, end)| ((name.clone(), index), *end))
-    });
-    let own: Offsets = own.collect();
-    if own != *source {
-        let lag: i64 = source
-            .iter()
-            .map(|(key, end)| (end - own.get(key).unwrap_or(&0)).max(0))
-            .fold(0, i64::saturating_add);
-        let behind = own
-            .keys()
-            .filter(|it| !source.contains_key(*it))
-            .chain(source.keys().filter(|it| source.get(*it) != own.get(*it)));
-        return Err(NotYet(format!(
-            "the mirror has a lag of {lag} in {}",
-            named(behind)
-        )));
-    }
-    let open = endings.iter().flat_map(|(name, it)| {
-        it.aborted
-            .iter()
-            .map(move |it| format!("{name}-{} (producer {})", it.partition, it.producer_id))
-    });
-    match listed(open) {
-        open if open.is_empty() => Ok(()),
-        open => Err(NotYet(format!(
-            "a transaction is open in {open}, which the source aborts after its timeout"
-        ))),
-    }
 }
 
 async fn copy_offsets(sync: &mut Syncer<'_>, bounds: &Bounds) -> Result<()> {
@@ -401,9 +435,8 @@ async fn copy_offsets(sync: &mut Syncer<'_>, bounds: &Bounds) -> Result<()> {
     } else {
         Occasion::Promotion
     };
-    groups
-        .copy(sync.local, bounds, occasion, &mut sync.status)
-        .await?;
+    sync.copy_group_settings(&groups).await?;
+    groups.copy(sync, bounds, occasion).await?;
     let reading = groups.reading(bounds);
     if !reading.is_empty() {
         sync.status.notes.push(format!("these groups still have members at the source, and will read again here what they commit there from now on: {}", listed(reading)));

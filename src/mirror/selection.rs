@@ -14,6 +14,8 @@ pub(super) struct Selection {
     names: BTreeSet<String>,
     patterns: Vec<Pattern>,
     excluded: Vec<Pattern>,
+    /// Every excluded name begins with one of these texts.
+    excluded_starts: Vec<String>,
     groups: Vec<Pattern>,
 }
 
@@ -39,6 +41,11 @@ impl Selection {
             names: options.topics.iter().cloned().collect(),
             patterns: compiled(&options.patterns)?,
             excluded: compiled(&options.exclude)?,
+            excluded_starts: options
+                .exclude
+                .iter()
+                .map(|it| literal_start(it).to_owned())
+                .collect(),
             groups: compiled(&options.groups)?,
         };
         for name in &options.topics {
@@ -55,7 +62,7 @@ impl Selection {
     }
 
     /// Whether the mirror is about the whole cluster, apart from the excluded topics.
-    pub(super) fn is_everything(&self) -> bool {
+    fn is_everything(&self) -> bool {
         self.names.is_empty() && self.patterns.is_empty()
     }
 
@@ -66,8 +73,47 @@ impl Selection {
         is_chosen && !is_internal(name) && !matches(&self.excluded, name)
     }
 
+    /// Whether the mirror selects every topic that begins with `prefix`, apart from the excluded ones.
+    pub(super) fn has_prefix(&self, prefix: &str) -> bool {
+        // No name has these characters, so a pattern matches them only if it takes any text there.
+        let names =
+            ["\u{1}".to_owned(), "\u{1}aZ0._-".repeat(40)].map(|rest| format!("{prefix}{rest}"));
+        self.is_everything()
+            || self
+                .patterns
+                .iter()
+                .any(|pattern| names.iter().all(|name| pattern.matches(name)))
+    }
+
+    pub(super) fn may_exclude_prefix(&self, prefix: &str) -> bool {
+        self.excluded_starts
+            .iter()
+            .any(|it| it.starts_with(prefix) || prefix.starts_with(it))
+    }
+
+    /// Whether a topic is left out only because its name begins with `__`.
+    pub(super) fn overlooks(&self, name: &str) -> bool {
+        self.is_everything()
+            && !self.has_topic(name)
+            && !is_internal(name)
+            && !matches(&self.excluded, name)
+    }
+
     pub(super) fn has_group(&self, name: &str) -> bool {
         self.groups.is_empty() || matches(&self.groups, name)
+    }
+}
+
+/// A text with which every match of the regular expression begins.
+fn literal_start(pattern: &str) -> &str {
+    let end = pattern
+        .find(|it: char| !it.is_ascii_alphanumeric() && !"_-".contains(it))
+        .unwrap_or(pattern.len());
+    let is_last_optional = pattern[end..].starts_with(['?', '*', '{']);
+    if pattern.contains('|') {
+        ""
+    } else {
+        &pattern[..end.saturating_sub(is_last_optional.into())]
     }
 }
 

@@ -8,12 +8,13 @@ use ottla_client::mirror::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::complete::{Gaps, missing_start};
 use super::groups::Bounds;
-use super::listed;
 use super::local::{Local, find, topics_of};
 use super::sync::Findings;
-use crate::metadata::mirror::{MirroredTopic, OpenTransaction, Phase};
-use crate::metadata::{TopicId, TopicImage};
+use super::{history, listed};
+use crate::metadata::mirror::{MirrorState, MirroredTopic, MissedRecords, OpenTransaction, Phase};
+use crate::metadata::{MetadataImage, TopicId, TopicImage};
 use crate::wire::Uuid;
 
 /// The field `scope` of `DescribeMirrors`.
@@ -132,40 +133,83 @@ impl Gathered {
         })
     }
 
-    /// Adds what the leaders have to say about the mirror as a whole.
-    pub(super) fn add_remarks(&self, status: &mut SyncStatus) {
-        let (mut faults, mut missed) = (Vec::new(), Vec::new());
-        for (
-            (_, index, _),
-            PartitionReport {
-                topic,
-                disk_fault,
-                missed: range,
-                ..
-            },
-        ) in &self.partitions
-        {
-            faults.extend(
-                disk_fault
-                    .as_ref()
-                    .map(|cause| format!("{topic}-{index} ({cause})")),
-            );
-            missed.extend(
-                range.map(|(first, last)| format!("{topic}-{index} from {first} to {last}")),
-            );
-        }
+    /// Reports the partitions that their leaders cannot write.
+    pub(super) fn add_disk_faults(&self, status: &mut SyncStatus) {
+        let faults = listed(self.partitions.values().filter_map(|it| {
+            Some(format!(
+                "{}-{} ({})",
+                it.topic,
+                it.status.partition,
+                it.disk_fault.as_ref()?
+            ))
+        }));
         if !faults.is_empty() {
             status.problems.push(format!(
-                "this cluster cannot write {}: run `ottla cluster health`",
-                listed(faults)
+                "this cluster cannot write {faults}: run `ottla cluster health`"
             ));
         }
-        if !missed.is_empty() {
-            status.notes.push(format!(
-                "the source deleted records before the mirror could copy them: {}",
-                listed(missed)
-            ));
+    }
+
+    /// Adds the offsets that the leaders have missed, and drops those of deleted topics.
+    pub(super) fn add_missed(&self, image: &MetadataImage, all: &mut Vec<MissedRecords>) {
+        for (&(topic, partition, _), report) in &self.partitions {
+            let Some((first, last)) = report.missed else {
+                continue;
+            };
+            let new = MissedRecords {
+                topic,
+                partition,
+                first,
+                last,
+                is_accepted: false,
+            };
+            match all
+                .iter_mut()
+                .find(|it| (it.topic, it.partition) == (topic, partition))
+            {
+                Some(old) if old.last >= last => {}
+                Some(old) if old.is_accepted => *old = new,
+                Some(old) => old.last = last,
+                None => all.push(new),
+            }
         }
+        all.retain(|it| {
+            TopicId::from_wire(it.topic).is_some_and(|id| image.topics().by_id(id).is_some())
+        });
+    }
+
+    /// The status of a mirror's topics, without late writes.
+    pub(super) fn topics(
+        &self,
+        image: &MetadataImage,
+        mirror: &str,
+        sync: &SyncStatus,
+    ) -> Vec<TopicStatus> {
+        let topics = topics_of(image, mirror)
+            .into_iter()
+            .map(|(name, (topic, state))| {
+                let mut partitions = self.partitions(topic, state);
+                for one in &mut partitions {
+                    if let Some(start) = missing_start(one).copied()
+                        && sync
+                            .expired_starts
+                            .binary_search(&(name.to_owned(), one.partition))
+                            .is_ok()
+                    {
+                        one.missing.retain(|it| *it != start);
+                    }
+                }
+                TopicStatus {
+                    name: name.to_owned(),
+                    id: topic.id().to_string(),
+                    source_id: TopicId::new(Uuid::from_bytes(state.source_id)).to_string(),
+                    promotion: state.promotion().cloned(),
+                    late_writes: Vec::new(),
+                    set_aside: set_aside(state),
+                    partitions,
+                }
+            });
+        topics.collect()
     }
 
     /// Whether a broker still treats one of these sorted topics as mirrored.
@@ -178,9 +222,13 @@ impl Gathered {
     pub(super) fn bounds<'a>(&'a self, topics: impl Iterator<Item = &'a TopicImage>) -> Bounds {
         let reports = topics.flat_map(|topic| self.about(topic));
         let bounds = reports.filter_map(|(index, report)| {
-            // The source's offsets may mean other records than a stopped partition has.
-            let PartitionReport { topic, status, .. } =
-                report.filter(|it| it.status.state != PartitionState::Stopped)?;
+            // The source's offsets may mean other records than a stopped partition has, and a waiting one may be about to stop.
+            let PartitionReport { topic, status, .. } = report.filter(|it| {
+                !matches!(
+                    it.status.state,
+                    PartitionState::Stopped | PartitionState::Waiting
+                )
+            })?;
             Some((
                 (topic.clone(), index),
                 status.start_offset?..=status.end_offset?,
@@ -189,11 +237,7 @@ impl Gathered {
         bounds.collect()
     }
 
-    pub(super) fn partitions(
-        &self,
-        topic: &TopicImage,
-        state: &MirroredTopic,
-    ) -> Vec<PartitionStatus> {
+    fn partitions(&self, topic: &TopicImage, state: &MirroredTopic) -> Vec<PartitionStatus> {
         let statuses = self
             .about(topic)
             .enumerate()
@@ -246,23 +290,37 @@ pub(super) async fn of_cluster(local: &Local, only: Option<&str>) -> Result<Vec<
         .filter(|(name, _)| only.is_none_or(|only| *only == ***name));
     let statuses = mirrors.map(|(name, mirror)| {
         let mut findings = gathered.findings.remove(&**name).unwrap_or_default();
-        let topics = topics_of(&image, name)
-            .into_iter()
-            .map(|(name, (topic, state))| TopicStatus {
-                name: name.to_owned(),
-                id: topic.id().to_string(),
-                source_id: TopicId::new(Uuid::from_bytes(state.source_id)).to_string(),
-                promotion: state.promotion().cloned(),
-                late_writes: findings.late_writes.remove(name).unwrap_or_default(),
-                set_aside: set_aside(state),
-                partitions: gathered.partitions(topic, state),
+        let mut topics = gathered.topics(&image, name, &findings.status);
+        for topic in &mut topics {
+            topic.late_writes = findings.late_writes.remove(&topic.name).unwrap_or_default();
+        }
+        let missing = if mirror.state == MirrorState::Promoted {
+            let is_forced = topics
+                .iter()
+                .any(|it| it.promotion.as_ref().is_some_and(|it| it.forced));
+            let doubt = is_forced.then(|| {
+                "a forced promotion may have left records and other changes at the source"
+                    .to_owned()
             });
+            findings
+                .status
+                .problems
+                .iter()
+                .cloned()
+                .chain(doubt)
+                .collect()
+        } else {
+            Gaps::of(&topics, &findings.status).all()
+        };
         MirrorStatus {
             name: name.to_string(),
             state: mirror.state,
             source_cluster_id: mirror.source_cluster.clone(),
             options: mirror.options.clone(),
-            topics: topics.collect(),
+            complete: missing.is_empty() && topics.iter().all(|it| it.late_writes.is_empty()),
+            missing,
+            since_promotion: history::since_promotion(&image, name, mirror),
+            topics,
             sync: findings.status,
         }
     });

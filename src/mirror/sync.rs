@@ -3,30 +3,31 @@
 //! One broker does this at intervals, and a promotion does it once more.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
+use ottla_client::Metadata;
 use ottla_client::mirror::{OffsetRange, SyncStatus};
-use ottla_client::{At, Metadata, Topic};
 use ottla_storage::pace::Backoff;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use super::access::Here;
-use super::groups::{Groups, Occasion};
+use super::access::{Access, Here};
+use super::groups::{Groups, Memory, Occasion};
 use super::local::{Local, Refused, find, topics_of};
+use super::reversal::Plan;
 use super::selection::{Selection, is_chosen};
-use super::source::{Source, explained, partitions_of};
-use super::status::{Gathered, Scope, beyond};
+use super::source::{Source, explained};
+use super::status::{Gathered, Scope};
 use super::topics::{self, Comparison, is_same_topic};
-use super::{aborts, listed};
+use super::{aborts, history};
 use crate::broker::apply::topic_config;
 use crate::clock;
-use crate::metadata::MetadataImage;
-use crate::metadata::epochs::MIRROR_LEAD;
 use crate::metadata::mirror::{Mirror, MirrorChange, MirrorState, Phase, SourceTopic, Stop};
+use crate::metadata::record::FAILOVER_SINCE;
+use crate::metadata::{MetadataImage, TopicId};
 
 /// The first pause after a round with a problem, or with offsets beyond the first copy of the records. It doubles up to the sync interval.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -62,11 +63,23 @@ pub(super) async fn run(
     };
     let interval = Duration::from_millis(mirror.options.sync_interval_ms);
     let mut backoff = Backoff::new(RETRY_AFTER, interval);
+    let mut last_whole = SyncStatus::default();
     loop {
         let (began, before) = (clock::wall(), findings.borrow().clone());
         let mut late_writes = before.late_writes.clone();
         let round = sync.round(&mut late_writes).await;
+        if round.is_ok() {
+            last_whole = sync.status.clone();
+        }
         sync.note(round);
+        // A forced promotion has to print what the last round found before the source failed.
+        for (now, earlier) in [
+            (&mut sync.status.problems, &last_whole.problems),
+            (&mut sync.status.notes, &last_whole.notes),
+        ] {
+            let known: BTreeSet<_> = now.iter().cloned().collect();
+            now.extend(earlier.iter().filter(|it| !known.contains(*it)).cloned());
+        }
         let mut status = std::mem::take(&mut sync.status);
         let is_fine = status.problems.is_empty();
         let is_synced = is_fine && mirror.state == MirrorState::Running;
@@ -111,6 +124,10 @@ pub(super) struct Syncer<'a> {
     pub(super) is_dry_run: bool,
     /// Whether offsets were once copied while no partition lagged. Until then they may have been cut to the local logs.
     has_caught_up: bool,
+    /// The source's incarnation at the start of the comparison, if it tells one.
+    pub(super) incarnation: Option<String>,
+    pub(super) lacks_start_since: BTreeMap<TopicId, Instant>,
+    pub(super) memory: Memory,
 }
 
 impl<'a> Syncer<'a> {
@@ -124,6 +141,9 @@ impl<'a> Syncer<'a> {
             status: SyncStatus::default(),
             copies_groups: mirror.options.copy_groups,
             is_dry_run: false,
+            incarnation: None,
+            lacks_start_since: BTreeMap::new(),
+            memory: Memory::default(),
             has_caught_up: !mirror.options.copy_groups || mirror.state != MirrorState::Running,
         })
     }
@@ -143,10 +163,14 @@ impl<'a> Syncer<'a> {
         Ok(())
     }
 
-    async fn round(&mut self, late_writes: &mut BTreeMap<String, Vec<OffsetRange>>) -> Result<()> {
+    pub(super) async fn round(
+        &mut self,
+        late_writes: &mut BTreeMap<String, Vec<OffsetRange>>,
+    ) -> Result<()> {
         let local = self.local;
         let gathered = local.gather(Some(self.name), Scope::Broker).await?;
-        gathered.add_remarks(&mut self.status);
+        gathered.add_disk_faults(&mut self.status);
+        self.store_missed(&gathered).await?;
         self.store_progress(&gathered).await?;
         self.note(aborts::finish(local, self.name, ABORTS_OVERDUE).await);
         let state = find(&local.image(), self.name)?.state;
@@ -161,12 +185,72 @@ impl<'a> Syncer<'a> {
         };
         self.find_late_writes(&metadata, late_writes).await;
         self.find_late_topics(&metadata).await?;
+        if state != MirrorState::Promoted {
+            self.check_origin(&metadata).await?;
+        }
         if state == MirrorState::Running {
-            let topics = self.topics(&metadata, &[]).await;
-            self.note(topics);
-            let access = self.access().await;
-            self.note(access);
+            let access = self.access(&metadata).await;
+            // A new topic must not exist before its Denies do.
+            let known: Vec<_> = topics_of(&local.image(), self.name)
+                .into_keys()
+                .filter(|_| access.is_err())
+                .map(str::to_owned)
+                .collect();
+            if access.is_ok() || !known.is_empty() {
+                let topics = self.topics(&metadata, &known).await;
+                self.note(topics);
+            }
+            self.note(
+                access.map_err(|error| anyhow!("{error:#}; no new topic is copied until then")),
+            );
+            let starts = self.starts(&gathered).await;
+            self.note(starts);
+            for topic in gathered.topics(&local.image(), self.name, &self.status) {
+                let lacking = topic.partitions.iter().filter(|it| !it.missing.is_empty());
+                self.status
+                    .lacking
+                    .extend(lacking.map(|it| format!("{}-{}", topic.name, it.partition)));
+            }
             self.offsets(&metadata).await?;
+        }
+        Ok(())
+    }
+
+    /// Remembers and reports the records that the source deleted before they were copied.
+    pub(super) async fn store_missed(&mut self, gathered: &Gathered) -> Result<()> {
+        self.local
+            .edit_history(self.name, &|image, it| {
+                gathered.add_missed(image, &mut it.missed);
+            })
+            .await?;
+        let image = self.local.image();
+        let mut all = history::of(&image, self.name).missed;
+        gathered.add_missed(&image, &mut all);
+        for missed in all {
+            let Some(topic) =
+                TopicId::from_wire(missed.topic).and_then(|id| image.topics().by_id(id))
+            else {
+                continue;
+            };
+            let range = format!(
+                "{}-{} from {} to {}",
+                topic.name(),
+                missed.partition,
+                missed.first,
+                missed.last
+            );
+            let is_open = !missed.is_accepted
+                && image.feature_level() >= FAILOVER_SINCE
+                && image.mirrors().writer_of(topic.id()).is_some();
+            let way_out = if is_open {
+                "; accept that with `ottla mirror resume`"
+            } else {
+                ""
+            };
+            self.status.notes.push(format!(
+                "the source deleted records before the mirror could copy them: {range}{way_out}"
+            ));
+            self.status.missed.extend(is_open.then_some(range));
         }
         Ok(())
     }
@@ -216,24 +300,20 @@ impl<'a> Syncer<'a> {
         );
         wanted.retain(|name| is_chosen(chosen, name));
         let described = self.source.settings(&wanted).await?;
+        self.confirm_origin().await?;
         let image = self.local.image();
         let changes = self.comparison(&image, metadata).changes(
             &described,
-            &BTreeMap::new(),
+            &Plan::default(),
             &mut self.status,
         );
-        let mut gone = topics_of(&image, self.name);
-        gone.retain(|name, (_, state)| {
-            state.promotion().is_none()
-                && is_chosen(chosen, name)
-                && !metadata.topics.contains_key(*name)
-        });
-        if !gone.is_empty() {
-            self.status.problems.push(format!(
-                "the source has deleted the topic {}, or hides it from the mirror's user: delete it here too, or keep this copy with `ottla mirror promote --force --topic`",
-                listed(gone.keys())
-            ));
-        }
+        topics::compare_sets(
+            &image,
+            (self.name, find(&image, self.name)?),
+            (&self.selection, chosen),
+            metadata,
+            &mut self.status,
+        );
         // One impossible topic must not hold up the others, so a refused change is halved.
         let mut open = vec![&changes[..]];
         while let Some(changes) = open.pop() {
@@ -290,31 +370,88 @@ impl<'a> Syncer<'a> {
     }
 
     /// Copies ACLs and quotas.
-    pub(super) async fn access(&mut self) -> Result<()> {
-        let access = self
-            .source
-            .access(&find(&self.local.image(), self.name)?.options)
-            .await?;
-        let before = self.status.clone();
+    pub(super) async fn access(&mut self, metadata: &Metadata) -> Result<()> {
+        let image = self.local.image();
+        let mirror = find(&image, self.name)?;
+        let access = self.source.access(&mirror.options).await?;
+        self.confirm_origin().await?;
+        let mut topics = topics_of(&image, self.name);
+        topics.retain(|_, (_, state)| state.promotion().is_none());
+        let is_known = self.incarnation.is_some()
+            || topics.is_empty()
+            || topics.iter().any(|(name, (_, state))| {
+                metadata
+                    .topics
+                    .get(*name)
+                    .is_some_and(|it| is_same_topic(state, it))
+            });
+        ensure!(
+            is_known,
+            "the source has none of the mirrored topics any more, so it may be a new cluster with the old id: the ACLs and quotas stay as they are until you delete or promote the topics"
+        );
+        self.store_access(
+            &access,
+            &topics::wanted(&image, (self.name, mirror), &self.selection, metadata),
+            false,
+        )
+        .await
+    }
+
+    pub(super) async fn store_access(
+        &mut self,
+        access: &Access,
+        wanted: &[String],
+        is_creation: bool,
+    ) -> Result<()> {
+        let mut status = self.status.clone();
         let mut decide = |image: &MetadataImage| {
-            let mut mirror = find(image, self.name)?.clone();
-            let here = Here {
-                image,
-                selection: &self.selection,
-                topics: topics_of(image, self.name).into_keys().collect(),
-                is_creation: false,
-                has_authorizer: self.local.broker.security.access.has_authorizer(),
-            };
-            self.status = before.clone();
-            let is_change = mirror.state == MirrorState::Running
-                && access.copy_into(&mut mirror, &here, &mut self.status);
+            let old = find(image, self.name)?;
+            if old.state != MirrorState::Running && !is_creation {
+                return Ok(MirrorChange::default());
+            }
+            let (mut mirror, mut history) = (old.clone(), history::of(image, self.name));
+            status = self.status.clone();
+            access.copy_into(
+                (&mut mirror, &mut history),
+                &Here {
+                    is_creation,
+                    ..self.here(image, wanted)
+                },
+                &mut status,
+            );
+            let is_change = mirror != *old || !mirror.access_records(self.name, image).is_empty();
             Ok(MirrorChange {
                 mirror: is_change.then_some(mirror),
+                addition: history::stored(image, self.name, history),
                 validate_only: self.is_dry_run,
                 ..MirrorChange::default()
             })
         };
-        self.local.update(self.name, &mut decide).await
+        self.local.update(self.name, &mut decide).await?;
+        self.status = status;
+        Ok(())
+    }
+
+    /// The mirror is about to create those of the `wanted` topics that do not exist.
+    pub(super) fn here<'h>(&'h self, image: &'h MetadataImage, wanted: &'h [String]) -> Here<'h> {
+        let own = topics_of(image, self.name);
+        let names = |is_promoted| {
+            own.iter()
+                .filter(move |(_, (_, it))| it.promotion().is_some() == is_promoted)
+                .map(|(name, _)| *name)
+        };
+        let new = wanted
+            .iter()
+            .map(String::as_str)
+            .filter(|it| image.topics().by_name(it).is_none());
+        Here {
+            image,
+            selection: &self.selection,
+            followed: names(false).chain(new).collect(),
+            promoted: names(true).collect(),
+            is_creation: false,
+            has_authorizer: self.local.broker.security.access.has_authorizer(),
+        }
     }
 
     /// The source's groups, if the mirror copies them.
@@ -333,6 +470,7 @@ impl<'a> Syncer<'a> {
             );
             self.status.notes.push("the mirror's user lacks Describe on the source cluster, so groups that it may not describe are left out unnoticed".to_owned());
         }
+        self.confirm_origin().await?;
         Ok(Some(groups))
     }
 
@@ -341,6 +479,8 @@ impl<'a> Syncer<'a> {
             return Ok(());
         };
         let local = self.local;
+        let settings = self.copy_group_settings(&groups).await;
+        self.note(settings);
         let gathered = local.gather(Some(self.name), Scope::Broker).await?;
         ensure!(
             local.broker.has_controller(),
@@ -372,87 +512,7 @@ impl<'a> Syncer<'a> {
         tokio::select! {
             biased;
             _ = promoted => Ok(()),
-            copied = groups.copy(local, &bounds, Occasion::Sync, &mut self.status) => copied,
+            copied = groups.copy(self, &bounds, Occasion::Sync) => copied,
         }
     }
-
-    /// Reports the records in topics that the source has created, or created anew, since the promotion.
-    async fn find_late_topics(&mut self, metadata: &Metadata) -> Result<()> {
-        let image = self.local.image();
-        let (mirror, own) = (find(&image, self.name)?, topics_of(&image, self.name));
-        let late = metadata
-            .topics
-            .iter()
-            .filter(|(name, topic)| match own.get(name.as_str()) {
-                Some((_, state)) => state.promotion().is_some_and(|it| {
-                    !is_same_topic(state, topic) && !is_reversed(topic, it.first_epoch)
-                }),
-                None => {
-                    mirror.state == MirrorState::Promoted
-                        && self.selection.has_topic(name)
-                        && mirror.promoted.binary_search(name).is_err()
-                        && !is_reversed(topic, MIRROR_LEAD)
-                }
-            });
-        let late: Vec<_> = late.map(|(name, _)| name.clone()).collect();
-        let (ends, _) = self
-            .source
-            .offsets(&partitions_of(metadata, &late), At::Latest)
-            .await;
-        let mut written: Vec<_> = ends
-            .into_iter()
-            .filter(|(_, end)| *end > 0)
-            .map(|((name, _), _)| name)
-            .collect();
-        written.dedup();
-        if !written.is_empty() {
-            self.status.problems.push(format!("the source has records in {}, which it has created since the promotion: move the producers, and copy the records if you need them", listed(written)));
-        }
-        Ok(())
-    }
-
-    async fn find_late_writes(
-        &mut self,
-        metadata: &Metadata,
-        found: &mut BTreeMap<String, Vec<OffsetRange>>,
-    ) {
-        let image = self.local.image();
-        let mut reversed = Vec::new();
-        let promoted = topics_of(&image, self.name)
-            .into_iter()
-            .filter_map(|(name, (_, state))| {
-                let (promotion, topic) = (state.promotion()?, metadata.topics.get(name)?);
-                let is_reversed = is_reversed(topic, promotion.first_epoch);
-                reversed.extend(is_reversed.then_some(name));
-                (is_same_topic(state, topic) && !is_reversed).then(|| (name.to_owned(), promotion))
-            });
-        let promoted: BTreeMap<_, _> = promoted.collect();
-        if !reversed.is_empty() {
-            self.status.notes.push(format!("late writes are no longer reported for {}, because the source has been reversed or has recovered its quorum", listed(reversed)));
-        }
-        found.retain(|name, _| promoted.contains_key(name));
-        let names: Vec<_> = promoted.keys().cloned().collect();
-        let (ends, _) = self
-            .source
-            .offsets(&partitions_of(metadata, &names), At::Latest)
-            .await;
-        for (name, promotion) in promoted {
-            let ends = ends.range((name.clone(), 0)..=(name.clone(), i32::MAX));
-            let late = beyond(
-                &promotion.end_offsets,
-                ends.map(|((_, index), end)| (*index, *end)),
-            );
-            if !late.is_empty() {
-                found.insert(name, late);
-            }
-        }
-    }
-}
-
-/// After a reversal the source copies this cluster's records, in leader epochs that it would not reach by itself.
-fn is_reversed(topic: &Topic, first_epoch: i32) -> bool {
-    topic
-        .partitions
-        .values()
-        .all(|it| it.leader_epoch >= first_epoch)
 }

@@ -7,11 +7,17 @@ use ottla_client::{Metadata, Topic};
 use ottla_storage::time::WallMillis;
 
 use super::listed;
-use super::selection::Selection;
-use super::settings::{Described, Target};
+use super::local::topics_of;
+use super::progress::WAYS_OUT;
+use super::reversal::Plan;
+use super::selection::{Selection, is_chosen};
+use super::settings::{Described, Target, tombstones_last};
 use crate::config::Layers;
 use crate::metadata::MetadataImage;
-use crate::metadata::mirror::{Mirror, MirroredTopic, Phase, SourceTopic};
+use crate::metadata::mirror::{Mirror, MirroredTopic, Phase, SourceTopic, is_about_tiering};
+
+/// Kafka's brokers keep their own state in these topics.
+const KAFKA_OWN: [&str; 2] = ["__remote_log_metadata", "__share_group_state"];
 
 /// The topics that a mirror has to look at: those that it follows, and those that it selects.
 pub(super) fn wanted(
@@ -31,6 +37,44 @@ pub(super) fn wanted(
     names.cloned().collect()
 }
 
+/// Reports the topics that only one of the clusters has, apart from those that the sync is about to create.
+pub(super) fn compare_sets(
+    image: &MetadataImage,
+    (name, mirror): (&str, &Mirror),
+    (selection, chosen): (&Selection, &[String]),
+    source: &Metadata,
+    status: &mut SyncStatus,
+) {
+    let own = topics_of(image, name);
+    let at_source = |is_meant: &dyn Fn(&String) -> bool| {
+        source
+            .topics
+            .keys()
+            .filter(|it| is_chosen(chosen, it) && !own.contains_key(it.as_str()) && is_meant(it))
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+            .join(",")
+    };
+    let forgotten =
+        at_source(&|it| selection.has_topic(it) && mirror.promoted.binary_search(it).is_ok());
+    if !forgotten.is_empty() {
+        status.problems.push(format!("the topic {forgotten} was promoted and then deleted here, but the source still has it: copy it again with `ottla mirror resume {name} --topic {forgotten}`, or leave it out with --exclude"));
+    }
+    let overlooked = at_source(&|it| selection.overlooks(it) && !KAFKA_OWN.contains(&it.as_str()));
+    if !overlooked.is_empty() {
+        status.notes.push(format!("these topics are left out, because their names begin with __: {overlooked}; --pattern '.*' selects them too"));
+    }
+    let gone = own.iter().filter(|(name, (_, state))| {
+        state.promotion().is_none()
+            && is_chosen(chosen, name)
+            && !source.topics.contains_key(**name)
+    });
+    let gone: Vec<_> = gone.map(|(name, _)| *name).collect();
+    if !gone.is_empty() {
+        status.problems.push(format!("the source has deleted the topic {}, or hides it from the mirror's user: delete it here too, or keep this copy with `ottla mirror promote --force --topic`", gone.join(", ")));
+    }
+}
+
 /// Whether the source's topic is the one that was mirrored so far.
 pub(super) fn is_same_topic(state: &MirroredTopic, source: &Topic) -> bool {
     state.source_id == *source.id.as_bytes()
@@ -47,11 +91,11 @@ pub(super) struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    /// The topics that differ. `reversed` has the states of those that a reversal takes over. What cannot be copied is added to `status`.
+    /// The topics that differ. `plan` names the local topics that are taken over or replaced. What cannot be copied is added to `status`.
     pub(super) fn changes(
         &self,
         described: &Described,
-        reversed: &BTreeMap<String, MirroredTopic>,
+        plan: &Plan,
         status: &mut SyncStatus,
     ) -> Vec<SourceTopic> {
         let mut changes = Vec::new();
@@ -59,23 +103,34 @@ impl Comparison<'_> {
         let mut left_out = BTreeMap::<String, Vec<&str>>::new();
         for (name, settings) in described {
             let settings = settings.as_ref().map_err(String::clone).map(|settings| {
-                let own = self.image.topics().by_name(name).map(|it| {
+                let mut own = self.image.topics().by_name(name).map(|it| {
                     self.image
                         .topic_overrides(it.id())
                         .cloned()
                         .unwrap_or_default()
                 });
+                if let Some(own) = own
+                    .as_mut()
+                    .filter(|_| plan.kept.contains_key(name) && tombstones_last(settings).is_some())
+                {
+                    // A compacted topic cannot be tiered.
+                    own.retain(|key, _| !is_about_tiering(key));
+                }
                 let target = Target {
                     image: self.image,
                     defaults: &self.defaults,
                     own,
-                    changed: &[],
+                    changed: plan
+                        .since
+                        .changed_settings
+                        .get(name)
+                        .map_or(&[], Vec::as_slice),
                 };
                 Vec::from_iter(target.overrides(settings, &mut |note| {
                     left_out.entry(note).or_default().push(name);
                 }))
             });
-            match settings.and_then(|settings| self.change(name, settings, reversed.get(name))) {
+            match settings.and_then(|settings| self.change(name, settings, plan)) {
                 Ok(change) => changes.extend(change),
                 Err(reason) => problems.entry(reason).or_default().push(name),
             }
@@ -83,7 +138,7 @@ impl Comparison<'_> {
         status.problems.extend(
             problems
                 .iter()
-                .map(|(reason, names)| format!("topic {}: {reason}", listed(names))),
+                .map(|(reason, names)| format!("topic {}: {reason}", names.join(", "))),
         );
         status.notes.extend(
             left_out
@@ -97,7 +152,7 @@ impl Comparison<'_> {
         &self,
         name: &str,
         settings: Vec<(String, String)>,
-        reversed: Option<&MirroredTopic>,
+        plan: &Plan,
     ) -> Result<Option<SourceTopic>, String> {
         let found = self
             .source
@@ -118,9 +173,14 @@ impl Comparison<'_> {
                 .max()
                 .unwrap_or(0),
             settings,
-            first_state: reversed.cloned(),
+            first_state: plan.states.get(name).cloned(),
         };
-        let Some(local) = self.image.topics().by_name(name) else {
+        let Some(local) = self
+            .image
+            .topics()
+            .by_name(name)
+            .filter(|_| !plan.kept.contains_key(name))
+        else {
             topic.first_state = Some(MirroredTopic {
                 mirror: self.mirror.to_owned(),
                 source_id: *found.id.as_bytes(),
@@ -132,14 +192,17 @@ impl Comparison<'_> {
             return Ok(Some(topic));
         };
         match self.image.mirrors().topic(local.id()) {
+            _ if topic.first_state.is_some() => Ok(Some(topic)),
             Some(state) if state.mirror == self.mirror => {
                 let old = self.image.topic_overrides(local.id()).cloned().unwrap_or_default();
-                let is_current = state.phase == Phase::Following && is_same_topic(state, found) && found.partitions.len() >= local.partition_count();
+                let is_current = state.phase == Phase::Following && is_same_topic(state, found);
+                if is_current && found.partitions.len() < local.partition_count() {
+                    return Err(format!("the source has fewer partitions than this copy: {WAYS_OUT}"));
+                }
                 let differs = found.partitions.len() > local.partition_count() || topic.is_near_epochs_of(local) || topic.settings_over(&old) != old;
                 Ok((is_current && differs).then_some(topic))
             }
             Some(state) if state.is_read_only() => Err(format!("the mirror {} already copies a topic of that name: leave it out with --exclude", state.mirror)),
-            _ if topic.first_state.is_some() => Ok(Some(topic)),
             _ => Err("a local topic of that name already exists: delete it, or leave it out with --exclude; if the source is a promoted mirror of it, create the mirror with --reverse".to_owned()),
         }
     }

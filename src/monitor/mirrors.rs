@@ -42,7 +42,11 @@ pub(super) fn of_node(page: &mut Page, reports: &[BrokerReport]) {
         let Some(sync) = &report.sync else {
             continue;
         };
-        page.add(Metric::MirrorProblems, &[mirror], sync.problems.len());
+        page.add(
+            Metric::MirrorProblems,
+            &[mirror],
+            sync.problems.len() + sync.missed.len() + sync.lacking.len(),
+        );
         if let Some(at) = sync.synced_at_ms {
             page.add(Metric::MirrorSynced, &[mirror], at / 1000);
         }

@@ -1,14 +1,20 @@
 //! Mirrors between two ottla clusters. The proofs in `tests/proofs/migration` have Kafka as the source.
 
+mod access;
+mod complete;
 mod copying;
+mod groups;
 mod problems;
 mod promotion;
+mod reversal;
 mod stops;
 
 use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use ottla::wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla::wire::records::Records;
 use serde_json::Value;
 
+use crate::lab::secured::AUTHORIZER;
 use crate::lab::{Lab, until_answer};
 
 const SMALL: [&str; 2] = [
@@ -112,4 +118,57 @@ fn committed(lab: &Lab) -> Value {
     let all: Value = serde_json::from_str(&lab.try_run("group describe g --json", "").stdout())
         .unwrap_or_default();
     all["groups"][0]["partitions"][0]["committed_offset"].clone()
+}
+
+fn guarded() -> Lab {
+    node(&[AUTHORIZER, "super.users=User:ANONYMOUS"])
+}
+
+#[track_caller]
+fn run_all(lab: &Lab, lines: &[&str]) {
+    for line in lines {
+        lab.run(line, "");
+    }
+}
+
+/// Waits until the mirror `m` has everything that its source has now.
+#[track_caller]
+fn verified(lab: &Lab) {
+    lab.run("mirror status m --wait --within 1m", "");
+    lab.run("mirror verify m", "");
+}
+
+/// `question` is a user, an operation and a resource.
+#[track_caller]
+fn allows(lab: &Lab, question: &str) -> bool {
+    let done = lab.try_run(&format!("acl check {question}"), "");
+    assert!(
+        done.code() == 0 || (done.stdout() + &done.stderr()).contains("denied"),
+        "{}",
+        done.stderr()
+    );
+    done.code() == 0
+}
+
+#[track_caller]
+fn assert_has(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part} is not in {text}");
+    }
+}
+
+/// Returns whether the cluster has gone to feature level 15.
+pub(crate) fn downgrade(lab: &Lab) -> bool {
+    let update = FeatureUpdateKey {
+        feature: "ottla.version".into(),
+        max_version_level: 15,
+        upgrade_type: 2,
+        ..FeatureUpdateKey::default()
+    };
+    let request = UpdateFeaturesRequest {
+        feature_updates: vec![update],
+        ..UpdateFeaturesRequest::default()
+    };
+    lab.connect(1)
+        .call(2, &request, |it| !it.error_code.is_error())
 }

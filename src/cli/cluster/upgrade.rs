@@ -46,8 +46,8 @@ struct Upgrade {
     enforcement: Option<Enforcement>,
 }
 
-pub(super) async fn run(options: Options) -> Result<()> {
-    let mut client = options.reporting.connect.client()?;
+/// The cluster's feature level, and the highest one that the broker supports.
+pub(crate) async fn levels(client: &mut Client) -> Result<(i16, i16)> {
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
@@ -62,9 +62,18 @@ pub(super) async fn run(options: Options) -> Result<()> {
     };
     let mut finalized = versions.finalized_features.iter();
     let finalized = finalized.find(|feature| feature.name == FEATURE);
+    Ok((
+        finalized.map_or(0, |feature| feature.max_version_level),
+        supported.max_version,
+    ))
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let mut client = options.reporting.connect.client()?;
+    let (from, to) = levels(&mut client).await?;
     let mut upgrade = Upgrade {
-        from: finalized.map_or(0, |feature| feature.max_version_level),
-        to: supported.max_version,
+        from,
+        to,
         dry_run: options.dry_run,
         enforcement: None,
     };

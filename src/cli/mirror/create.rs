@@ -1,11 +1,11 @@
 //! `ottla mirror create`.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use ottla_client::mirror::Order;
 use ottla_metadata::mirror::MirrorOptions;
 
 use super::choices::{Addresses, Choices, addresses};
-use super::receipt::{Action, Outcome};
+use super::receipt::{Action, Outcome, STILL_WRITTEN};
 use super::{Named, send};
 use crate::output::print;
 
@@ -67,6 +67,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         paused,
         reverse,
         dry_run,
+        before_promotion: false,
     };
     let action = if reverse {
         Action::Reverse
@@ -82,9 +83,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = mirror.reporting.connect.client()?;
     if reverse && !dry_run && !yes {
         let preview = send(&mut client, &mirror.name, &order(true)).await?;
-        outcome(true, preview).confirm(
-            "Make these topics read-only, and set aside the records that the source lacks?",
-        )?;
+        let preview = outcome(true, preview);
+        preview.confirm("Make these changes, and set aside the records that the source lacks?")?;
+        ensure!(
+            outcome(true, send(&mut client, &mirror.name, &order(true)).await?).cuts()
+                == preview.cuts(),
+            STILL_WRITTEN
+        );
     }
     let receipt = send(&mut client, &mirror.name, &order(dry_run)).await?;
     print(&outcome(dry_run, receipt), mirror.reporting.format())

@@ -62,6 +62,18 @@ pub(super) fn trouble(mirror: &MirrorStatus) -> Option<String> {
     let stalled = partitions(mirror).filter(|it| it.stalled);
     let counts = [
         (mirror.sync.problems.len(), "problem", ""),
+        (
+            mirror.sync.missed.len(),
+            "partition",
+            " in which the source deleted records before they were copied",
+        ),
+        (
+            partitions(mirror)
+                .filter(|it| !it.missing.is_empty())
+                .count(),
+            "partition",
+            " with missing records",
+        ),
         (stopped(mirror), "stopped partition", ""),
         (stalled.count(), "stalled partition", ""),
         (late.count(), "topic", " with late writes at the source"),
@@ -78,7 +90,7 @@ pub(super) fn outstanding(mirror: &MirrorStatus) -> Option<String> {
     let name = &mirror.name;
     let is_behind = |it: &&PartitionStatus| match it.state {
         PartitionState::Promoted => false,
-        PartitionState::Mirroring => it.lag != Some(0),
+        PartitionState::Mirroring => it.lag != Some(0) || !it.missing.is_empty(),
         _ => true,
     };
     let behind: Vec<_> = partitions(mirror).filter(is_behind).collect();

@@ -2,21 +2,28 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 use ottla_client::Client;
 use ottla_client::mirror::Order;
 
 use super::receipt::{Action, Outcome};
-use super::{Named, send};
+use super::{Named, find, repeat, send};
 use crate::output::print;
 use crate::value;
-use crate::waiting::Waiting;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Promote only this topic (repeatable)
     #[arg(long = "topic", value_name = "TOPIC", value_delimiter = ',')]
     topics: Vec<String>,
+    /// Promote all topics but this one (repeatable); with --force, this also pauses the mirror
+    #[arg(
+        long,
+        value_name = "TOPIC",
+        value_delimiter = ',',
+        conflicts_with = "topics"
+    )]
+    except: Vec<String>,
     /// Do not contact the source: give up the records that were not copied, and abort open transactions
     #[arg(long)]
     force: bool,
@@ -35,44 +42,78 @@ pub(crate) struct Options {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.mirror.reporting.connect.client()?;
+    let (name, mut topics) = (&options.mirror.name, options.topics);
+    if !options.except.is_empty() {
+        topics = find(&mut client, name)
+            .await?
+            .topics
+            .into_iter()
+            .map(|it| it.name)
+            .collect();
+        for topic in &options.except {
+            ensure!(
+                topics.contains(topic),
+                "topic {topic} is not among the mirrored topics"
+            );
+        }
+        topics.retain(|it| !options.except.contains(it));
+        ensure!(!topics.is_empty(), "--except leaves no topic to promote");
+    }
+    let mut promote = async |dry_run| {
+        attempts(
+            &mut client,
+            name,
+            (&topics, options.force),
+            dry_run,
+            options.within,
+        )
+        .await
+    };
     if options.force && !options.dry_run && !options.yes {
-        let preview = promote(&mut client, &options, true).await?;
-        preview
+        promote(true)
+            .await?
             .confirm("Promote these topics without any later records that the source may have?")?;
     }
-    let outcome = promote(&mut client, &options, options.dry_run).await?;
-    print(&outcome, options.mirror.reporting.format())
+    if options.force && !options.except.is_empty() && !options.dry_run {
+        // A source that returns must not undo the changes that are made here in the meantime.
+        send(
+            &mut options.mirror.reporting.connect.client()?,
+            name,
+            &Order::Pause,
+        )
+        .await?;
+        crate::say(&format!(
+            "note: the mirror is paused; finish the failover with `ottla mirror promote {name} --force` once the other topics have recovered"
+        ));
+    }
+    print(
+        &promote(options.dry_run).await?,
+        options.mirror.reporting.format(),
+    )
 }
 
-async fn promote<'a>(
+pub(super) async fn attempts<'a>(
     client: &mut Client,
-    options: &'a Options,
+    mirror: &'a str,
+    (topics, force): (&[String], bool),
     dry_run: bool,
+    within: Duration,
 ) -> Result<Outcome<'a>> {
-    let mirror = options.mirror.name.as_str();
     let order = Order::Promote {
-        topics: options.topics.clone(),
-        force: options.force,
+        topics: topics.to_vec(),
+        force,
         dry_run,
     };
-    let action = if options.force {
+    let action = if force {
         Action::Force
     } else {
         Action::Promote
     };
-    let mut waiting = Waiting::new(options.within);
-    loop {
-        let receipt = send(client, mirror, &order).await?;
-        let Some(reason) = &receipt.waiting_for else {
-            return Ok(Outcome {
-                mirror,
-                dry_run,
-                receipt,
-                action,
-            });
-        };
-        if !waiting.pause(reason).await {
-            bail!("the promotion timed out: {reason}; run the command again once that has passed");
-        }
-    }
+    let receipt = repeat(client, mirror, &order, within).await?;
+    Ok(Outcome {
+        mirror,
+        dry_run,
+        receipt,
+        action,
+    })
 }

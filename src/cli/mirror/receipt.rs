@@ -9,7 +9,9 @@ use serde::Serialize;
 
 use super::{besides_topics, counted, write_remarks};
 use crate::confirm;
-use crate::output::{Report, Table, optional, printable};
+use crate::output::{Report, Table, joined, optional, printable};
+
+pub(super) const STILL_WRITTEN: &str = "the cluster that is to follow has accepted more records since the check, so nothing was changed: stop its producers, and run the command again";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
@@ -17,6 +19,7 @@ pub(super) enum Action {
     Reverse,
     Promote,
     Force,
+    Accept,
 }
 
 #[derive(Debug, Serialize)]
@@ -34,6 +37,15 @@ impl Outcome<'_> {
     pub(super) fn confirm(&self, question: &str) -> Result<()> {
         self.write_table(&mut io::stderr().lock())?;
         confirm::ask(question, "nothing was changed")
+    }
+
+    /// The records that a reversal takes out of the topics.
+    pub(super) fn cuts(&self) -> Vec<(&String, &OffsetRange)> {
+        self.receipt
+            .topics
+            .iter()
+            .flat_map(|topic| topic.set_aside.iter().map(|it| (&topic.name, it)))
+            .collect()
     }
 
     fn headline(&self) -> String {
@@ -55,6 +67,14 @@ impl Outcome<'_> {
             Action::Create | Action::Reverse => {
                 format!("{create} mirror {name} for {topics}, {rest}")
             }
+            Action::Accept => format!(
+                "mirror {name} {} its source as it is now",
+                if self.dry_run {
+                    "would follow"
+                } else {
+                    "follows"
+                }
+            ),
             Action::Promote => format!("{promote} {topics} of mirror {name}, with {rest}"),
             Action::Force => format!("{promote} {topics} of mirror {name} by force"),
         }
@@ -63,6 +83,70 @@ impl Outcome<'_> {
     fn promotions(&self) -> impl Iterator<Item = (&String, &Promotion)> {
         let topics = self.receipt.topics.iter();
         topics.filter_map(|topic| Some((&topic.name, topic.promotion.as_ref()?)))
+    }
+
+    fn write_split(&self, out: &mut dyn Write) -> io::Result<()> {
+        if self.receipt.split_transactions.is_empty() {
+            return Ok(());
+        }
+        writeln!(
+            out,
+            "\nThe last transactions of these producers may be split: committed in some partitions, and aborted or missing in others."
+        )?;
+        let mut table = Table::new(&["PRODUCER-ID", "OPEN-IN", "ENDED-IN"]);
+        for it in &self.receipt.split_transactions {
+            table.row([&it.producer_id, &joined(&it.open_in), &joined(&it.ended_in)]);
+        }
+        table.write(out)
+    }
+
+    fn write_reversed(&self, out: &mut dyn Write) -> io::Result<()> {
+        let (topics, are) = (
+            &self.receipt.topics,
+            if self.dry_run { "would be" } else { "are" },
+        );
+        let (kept, cut): (Vec<_>, Vec<_>) = topics.iter().partition(|it| it.kept.is_some());
+        if !kept.is_empty() {
+            writeln!(
+                out,
+                "\nThese local topics {are} deleted, and copied again if the source has them. For at least 7 days, `ottla topic restore TOPIC --id ID --as NAME` brings one back:"
+            )?;
+            let mut table = Table::new(&["TOPIC", "ID", "REASON"]);
+            for (name, it) in kept
+                .iter()
+                .filter_map(|it| Some((&it.name, it.kept.as_ref()?)))
+            {
+                table.row([name, &it.id, &it.reason]);
+            }
+            table.write(out)?;
+        } else if topics.iter().all(|it| it.set_aside.is_empty()) {
+            writeln!(
+                out,
+                "\nThe source has received all records, so none have to be set aside."
+            )?;
+        }
+        write_ranges(
+            out,
+            &format!("The source has deleted these records, so they {are} removed here too:"),
+            topics.iter().map(|it| (&it.name, &it.trimmed)),
+        )?;
+        write_ranges(
+            out,
+            "The forced promotion aborted transactions among these records, which this cluster may have committed. After the reversal, only read_uncommitted consumers get them:",
+            topics.iter().map(|it| (&it.name, &it.aborted)),
+        )?;
+        write_ranges(
+            out,
+            "These records never reached the source, and remain only in the deleted topics:",
+            kept.iter().map(|it| (&it.name, &it.set_aside)),
+        )?;
+        write_ranges(
+            out,
+            &format!(
+                "These records never reached the source. They {are} set aside in *.aside files, which are kept for a day:"
+            ),
+            cut.iter().map(|it| (&it.name, &it.set_aside)),
+        )
     }
 
     fn write_forced(&self, out: &mut dyn Write) -> io::Result<()> {
@@ -101,33 +185,25 @@ impl Report for Outcome<'_> {
         let topics = &self.receipt.topics;
         writeln!(out, "{}", self.headline())?;
         write_remarks(out, "note", &self.receipt.notes)?;
+        write_remarks(out, "missing", &self.receipt.missing)?;
+        write_remarks(out, "change", &self.receipt.changes)?;
         if topics.is_empty() {
             return Ok(());
         }
         writeln!(out)?;
         if self.action == Action::Force {
-            return self.write_forced(out);
+            self.write_forced(out)?;
+            return self.write_split(out);
         }
         let mut table = Table::new(&["TOPIC", "PARTITIONS"]);
         for topic in topics {
             table.row([&topic.name, &topic.partitions]);
         }
         table.write(out)?;
-        if self.action == Action::Reverse && topics.iter().all(|it| it.set_aside.is_empty()) {
-            return writeln!(
-                out,
-                "\nThe source has received all records, so none have to be set aside."
-            );
+        if self.action == Action::Reverse {
+            self.write_reversed(out)?;
         }
-        let verb = if self.dry_run { "would be" } else { "are" };
-        let title = format!(
-            "These records never reached the source. They {verb} set aside in *.aside files, which are kept for a day:"
-        );
-        write_ranges(
-            out,
-            &title,
-            topics.iter().map(|it| (&it.name, &it.set_aside)),
-        )
+        Ok(())
     }
 }
 

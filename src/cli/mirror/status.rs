@@ -169,6 +169,13 @@ impl Report for Status<'_> {
                 "The reversal set aside these records, which never reached the source:",
                 topics.iter().map(|it| (&it.name, &it.set_aside)),
             )?;
+            write_ranges(
+                out,
+                "The source has these records, but the copy has lost them. If the mirror cannot fetch them again, delete the local topic for a new copy:",
+                topics
+                    .iter()
+                    .flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, &it.missing))),
+            )?;
             write_reasons(out, status)?;
         }
         Ok(())
@@ -201,6 +208,10 @@ fn write_head(out: &mut dyn Write, mirror: &MirrorStatus) -> io::Result<()> {
         ),
         ("OPTIONS", flags(&mirror.options)),
         ("SYNCED", optional(synced)),
+        (
+            "COMPLETE",
+            if mirror.complete { "yes" } else { "no" }.to_owned(),
+        ),
     ] {
         writeln!(out, "{label:9}{}", printable(&text))?;
     }

@@ -87,6 +87,7 @@ impl Plan<'_> {
         for (id, state) in &change.states {
             self.set_state(*id, state)?;
         }
+        let before = self.image.clone();
         for id in &change.addition.keep {
             self.keep(*id, WallMillis::from_millis(change.addition.now_ms))?;
         }
@@ -107,7 +108,11 @@ impl Plan<'_> {
         for topic in &change.topics {
             match &topic.first_state {
                 Some(state) if state.reversal.is_none() => {
-                    self.create(topic, state, replication_factor, draw)?;
+                    let factor = before
+                        .topics()
+                        .by_name(&topic.name)
+                        .and_then(|it| i16::try_from(it.replication_factor()).ok());
+                    self.create(topic, state, factor.or(replication_factor), draw)?;
                 }
                 _ => self.align(topic, draw)?,
             }

@@ -479,3 +479,38 @@ fn stamps_need_version_15_and_keep_their_golden_bytes() {
     assert_eq!(Entry::decode(golden).unwrap(), entry);
     assert_eq!(entry.encode(14), Err(NO_STAMPS));
 }
+
+#[test]
+fn histories_of_mirrors_need_version_16_and_keep_their_golden_bytes() {
+    use crate::mirror::{MissedRecords, PromotedTopic};
+
+    let history = MirrorHistory {
+        source_incarnation: Some("east".to_owned()),
+        is_reversal: true,
+        shared_quotas: vec![(QuotaEntity::default(), QuotaKey::ConsumerByteRate)],
+        group_settings: vec![(("g".to_owned(), "k".to_owned()), "v".to_owned())],
+        promoted_topics: vec![PromotedTopic {
+            name: "t".to_owned(),
+            id: [3; 16],
+            source_id: [4; 16],
+            local_settings: vec![("k".to_owned(), "v".to_owned())],
+        }],
+        missed: vec![MissedRecords {
+            topic: [3; 16],
+            partition: 1,
+            first: 5,
+            last: 6,
+            is_accepted: true,
+        }],
+        ..MirrorHistory::default()
+    };
+    let entry = Entry {
+        decided_on: 3,
+        records: vec![Record::of_mirror_history("m", &history)],
+    };
+
+    let golden = include_bytes!("golden-v16.bin");
+    assert_eq!(entry.clone().encode(16).unwrap(), golden);
+    assert_eq!(Entry::decode(golden).unwrap(), entry);
+    assert_eq!(entry.encode(15), Err(NO_HISTORIES));
+}

@@ -115,7 +115,7 @@ codes! {
         MirrorStopped "mirror-stopped"
             "follow the advice that `ottla mirror status` gives for each stopped partition";
         MirrorLateWrites "mirror-late-writes"
-            "move the producers that still write to the source, copy the records that `ottla mirror status` lists, and delete the mirror";
+            "save the records that `ottla mirror status` lists; after a failover, keep the mirror and run `ottla mirror switch` against the active cluster; after a migration, move the remaining producers and delete the mirror";
         StoreUnavailable "store-unavailable"
             "check remote.storage.url, the endpoint and the keys on this broker; see `ottla remote status`";
         TieringFailed "tiering-failed"
@@ -158,6 +158,8 @@ codes! {
             "check the firewalls and the advertised addresses, so that every node can connect to every other node";
         QuorumDiskSlow "quorum-disk-slow"
             "check the disk of the quorum's log, and the kernel's log";
+        MirrorIncomplete "mirror-incomplete"
+            "see `ottla mirror status`; the mirror fetches lost records again, and `ottla mirror resume` accepts the loss of those that the source has deleted";
     }
     Notice {
         SettingUnused "setting-unused"

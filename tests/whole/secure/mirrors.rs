@@ -6,14 +6,13 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, sync_channel};
 
-use ottla::wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
-
 use super::secured;
 use crate::lab::http::{http_get, http_socket};
 use crate::lab::keys::Signer;
 use crate::lab::problems::Health as _;
 use crate::lab::run::Done;
 use crate::lab::{Lab, until_answer};
+use crate::mirror::downgrade;
 
 /// A source that knows the users `old` and `new`.
 fn with_passwords() -> Lab {
@@ -94,22 +93,6 @@ fn a_replaced_password_leaves_nodes_that_run_were_down_or_were_killed() {
 /// A node whose mirrors may read the file `allowed`, and use `more`.
 fn allowing(more: &str) -> Lab {
     Lab::with(&[&format!("mirror.login.allowlist=file:{{}}/allowed,{more}")])
-}
-
-/// Returns whether the cluster has gone to feature level 15.
-fn downgrade(lab: &Lab) -> bool {
-    let update = FeatureUpdateKey {
-        feature: "ottla.version".into(),
-        max_version_level: 15,
-        upgrade_type: 2,
-        ..FeatureUpdateKey::default()
-    };
-    let request = UpdateFeaturesRequest {
-        feature_updates: vec![update],
-        ..UpdateFeaturesRequest::default()
-    };
-    lab.connect(1)
-        .call(2, &request, |it| !it.error_code.is_error())
 }
 
 fn reference(lab: &Lab, name: &str) -> String {

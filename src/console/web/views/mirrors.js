@@ -104,11 +104,13 @@ export function mirror(place, name) {
       options.throttle !== null && ` Each broker fetches at most ${bytes(options.throttle)}/s.`,
       status.synced_at_ms !== null && ` The last complete sync was at ${time(status.synced_at_ms)}.`);
     figures.set({
-      State: condition(status), Lag: count(status.lag), Behind: duration(status.lag_ms),
+      State: condition(status), Complete: status.complete ? "yes" : "no", Lag: count(status.lag), Behind: duration(status.lag_ms),
       Topics: count(topics.length), ...(status.state === "running" && status.problems.length === 0 && { Groups: count(status.groups), ACLs: count(status.acls), Quotas: count(status.quotas) }),
     });
     fill(problems,
       remarks("Problems", status.problems),
+      remarks("Records that the copy has lost, and that the mirror fetches again", rows.flatMap((one) => ranges(one.topic, one.missing))),
+      remarks("Records that the source deleted before they were copied", status.missed),
       remarks("Stopped partitions", reasons(rows, "stopped")),
       remarks("Late writes: the source has records that the promoted topics lack", topics.flatMap((topic) => ranges(topic.name, topic.late_writes))));
     fill(waiting, remarks("Waiting partitions", reasons(rows, "waiting")));

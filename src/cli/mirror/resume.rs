@@ -1,0 +1,62 @@
+//! `ottla mirror resume`.
+
+use anyhow::Result;
+use ottla_client::mirror::Order;
+
+use super::receipt::{Action, Outcome};
+use super::{Named, send};
+use crate::output::print;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Mirror this topic again, after it was promoted and then deleted here (repeatable)
+    #[arg(
+        long = "topic",
+        value_name = "TOPIC",
+        value_delimiter = ',',
+        conflicts_with = "accept_source"
+    )]
+    topics: Vec<String>,
+    /// Follow a source that was recovered or restored, and take over its settings, ACLs and quotas
+    #[arg(long)]
+    accept_source: bool,
+    /// Show what --accept-source would change, without changing anything
+    #[arg(long, requires = "accept_source")]
+    dry_run: bool,
+    /// Do not ask for confirmation of --accept-source
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    mirror: Named,
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let Options {
+        topics,
+        accept_source,
+        dry_run,
+        yes,
+        mirror,
+    } = options;
+    let (name, mut client) = (&mirror.name, mirror.reporting.connect.client()?);
+    if !topics.is_empty() {
+        send(&mut client, name, &Order::CopyAgain { topics }).await?;
+    }
+    if !accept_source {
+        return mirror.change(&Order::Resume, "resumed").await;
+    }
+    let mut accept = async |dry_run| {
+        anyhow::Ok(Outcome {
+            mirror: name,
+            dry_run,
+            receipt: send(&mut client, name, &Order::AcceptSource { dry_run }).await?,
+            action: Action::Accept,
+        })
+    };
+    if !dry_run && !yes {
+        accept(true)
+            .await?
+            .confirm("Follow the source as it is now?")?;
+    }
+    print(&accept(dry_run).await?, mirror.reporting.format())
+}

@@ -1,0 +1,151 @@
+//! The definition of a complete copy, which the status, a promotion, a reversal and a verification share. Pure.
+//!
+//! The sync compares the set of topics, the settings, the groups, the ACLs and the quotas, and reports each difference that it cannot
+//! remove as a problem. The leaders report both ends of each log and its holes.
+
+use std::collections::BTreeMap;
+
+use ottla_client::mirror::{OffsetRange, PartitionState, PartitionStatus, SyncStatus, TopicStatus};
+
+use super::freeze::{Endings, NotYet};
+use super::listed;
+use super::source::Offsets;
+
+/// Everything that a copy lacks.
+#[derive(Default)]
+pub(super) struct Gaps {
+    /// These need an operator, or a long time.
+    pub(super) lasting: Vec<String>,
+    /// The mirror closes these by itself.
+    pub(super) passing: Vec<String>,
+}
+
+impl Gaps {
+    pub(super) fn of(topics: &[TopicStatus], sync: &SyncStatus) -> Self {
+        let mut found = BTreeMap::<(bool, &str), Vec<String>>::new();
+        for topic in topics.iter().filter(|it| it.promotion.is_none()) {
+            for one in &topic.partitions {
+                let mut add = |is_lasting, reason, offsets: Option<(i64, i64)>| {
+                    let offsets = offsets
+                        .map(|(start, end)| format!(" (offsets {start} to {})", end - 1))
+                        .unwrap_or_default();
+                    found
+                        .entry((is_lasting, reason))
+                        .or_default()
+                        .push(format!("{}-{}{offsets}", topic.name, one.partition));
+                };
+                for range in &one.missing {
+                    let is_start = Some(range) == missing_start(one);
+                    add(
+                        is_start,
+                        if is_start { MISSING_START } else { HOLE },
+                        Some((range.start, range.end)),
+                    );
+                }
+                match (one.state, one.reason.as_deref()) {
+                    (PartitionState::Paused, _) => add(
+                        true,
+                        "the mirror is paused: run `ottla mirror resume`",
+                        None,
+                    ),
+                    (state, Some(reason)) => add(state == PartitionState::Stopped, reason, None),
+                    _ if one.lag.is_none() => {
+                        add(false, "the source has not told its end yet", None);
+                    }
+                    _ => {}
+                }
+                if one.lag > Some(0) {
+                    add(
+                        false,
+                        "the mirror has a lag, so these records are not copied yet",
+                        one.end_offset.zip(one.source_end_offset),
+                    );
+                }
+            }
+        }
+        let mut gaps = Self::default();
+        gaps.lasting.extend(
+            sync.problems
+                .iter()
+                .filter(|it| !found.contains_key(&(true, it.as_str())))
+                .cloned(),
+        );
+        for ((is_lasting, reason), names) in found {
+            let list = if is_lasting {
+                &mut gaps.lasting
+            } else {
+                &mut gaps.passing
+            };
+            list.push(format!("{}: {reason}", names.join(", ")));
+        }
+        if sync.synced_at_ms.is_none() {
+            gaps.passing.push("the topics, settings, groups, ACLs and quotas have not been found equal to the source's since the mirror was changed or its broker started".to_owned());
+        }
+        gaps
+    }
+
+    pub(super) fn all(self) -> Vec<String> {
+        [self.lasting, self.passing].concat()
+    }
+
+    /// Fails unless the copy is complete. The error is a [`NotYet`] if waiting will help.
+    pub(super) fn check(&self) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            self.lasting.is_empty(),
+            "the copy is not complete. {}",
+            self.lasting.join(". ")
+        );
+        anyhow::ensure!(self.passing.is_empty(), NotYet(self.passing.join(". ")));
+        Ok(())
+    }
+}
+
+const HOLE: &str = "this cluster has lost these records, and has not fetched them again yet: if that lasts, delete the local topic to copy it again";
+const MISSING_START: &str = "the copy starts later than the source's log, so the mirror will copy the topic again: delete the local topic to begin at once";
+
+/// The offsets that the source has before the start of the copy.
+pub(super) fn missing_start(status: &PartitionStatus) -> Option<&OffsetRange> {
+    status
+        .missing
+        .iter()
+        .find(|it| Some(it.start) < status.start_offset)
+}
+
+/// A promotion also needs logs that end exactly where the source's do, without an open transaction.
+pub(super) fn check_ends(endings: &Endings, source: &Offsets) -> Result<(), NotYet> {
+    let own = endings.iter().flat_map(|(name, it)| {
+        (0..)
+            .zip(&it.end_offsets)
+            .map(|(index, end)| ((name.clone(), index), *end))
+    });
+    let own: Offsets = own.collect();
+    if own != *source {
+        let lag: i64 = source
+            .iter()
+            .map(|(key, end)| (end - own.get(key).unwrap_or(&0)).max(0))
+            .fold(0, i64::saturating_add);
+        let behind = own
+            .keys()
+            .filter(|it| !source.contains_key(*it))
+            .chain(source.keys().filter(|it| source.get(*it) != own.get(*it)));
+        return Err(NotYet(format!(
+            "the mirror has a lag of {lag} in {}",
+            named(behind)
+        )));
+    }
+    let open = endings.iter().flat_map(|(name, it)| {
+        it.aborted
+            .iter()
+            .map(move |it| format!("{name}-{} (producer {})", it.partition, it.producer_id))
+    });
+    match listed(open) {
+        open if open.is_empty() => Ok(()),
+        open => Err(NotYet(format!(
+            "a transaction is open in {open}, which the source aborts after its timeout"
+        ))),
+    }
+}
+
+pub(super) fn named<'a>(partitions: impl Iterator<Item = &'a (String, i32)>) -> String {
+    listed(partitions.map(|(topic, index)| format!("{topic}-{index}")))
+}

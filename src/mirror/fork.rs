@@ -1,0 +1,123 @@
+//! Finds out where this cluster's logs and those of a promoted copy part.
+
+use std::collections::BTreeMap;
+
+use ottla_client::{At, Client, ClientError, Isolation, Topics};
+
+use super::source::Offsets;
+use crate::wire::error_code::ErrorCode;
+use crate::wire::messages::offset_for_leader_epoch::{
+    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+
+pub(super) type Epochs = BTreeMap<(String, i32), i32>;
+
+pub(super) async fn offsets(
+    client: &mut Client,
+    partitions: &[(String, i32)],
+    at: At,
+) -> Result<Offsets, ClientError> {
+    let found = client
+        .all_offsets(partitions, at, Isolation::ReadUncommitted)
+        .await?;
+    Ok(found
+        .into_iter()
+        .map(|(key, offset)| (key, offset.unwrap_or_default()))
+        .collect())
+}
+
+/// Lowers each of the `shared` ends to where the leader epochs of the two logs differ, as a follower does. `epochs` has the last epoch
+/// that each pair may share.
+pub(super) async fn compare_epochs(
+    (own, other): (&mut Client, &mut Client),
+    mut epochs: Epochs,
+    shared: &mut Offsets,
+) -> Result<(), ClientError> {
+    while !epochs.is_empty() {
+        let there = epoch_ends(other, &epochs).await?;
+        let here = epoch_ends(
+            own,
+            &there
+                .iter()
+                .map(|(key, (epoch, _))| (key.clone(), *epoch))
+                .collect(),
+        )
+        .await?;
+        epochs.retain(|key, asked| {
+            let Some(((there, here), end)) =
+                there.get(key).zip(here.get(key)).zip(shared.get_mut(key))
+            else {
+                return false;
+            };
+            *end = there.1.min(here.1).min(*end);
+            here.0 < there.0.min(std::mem::replace(asked, here.0))
+        });
+    }
+    Ok(())
+}
+
+/// The last epoch that each log has up to the given one, and its end. A log that cannot tell is left out.
+async fn epoch_ends(
+    client: &mut Client,
+    epochs: &Epochs,
+) -> Result<BTreeMap<(String, i32), (i32, i64)>, ClientError> {
+    let refused = |topic: &str, partition, code| ClientError::Partition {
+        topic: topic.to_owned(),
+        partition,
+        code,
+    };
+    client
+        .ask_brokers(Topics::All, async |client, metadata| {
+            let mut by_leader = BTreeMap::<i32, BTreeMap<&str, Vec<_>>>::new();
+            for ((topic, partition), epoch) in epochs {
+                let leader = metadata
+                    .existing(topic)?
+                    .partitions
+                    .get(partition)
+                    .and_then(|it| it.leader);
+                let leader = leader
+                    .ok_or_else(|| refused(topic, *partition, ErrorCode::LeaderNotAvailable))?;
+                by_leader
+                    .entry(leader)
+                    .or_default()
+                    .entry(topic)
+                    .or_default()
+                    .push(OffsetForLeaderPartition {
+                        partition: *partition,
+                        leader_epoch: *epoch,
+                        current_leader_epoch: -1,
+                    });
+            }
+            let mut ends = BTreeMap::new();
+            for (leader, topics) in by_leader {
+                let topics = topics
+                    .into_iter()
+                    .map(|(topic, partitions)| OffsetForLeaderTopic {
+                        topic: topic.into(),
+                        partitions,
+                    });
+                let answer = client
+                    .broker(leader)?
+                    .call(&OffsetForLeaderEpochRequest {
+                        replica_id: -1,
+                        topics: topics.collect(),
+                    })
+                    .await?;
+                for topic in answer.decode()?.topics {
+                    for it in topic.partitions {
+                        if it.error_code.is_error() {
+                            return Err(refused(&topic.topic, it.partition, it.error_code));
+                        }
+                        if it.end_offset >= 0 {
+                            ends.insert(
+                                (topic.topic.to_string(), it.partition),
+                                (it.leader_epoch, it.end_offset),
+                            );
+                        }
+                    }
+                }
+            }
+            Ok(ends)
+        })
+        .await
+}

@@ -1,0 +1,139 @@
+//! Reads and updates what a mirror remembers (decision 0048). Below feature level 16, it remembers only the rights that it owns.
+
+use ottla_client::mirror::SincePromotion;
+
+use super::local::topics_of;
+use crate::metadata::mirror::{Addition, Mirror, MirrorHistory, PromotedTopic, follows_source};
+use crate::metadata::record::FAILOVER_SINCE;
+use crate::metadata::{ConfigResource, MetadataImage, Overrides, TopicId};
+use crate::wire::Uuid;
+
+pub(super) fn of(image: &MetadataImage, name: &str) -> MirrorHistory {
+    match (image.mirrors().history(name), image.mirrors().find(name)) {
+        (Some(history), _) => MirrorHistory::clone(history),
+        (None, Some(mirror)) => MirrorHistory {
+            inherited_acls: mirror.acls.clone(),
+            shared_acls: mirror.acls.clone(),
+            shared_quotas: mirror
+                .quotas
+                .iter()
+                .map(|(entity, key, _)| (entity.clone(), *key))
+                .collect(),
+            is_reversal: image
+                .mirrors()
+                .topics_of(name)
+                .any(|(_, it)| it.reversal.is_some()),
+            ..MirrorHistory::default()
+        },
+        (None, None) => MirrorHistory::default(),
+    }
+}
+
+/// The part of a change that stores `history`, if that is necessary and possible.
+pub(super) fn stored(image: &MetadataImage, name: &str, history: MirrorHistory) -> Addition {
+    let is_due = image.feature_level() >= FAILOVER_SINCE
+        && image
+            .mirrors()
+            .history(name)
+            .is_none_or(|old| **old != history);
+    Addition {
+        history: is_due.then_some(history),
+        ..Addition::default()
+    }
+}
+
+pub(super) fn promoted_topics(image: &MetadataImage, name: &str) -> Vec<PromotedTopic> {
+    let topics = topics_of(image, name)
+        .into_iter()
+        .map(|(name, (topic, state))| PromotedTopic {
+            name: name.to_owned(),
+            id: topic.id().to_bytes(),
+            source_id: state.source_id,
+            local_settings: local_settings(image, topic.id()).into_iter().collect(),
+        });
+    topics.collect()
+}
+
+fn local_settings(image: &MetadataImage, id: TopicId) -> Overrides {
+    let mut settings = image.topic_overrides(id).cloned().unwrap_or_default();
+    settings.retain(|key, _| !follows_source(key));
+    settings
+}
+
+pub(super) fn group_setting<'i>(
+    image: &'i MetadataImage,
+    (group, key): &(String, String),
+) -> Option<&'i String> {
+    image
+        .configs()
+        .find(&ConfigResource::Group(group.as_str().into()))?
+        .get(key)
+}
+
+/// It is empty once a later mirror has taken the topics over, because that one knows better.
+pub(super) fn since_promotion(
+    image: &MetadataImage,
+    name: &str,
+    mirror: &Mirror,
+) -> SincePromotion {
+    let mut since = SincePromotion::default();
+    let mut states = mirror
+        .promoted
+        .iter()
+        .filter_map(|it| image.mirrors().topic(image.topics().by_name(it)?.id()));
+    if mirror.promoted.is_empty()
+        || states.any(|it| it.mirror != name && image.mirrors().find(&it.mirror).is_some())
+    {
+        return since;
+    }
+    let history = of(image, name);
+    for PromotedTopic {
+        name,
+        id,
+        source_id,
+        local_settings: old,
+    } in history.promoted_topics
+    {
+        let Some(topic) = image
+            .topics()
+            .by_name(&name)
+            .filter(|it| it.id().to_bytes() == id)
+        else {
+            since
+                .deleted_topics
+                .insert(TopicId::new(Uuid::from_bytes(source_id)).to_string());
+            continue;
+        };
+        let (old, new) = (Overrides::from_iter(old), local_settings(image, topic.id()));
+        let keys = old
+            .keys()
+            .filter(|key| !new.contains_key(*key))
+            .chain(new.keys());
+        for key in keys.filter(|key| old.get(*key) != new.get(*key)) {
+            since
+                .changed_settings
+                .entry(name.clone())
+                .or_default()
+                .push(key.clone());
+        }
+    }
+    since.removed_acls = history
+        .shared_acls
+        .iter()
+        .filter(|it| !image.acls().contains(it))
+        .map(ToString::to_string)
+        .collect();
+    since.removed_quotas = history
+        .shared_quotas
+        .iter()
+        .filter(|(entity, key)| image.quotas().find(entity.clone(), *key).is_none())
+        .map(|(entity, key)| (entity.to_string(), key.name().to_owned()))
+        .collect();
+    since.removed_group_settings = history
+        .group_settings
+        .into_iter()
+        .map(|(place, _)| place)
+        .filter(|it| group_setting(image, it).is_none())
+        .collect();
+    since
+}

@@ -1,0 +1,211 @@
+//! Deals with copies that start later than their source. A log grows only at its end, so such a topic has to be copied again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::Result;
+use ottla_client::{At, Client, ClientError, Isolation};
+use tokio::time::Instant;
+
+use super::complete::{missing_start, named};
+use super::groups::Groups;
+use super::local::topics_of;
+use super::reversal::{Plan, REVERSING};
+use super::settings::{Described, value};
+use super::source::{Offsets, explained};
+use super::status::{Gathered, set_aside};
+use super::sync::Syncer;
+use super::topics::is_same_topic;
+use crate::clock;
+use crate::metadata::mirror::{Addition, MirrorChange, Phase};
+use crate::metadata::record::FAILOVER_SINCE;
+use crate::metadata::{MetadataImage, TopicId};
+
+/// A new leader at the source can show records again that the old one had deleted, until its next check of the retention. Kafka checks
+/// every five minutes by default.
+const COPY_AGAIN_AFTER: Duration = Duration::from_mins(10);
+
+/// The partitions in which a cluster has records below `ends` that are still within their topic's `retention.ms`. Each cluster deletes
+/// whole segments of its own, so the starts of two logs may differ by expired records.
+pub(super) async fn retained_below(
+    client: &mut Client,
+    ends: &Offsets,
+    retention: &dyn Fn(&str) -> Option<Duration>,
+) -> Result<BTreeSet<(String, i32)>, ClientError> {
+    let mut by_retention = BTreeMap::<_, Vec<_>>::new();
+    for key in ends.keys() {
+        by_retention
+            .entry(retention(&key.0))
+            .or_default()
+            .push(key.clone());
+    }
+    let mut retained = BTreeSet::new();
+    for (retention, partitions) in by_retention {
+        let since = retention
+            .map(|it| clock::wall().saturating_sub(it).as_millis())
+            .filter(|it| *it > 0);
+        let firsts = client
+            .all_offsets(
+                &partitions,
+                since.map_or(At::Earliest, At::TimestampMs),
+                Isolation::ReadUncommitted,
+            )
+            .await?;
+        retained.extend(
+            firsts
+                .into_iter()
+                .filter(|(key, first)| first.is_some() && first.as_ref() < ends.get(key))
+                .map(|(key, _)| key),
+        );
+    }
+    Ok(retained)
+}
+
+/// The age at which the source deletes a topic's records.
+pub(super) fn source_retention(described: &Described, topic: &str) -> Option<Duration> {
+    let settings = described.get(topic)?.as_ref().ok()?;
+    let millis = value(settings, "retention.ms")?.parse().ok()?;
+    value(settings, "cleanup.policy")?
+        .contains("delete")
+        .then(|| Duration::from_millis(millis))
+}
+
+impl Syncer<'_> {
+    /// Notes which missing starts have expired, and copies the topics again in which another one lasts.
+    pub(super) async fn starts(&mut self, gathered: &Gathered) -> Result<()> {
+        let image = self.local.image();
+        let (topics, mut starts) = (topics_of(&image, self.name), Offsets::new());
+        for (name, (topic, _)) in &topics {
+            starts.extend(gathered.about(topic).filter_map(|(index, report)| {
+                Some((
+                    ((*name).to_owned(), index),
+                    missing_start(&report?.status)?.end,
+                ))
+            }));
+        }
+        let retained = self.retained_at_source(&starts).await?;
+        let expired = &mut self.status.expired_starts;
+        *expired = starts
+            .into_keys()
+            .filter(|it| !retained.contains(it))
+            .collect();
+        if !expired.is_empty() {
+            self.status.notes.push(format!("the source still has records before the start of {}, which are older than its retention.ms", named(expired.iter())));
+        }
+        let lacking = retained
+            .iter()
+            .filter_map(|(name, _)| topics.get(&**name))
+            .filter(|(_, it)| it.phase == Phase::Following && it.stops.is_empty());
+        self.lacks_start_since = lacking
+            .map(|(it, _)| {
+                (
+                    it.id(),
+                    self.lacks_start_since
+                        .get(&it.id())
+                        .copied()
+                        .unwrap_or_else(Instant::now),
+                )
+            })
+            .collect();
+        let due = self
+            .lacks_start_since
+            .iter()
+            .filter(|(_, since)| since.elapsed() >= COPY_AGAIN_AFTER);
+        let due = due.map(|(id, _)| *id).collect();
+        self.copy_again(&due, &Phase::Following).await
+    }
+
+    pub(super) async fn retained_at_source(
+        &mut self,
+        below: &Offsets,
+    ) -> Result<BTreeSet<(String, i32)>> {
+        let mut names: Vec<_> = below.keys().map(|(name, _)| name.clone()).collect();
+        names.dedup();
+        let described = self.source.settings(&names).await?;
+        retained_below(&mut self.source.client, below, &|name| {
+            source_retention(&described, name)
+        })
+        .await
+        .map_err(explained)
+    }
+
+    /// Replaces the topics with empty copies if they are still in `phase`. The old ones stay restorable.
+    pub(super) async fn copy_again(
+        &mut self,
+        ids: &BTreeSet<TopicId>,
+        phase: &Phase,
+    ) -> Result<()> {
+        let image = self.local.image();
+        if ids.is_empty() || image.feature_level() < FAILOVER_SINCE {
+            return Ok(());
+        }
+        let names: Vec<_> = ids
+            .iter()
+            .filter_map(|id| Some(image.topics().by_id(*id)?.name().to_string()))
+            .collect();
+        let (metadata, described) = (
+            self.source.metadata(Some(&names)).await?,
+            self.source.settings(&names).await?,
+        );
+        let (local, name) = (self.local, self.name);
+        let (groups, mut plan) = (
+            Groups::read_local(&mut local.client(), &|_| true).await?,
+            Plan::default(),
+        );
+        let mut decide = |image: &MetadataImage| {
+            let mut due = topics_of(image, self.name);
+            due.retain(|name, (topic, state)| {
+                ids.contains(&topic.id())
+                    && state.phase == *phase
+                    && metadata
+                        .topics
+                        .get(*name)
+                        .is_some_and(|it| is_same_topic(state, it))
+            });
+            let mut shared_ends = Offsets::new();
+            for (name, (topic, state)) in &due {
+                shared_ends.extend(
+                    topic
+                        .partitions()
+                        .map(|(index, _)| (((*name).to_owned(), index.get()), i64::MAX)),
+                );
+                shared_ends.extend(
+                    set_aside(state)
+                        .iter()
+                        .filter(|_| *phase == REVERSING)
+                        .map(|it| (((*name).to_owned(), it.partition), it.start)),
+                );
+            }
+            plan = Plan {
+                shared_ends,
+                kept: due
+                    .iter()
+                    .map(|(name, (it, _))| ((*name).to_owned(), it.id()))
+                    .collect(),
+                ..Plan::default()
+            };
+            let mut topics =
+                self.comparison(image, &metadata)
+                    .changes(&described, &plan, &mut self.status);
+            topics.retain(|it| plan.kept.contains_key(&it.name));
+            let keep = topics
+                .iter()
+                .filter_map(|it| Some(plan.kept.get(&it.name)?.to_bytes()))
+                .collect();
+            Ok(MirrorChange {
+                topics,
+                addition: Addition {
+                    history: None,
+                    keep,
+                    now_ms: clock::wall().as_millis(),
+                },
+                ..MirrorChange::default()
+            })
+        };
+        local.update(name, &mut decide).await?;
+        for note in groups.carry_over(local, None, &plan).await? {
+            tracing::warn!(mirror = name, "{}", ottla_client::printable(&note));
+        }
+        Ok(())
+    }
+}

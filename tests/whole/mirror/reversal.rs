@@ -1,0 +1,338 @@
+//! X6: a reversal destroys no only copy, and the changes of the active cluster win.
+
+use std::io::Write as _;
+
+use ottla::wire::error_code::ErrorCode;
+use serde_json::{Value, json};
+
+use super::{
+    allows, assert_has, await_partition, await_records, commit, committed, create, guarded,
+    mirror_of, node, run_all, source, status, verified,
+};
+use crate::lab::records::{batch, produce};
+use crate::lab::run::finish;
+use crate::lab::{Lab, copy_directory, until, until_answer};
+
+fn records(lab: &Lab, topic: &str) -> String {
+    lab.run(&format!("consume {topic} --from-beginning -e"), "")
+}
+
+fn topic<'a>(receipt: &'a Value, name: &str) -> &'a Value {
+    receipt["topics"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|it| it["name"] == name)
+        .unwrap()
+}
+
+#[test]
+fn topics_that_cannot_be_cut_are_kept_and_copied_again() {
+    let east = node(&["delete.topic.retention.ms=0"]);
+    run_all(
+        &east,
+        &[
+            "topic create expired trimmed deleted renewed rehearsed plain -p 1",
+            "topic create compacted uncompacted -p 1 -c cleanup.policy=compact",
+        ],
+    );
+    let kept = [
+        "expired",
+        "trimmed",
+        "deleted",
+        "renewed",
+        "compacted",
+        "uncompacted",
+    ];
+    for name in kept {
+        east.run(&format!("produce {name} -K :"), "1:a\n2:b\n");
+    }
+    let west = mirror_of(&east);
+    run_all(
+        &west,
+        &[
+            "mirror promote m --topic rehearsed --force --yes",
+            "topic delete rehearsed --yes",
+            "mirror promote m --force --yes",
+            "topic trim trimmed --to-offset 1 --yes",
+            "topic delete deleted renewed --yes",
+            "topic alter uncompacted --set cleanup.policy=delete",
+            "topic alter plain --set flush.on.ack=true",
+        ],
+    );
+    west.run("produce renewed", "new\n");
+    run_all(
+        &east,
+        &[
+            "topic trim expired --to-offset 1 --yes",
+            "topic create unseen",
+        ],
+    );
+    east.run("produce compacted -K :", "3:extra\n");
+
+    let receipt = east.json(&create(&west, "--reverse --yes"));
+    assert!(
+        kept.iter()
+            .all(|name| topic(&receipt, name)["kept"].is_object())
+            && topic(&receipt, "plain")["kept"].is_null(),
+        "{receipt}"
+    );
+    assert_has(&receipt["notes"].to_string(), &["rehearsed", "unseen"]);
+    verified(&east);
+    for (name, expected) in [
+        ("expired", "a\nb\n"),
+        ("trimmed", "b\n"),
+        ("renewed", "new\n"),
+        ("compacted", "a\nb\n"),
+        ("rehearsed", ""),
+        ("unseen", ""),
+    ] {
+        assert_eq!(records(&east, name), expected, "{name}");
+    }
+    assert!(!east.run("topic list", "").contains("deleted"));
+    assert_has(&east.run("topic describe plain", ""), &["flush.on.ack"]);
+    for (name, expected) in [
+        ("trimmed", "a\nb\n"),
+        ("deleted", "a\nb\n"),
+        ("compacted", "a\nb\nextra\n"),
+    ] {
+        east.run(&format!("topic restore {name} --as old-{name}"), "");
+        assert_eq!(records(&east, &format!("old-{name}")), expected);
+    }
+}
+
+#[test]
+fn a_reversal_lists_all_records_from_where_the_logs_really_part() {
+    let mut east = source();
+    east.stop(1);
+    copy_directory(&east.data(1), &east.path("old"));
+    east.start_all();
+    east.run("produce t", "west\n");
+    let west = mirror_of(&east);
+    west.run("mirror promote m --force --yes", "");
+    east.kill(1);
+    east.wipe(1);
+    copy_directory(&east.path("old"), &east.data(1));
+    east.run("quorum recover --data data-1 --yes", "");
+    east.start_all();
+    east.run("produce t", "east\neast\n");
+    commit(&east, 4);
+
+    let receipt = east.json(&create(&west, "--reverse --yes"));
+    assert_eq!(
+        topic(&receipt, "t")["set_aside"],
+        json!([{"partition": 0, "start": 2, "end": 4}])
+    );
+    await_records(&east, "a\nb\nwest\n");
+    assert_eq!(committed(&east), 2);
+}
+
+#[test]
+fn a_transaction_whose_marker_stayed_behind_is_named_by_both_commands() {
+    let east = source();
+    let west = mirror_of(&east);
+    let mut producer =
+        east.background("produce t --transactional-id late --transaction-timeout 10m");
+    producer.stdin.as_mut().unwrap().write_all(b"c\n").unwrap();
+    await_partition(&west, "end_offset", 3);
+    assert_eq!(
+        west.json("mirror promote m --force --yes")["split_transactions"][0]["open_in"],
+        json!(["t-0"])
+    );
+    assert!(producer.wait().unwrap().success());
+    await_records(&east, "a\nb\nc\n");
+    assert_eq!(
+        topic(&east.json(&create(&west, "--reverse --dry-run")), "t")["aborted"],
+        json!([{"partition": 0, "start": 2, "end": 3}])
+    );
+}
+
+#[test]
+fn switches_can_be_repeated_and_keep_the_rights_that_were_set_last() {
+    let [east, west] = [guarded(), guarded()];
+    run_all(
+        &east,
+        &[
+            "topic create t -p 1",
+            "acl add --allow contractor --operation read --topic t",
+            "acl add --allow intern --operation read --topic *",
+            "quota set user:changed --consume 1000",
+            "quota set user:removed --consume 1000",
+            "group config set q share.delivery.count.limit=3",
+        ],
+    );
+    west.run(&create(&east, ""), "");
+    verified(&west);
+    // The source could not follow, so the promotion does not happen either.
+    west.try_run(
+        &format!("mirror switch m --yes --address {}", east.address(1)),
+        "",
+    )
+    .assert_failed(&["nothing was changed"]);
+    west.try_run("produce t", "early\n")
+        .assert_failed(&["POLICY_VIOLATION"]);
+
+    run_all(
+        &west,
+        &[
+            "mirror promote m --force --yes",
+            "acl remove --principal contractor --yes",
+            "quota set user:changed --consume 2000",
+            "quota set user:removed --off",
+            "group config set q share.delivery.count.limit=4",
+        ],
+    );
+    east.run("acl add --allow unseen --operation read --topic t", "");
+    let (quotas, settings) = (west.json("quota list"), west.run("group config list q", ""));
+    assert_has(
+        &west.run("mirror switch m --yes", ""),
+        &[
+            "remove Allow User:contractor",
+            "User:unseen",
+            "(was 1000)",
+            "(was 3)",
+        ],
+    );
+    assert!(west.json("mirror switch m --yes")["reversal"].is_null());
+    west.run("acl remove --principal intern --yes", "");
+    for (active, record) in [(&east, "1\n"), (&west, "2\n"), (&east, "3\n")] {
+        active.run("mirror switch m --yes", "");
+        active.run("produce t", record);
+    }
+    for lab in [&east, &west] {
+        await_records(lab, "1\n2\n3\n");
+        assert!(
+            allows(lab, "unseen read topic:t")
+                && !allows(lab, "contractor read topic:t")
+                && !allows(lab, "intern read topic:t")
+        );
+        assert_eq!(
+            (&lab.json("quota list"), &lab.run("group config list q", "")),
+            (&quotas, &settings)
+        );
+    }
+}
+
+#[test]
+fn a_switch_waits_for_the_members_that_have_read_beyond_the_cut() {
+    let east = source();
+    let west = mirror_of(&east);
+    west.run("mirror promote m --force --yes", "");
+    east.run("produce t", "extra\n");
+    commit(&east, 3);
+    let mut member = east.background("consume t --group g");
+    until_answer(
+        || east.run("group list", "").to_lowercase(),
+        |it| it.contains("stable"),
+    );
+    let done = west.try_run("mirror switch m --yes --within 1s", "");
+    member.kill().unwrap();
+    member.wait().unwrap();
+    done.assert_failed(&["timed out: the group g", "nothing was changed"]);
+}
+
+#[test]
+fn a_narrowed_wildcard_survives_a_drill_but_not_a_revocation() {
+    let [east, west] = [guarded(), guarded()];
+    run_all(
+        &east,
+        &[
+            "topic create t payroll -p 1",
+            "acl add --allow bob --operation read --topic *",
+            "acl add --allow eve --operation read --topic *",
+        ],
+    );
+    west.run(&create(&east, "--exclude payroll"), "");
+    verified(&west);
+    run_all(
+        &west,
+        &[
+            "mirror promote m --force --yes",
+            "acl add --deny * --operation write --topic t",
+            "mirror switch m --yes",
+            "acl remove --principal bob --yes",
+        ],
+    );
+    east.run("mirror switch m --yes", "");
+    assert!(!allows(&east, "bob read topic:t") && !allows(&west, "bob read topic:t"));
+    assert!(allows(&east, "bob read topic:payroll") && allows(&east, "eve read topic:future"));
+    assert_has(&east.run("acl list", ""), &["User:*"]);
+
+    east.run(
+        "acl remove --allow eve --operation read --topic * --yes",
+        "",
+    );
+    verified(&west);
+    assert!(!allows(&east, "eve read topic:t") && !allows(&west, "eve read topic:t"));
+}
+
+#[test]
+fn a_switch_neither_leaves_a_topic_writable_nor_resumes_a_paused_standby() {
+    let east = source();
+    east.run("topic create u", "");
+    let west = mirror_of(&east);
+    assert!(super::downgrade(&east));
+    west.try_run("mirror switch m --yes", "")
+        .assert_failed(&["feature level 16"]);
+    east.run("cluster upgrade", "");
+    west.run("mirror alter m --topic u", "");
+    west.try_run("mirror switch m --yes", "")
+        .assert_failed(&["no longer selects"]);
+    run_all(
+        &west,
+        &[
+            "mirror alter m --all-topics",
+            "mirror promote m --force --yes",
+            "mirror switch m --yes",
+        ],
+    );
+    east.run("mirror pause m", "");
+    assert_has(
+        &west.try_run("mirror switch m", "").stderr(),
+        &["is paused"],
+    );
+}
+
+#[test]
+fn a_recreated_topic_and_the_original_of_an_unfinished_copy_are_kept() {
+    let east = source();
+    let west = mirror_of(&east);
+    west.run("mirror promote m --force --yes", "");
+    east.run("topic delete t --yes", "");
+    east.run("produce t", "new\n");
+    assert!(topic(&east.json(&create(&west, "--reverse --paused --yes")), "t")["kept"].is_object());
+    run_all(
+        &east,
+        &["mirror promote m --force --yes", "mirror switch m --yes"],
+    );
+    west.run("topic restore t --as old", "");
+    assert_eq!(records(&west, "old"), "a\nb\n");
+}
+
+#[test]
+fn a_partial_failover_pauses_the_mirror_and_a_switch_cuts_nothing_by_surprise() {
+    let east = source();
+    east.run("topic create u", "");
+    let west = mirror_of(&east);
+    west.run("mirror promote m --force --except u --yes", "");
+    assert_eq!(status(&west)["state"], "paused");
+    east.run("produce t", "late\n");
+    west.run("mirror resume m", "");
+    west.try_run("mirror switch m --yes", "")
+        .assert_failed(&["late writes"]);
+
+    west.run("mirror promote m --force --yes", "");
+    assert_has(&status(&west)["missing"].to_string(), &["forced promotion"]);
+    let (mut switch, mut producer) = (
+        west.background("mirror switch m --yes --within 1s"),
+        east.connect(1),
+    );
+    until("the switch has given up", || {
+        assert_eq!(
+            produce(&mut producer, "t", -1, &batch(&["more"])).0,
+            ErrorCode::None
+        );
+        switch.try_wait().unwrap().is_some()
+    });
+    finish(switch, b"").assert_failed(&["stop its producers"]);
+}
