@@ -171,3 +171,9 @@ class Site:
             error, offsets = client.committed(group, topic, len(self.partitions(topic)))
             return error, offsets
         return self.ask(f"the offsets of {group}", offset_fetch)
+
+    def positions(self, group: str) -> dict[Partition, int]:
+        """The committed offsets of a consumer group, or the start offsets of a share group. An unknown group has none."""
+        groups = json.loads(self.attempt("group", "describe", group, "--json").stdout or "{}").get("groups", [])
+        return {(one["topic"], one["partition"]): one["committed_offset"] for found in groups for one in found["partitions"]
+                if one["committed_offset"] is not None}

@@ -1,10 +1,18 @@
 """Lets a long proof go on after a failed check, so that one run shows every fault."""
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from lab.proof import Failed, check, passed, say
+from lab.proof import PATIENCE, Failed, check, passed, say
+
+
+def wait_for_none(what: str, obstacles: Callable[[], object], patience: float = PATIENCE) -> None:
+    """Waits until `obstacles` returns nothing. A failure shows its last result."""
+    deadline = time.monotonic() + patience
+    while left := obstacles():
+        check(time.monotonic() < deadline, f"not in {patience} s: {what}: {left}")
+        time.sleep(0.4)
 
 
 class Steps:
