@@ -14,7 +14,10 @@ from lab.transactions.traffic import read
 def stored(data: Path, partition: Partition, pattern: str = "*.log") -> list[Batch]:
     """The batches in the files of one replica."""
     topic, index = partition
-    return [batch for path in sorted((data / f"{topic}-{index}").glob(pattern)) for batch in split_batches(path.read_bytes())]
+    paths = sorted((data / f"{topic}-{index}").glob(pattern))
+    # A segment ends where the next one begins. After a truncation, its file keeps the removed bytes while a reader may hold them.
+    ends = {path: int(following.stem) for path, following in itertools.pairwise(paths) if following.suffix == ".log"}
+    return [batch for path in paths for batch in split_batches(path.read_bytes()) if path not in ends or batch.start < ends[path]]
 
 
 def check_same_batches(what: str, wanted: list[Batch], found: list[Batch]) -> None:
