@@ -125,6 +125,10 @@ impl Operated {
         };
         let applied = process.state.now().last;
         self.stop(node);
+        // The other voters go on in the meantime, if they have a majority.
+        if applied % 2 == 0 {
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        }
         let (mut host, history) = (self.host(node).unwrap(), process.history.fork(applied));
         let (fs, dir) = (host.disk.disk.mount(), Path::new(DIR));
         let (mut machine, state) = Digest::new(node, history.clone());
