@@ -296,8 +296,8 @@ impl SourceTopic {
             .any(|(_, it)| is_near_source(it.leader_epoch.get(), self.leader_epoch))
     }
 
-    /// The overrides of an existing topic, after those that follow the source have been replaced. The broker names a setting
-    /// of tiered storage, and in a reversal any local setting, only if it is to change.
+    /// The overrides of an existing topic, after those that follow the source have been replaced. The broker's values also
+    /// win for the settings of tiered storage, and in a reversal for all local settings.
     pub fn settings_over(&self, local: &Overrides) -> Overrides {
         let mut settings = local.clone();
         settings.retain(|key, _| !follows_source(key));

@@ -51,7 +51,7 @@ pub(super) struct Memory {
 
 struct Rules<'a> {
     bounds: &'a Bounds,
-    /// After a reversal, it says nothing that a group has had members here.
+    /// After a reversal, earlier members of a group do not show that its consumers have moved here.
     is_reversal: bool,
     /// Whether equal offsets are committed again, so that they do not expire.
     renews: bool,
@@ -62,7 +62,7 @@ struct Rules<'a> {
 pub(super) struct Group {
     is_classic: bool,
     has_members: bool,
-    /// A share group does not show that, so it always follows the source while it has no members.
+    /// It is always false for a share group, which therefore follows the source while it has no members.
     has_had_members: bool,
     is_shared: bool,
     /// `None` if its coordinator has refused to tell them.

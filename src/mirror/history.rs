@@ -70,7 +70,7 @@ pub(super) fn group_setting<'i>(
         .get(key)
 }
 
-/// It is empty once a later mirror has taken the topics over, because that one knows better.
+/// What this cluster has changed since the promotion. The result is empty once a later mirror has taken the topics over.
 pub(super) fn since_promotion(
     image: &MetadataImage,
     name: &str,

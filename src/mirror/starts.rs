@@ -71,7 +71,7 @@ pub(super) fn source_retention(described: &Described, topic: &str) -> Option<Dur
 }
 
 impl Syncer<'_> {
-    /// Notes which missing starts have expired, and copies the topics again in which another one lasts.
+    /// Notes the partitions that lack only expired records, and copies a topic again once it has lacked others for ten minutes.
     pub(super) async fn starts(&mut self, gathered: &Gathered) -> Result<()> {
         let image = self.local.image();
         let (topics, mut starts) = (topics_of(&image, self.name), Offsets::new());

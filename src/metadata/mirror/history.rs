@@ -12,7 +12,7 @@ use crate::quota::{QuotaEntity, QuotaKey};
 pub struct MirrorHistory {
     /// The incarnation of an ottla source, which changes with every recovery and restore.
     pub source_incarnation: Option<String>,
-    /// Whether this cluster had the ACLs and quotas before the source did.
+    /// Whether a reversal has created the mirror.
     pub is_reversal: bool,
     /// The mirror's ACLs that an earlier release copied or that a reversal took over, sorted. They are never narrowed.
     pub inherited_acls: Vec<Acl>,

@@ -90,7 +90,8 @@ pub(in crate::mirror) async fn rewind(local: &Local, ends: &Offsets, is_check: b
 
 /// These functions take the local groups as they were before a reversal.
 impl Groups {
-    /// Makes copies of the offsets that the source has too. It moves none forward, so it can run before the reversal is stored.
+    /// Commits the offsets that the source has too without their leader epochs, so that the sync treats them as its own. It moves none
+    /// forward, so it can run before the reversal is stored.
     pub(in crate::mirror) async fn yield_to(
         &self,
         local: &Local,
