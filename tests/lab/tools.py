@@ -39,7 +39,7 @@ JVM = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", f"-XX:
 #: These scripts read no input and keep no state, so they can take turns in one JVM.
 RESIDENT = {"kafka-topics", "kafka-configs", "kafka-consumer-groups", "kafka-reassign-partitions", "kafka-get-offsets", "kafka-log-dirs",
             "kafka-delete-records", "kafka-metadata-quorum", "kafka-cluster", "kafka-features", "kafka-dump-log", "kafka-share-groups",
-            "kafka-groups"}
+            "kafka-groups", "kafka-transactions", "kafka-leader-election"}
 #: The JVMs that have no script to run. Each exits when its input closes, at the latest with this process.
 IDLE_RESIDENTS = queue.SimpleQueue()
 SECONDS = 60
@@ -61,12 +61,16 @@ def run_resident(name, words, seconds=SECONDS):
     return subprocess.CompletedProcess(words, result["code"], base64.b64decode(result["stdout"]), base64.b64decode(result["stderr"]))
 
 
+def attempt(name, words, stdin=None, seconds=SECONDS):
+    """Runs a script, in a resident JVM if possible, and returns its exit code and output whether or not it succeeds."""
+    if name in RESIDENT and stdin is None:
+        return run_resident(name, words, seconds)
+    return subprocess.run([*JVM, CLASSES[name], *words], input=stdin or b"", capture_output=True, timeout=seconds)
+
+
 def tool(name, *words, stdin=None, binary=False, aloud=False, seconds=SECONDS):
     """Runs it; its output, or Refused with what it said. `aloud`: it says more than what fails it."""
-    if name in RESIDENT and stdin is None:
-        done = run_resident(name, words, seconds)
-    else:
-        done = subprocess.run([*JVM, CLASSES[name], *words], input=stdin, capture_output=True, timeout=seconds)
+    done = attempt(name, words, stdin, seconds)
     # The console consumer says what it read on stderr; an exit code or an exception is a failure.
     if done.returncode or b"Exception" in done.stderr and not aloud:
         said = (done.stderr + done.stdout).decode(errors="replace").strip()
