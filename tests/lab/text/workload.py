@@ -20,13 +20,14 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from lab.binaries import binary
-from lab.install import RUST_RELEASE as PROGRAM
-from lab.install import install
-from lab.proof import Failed, size
+from lab.install import RUST_DRIVER, RUST_RELEASE, install
+from lab.proof import IS_FULL, Failed, size
 from lab.text.corpus import text_file
 from lab.tools import CLASSES, JVM
 
 MEGABYTES = size("TEXT_MB", small=20, full=200)
+#: The optimised librdkafka takes minutes to compile, which pays only at the full size.
+PART, PROGRAM = ("rust-release", RUST_RELEASE) if IS_FULL else ("rust", RUST_DRIVER)
 KILLS = 3
 PRODUCERS, PARTITIONS, TOPIC = 2, 8, "text"
 CODECS = "none,lz4,zstd"
@@ -34,7 +35,7 @@ CODECS = "none,lz4,zstd"
 
 def write_and_read(broker, work, crash_once=False, topic_config=()):
     """Runs the workload on a server or a cluster that is not started yet, and returns the end offset of each partition."""
-    install("tools", "rust-release", "kcat")
+    install("tools", PART, "kcat")
     run = Run(broker, work, crash_once, topic_config)
     try:
         return run.all()
