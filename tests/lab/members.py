@@ -106,6 +106,10 @@ class Member:
             elif event["e"] == "left":
                 self.owned = set()
 
+    def has_read_all_owned(self) -> bool:
+        self.follow()
+        return self.owned <= {event["p"] for event in self.events if event["e"] == "record"}
+
     def count(self, kind):
         return sum(event["e"] == kind for event in self.events)
 

@@ -5,6 +5,7 @@ import json
 import queue
 import subprocess
 import time
+from collections.abc import Sequence
 
 from lab import WORK
 from lab.clients import Refused
@@ -61,7 +62,7 @@ def run_resident(name, words, seconds=SECONDS):
     return subprocess.CompletedProcess(words, result["code"], base64.b64decode(result["stdout"]), base64.b64decode(result["stderr"]))
 
 
-def attempt(name, words, stdin=None, seconds=SECONDS):
+def attempt(name: str, words: Sequence[str], stdin: bytes | None = None, seconds: int = SECONDS) -> subprocess.CompletedProcess[bytes]:
     """Runs a script, in a resident JVM if possible, and returns its exit code and output whether or not it succeeds."""
     if name in RESIDENT and stdin is None:
         return run_resident(name, words, seconds)
