@@ -239,6 +239,7 @@ PARTS: dict[str, Callable[[], None]] = {
     "rust": lambda: rust(RUST_DRIVER, CFLAGS="-O0 -g0", CXXFLAGS="-O0 -g0", CARGO_PROFILE_DEV_DEBUG="0", CARGO_INCREMENTAL="0"),
     "rust-release": lambda: rust(RUST_RELEASE, "--release"),
     "kcat": kcat,
+    "chromium": lambda: need("chromium", "chromium", "fonts-dejavu-core"),
     "copy-loops": copy_loops,
     "streams": streams,
     "mirror-maker": lambda: jars(CLIENTS / "mirror-maker/pom.xml", "mirror-maker"),

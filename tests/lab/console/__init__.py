@@ -6,7 +6,7 @@ has those libraries. Import it before any of them.
 
 from pathlib import Path
 
-from lab.install import VERSIONS, need, use_python, venv
+from lab.install import VERSIONS, install, use_python, venv
 
-need("chromium", "chromium", "fonts-dejavu-core")
+install("chromium")
 use_python(venv("console", f"confluent-kafka=={VERSIONS['confluent_kafka']}", Path(__file__).with_name("requirements.in")))

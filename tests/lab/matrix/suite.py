@@ -20,6 +20,8 @@ from lab.proof import check, workdir
 CONFIG = ["group.initial.rebalance.delay.ms=0", "producer.id.expiration.check.interval.ms=86400000"]
 # What ottla's defaults are on three nodes, said so that no default changes what the table is about.
 REPLICATED = ["default.replication.factor=3", "min.insync.replicas=2"]
+#: The drivers that have a part of `lab.install` to themselves. They are installed and started only if their column is wanted.
+OWN_PARTS = {"librdkafka": "rust", "kafkajs": "node"}
 
 
 def arguments(description: str | None) -> argparse.Namespace:
@@ -33,7 +35,8 @@ def arguments(description: str | None) -> argparse.Namespace:
 def run_table(nodes: int, client: list[str] | None = None, op: list[str] | None = None, json: Path | None = None) -> int:
     """Fails if a cell is red or did not run, and otherwise returns the number of cells."""
     check(nodes == 1 or KIND == "ottla", "the table runs against Apache Kafka only on one node")
-    install(*DRIVERS, "tools", "kcat")
+    unused = {part for name, part in OWN_PARTS.items() if client and name not in client}
+    install(*set(DRIVERS) - unused, "tools", "kcat")
     with workdir() as work:
         run = Run(argparse.Namespace(nodes=nodes, client=client, op=op, json=json), work)
         try:
@@ -50,7 +53,7 @@ class Run:
         self.broker = broker(work / "data", CONFIG) if options.nodes == 1 else Cluster(work / "data", CONFIG + REPLICATED)
         self.results, self.lock = [], threading.Lock()
         self.began = time.monotonic()
-        self.drivers = drivers()
+        self.drivers = [one for one in drivers() if one.name not in OWN_PARTS or not options.client or one.name in options.client]
         java, franz = (next(c for c in self.drivers if c.name == name) for name in ("java", "franz-go"))
         self.suite = cells.Suite(self.broker, self.work, java, franz)
         self.clients = [*self.drivers, kcat.Kcat(self.broker)]
