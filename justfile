@@ -26,6 +26,11 @@ test filter="":
 prove *arguments:
     @tests/prove "$@"
 
+# Run every proof at its small size and every field case. A second run repeats only what has not passed; --afresh repeats everything.
+[positional-arguments]
+release-check *arguments:
+    @tests/prove --resume --strict --jobs 2 checks "$@"
+
 # Check the licences, and run the named proofs or all of them at full size. All of them take hours.
 nightly *which="all": deny
     tests/prove --full {{which}}

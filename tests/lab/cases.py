@@ -1,31 +1,49 @@
-"""Runs field cases: scripts that each reproduce a problem that a user met, and exit with 0 if the build handles it correctly."""
+"""Field cases: scripts that each reproduce a problem that a user met. They exit with 0 (right), 1 (wrong) or 2 (could not run)."""
 
 import os
-import subprocess
-import sys
-import time
-from collections.abc import Sequence
+import re
+import tomllib
+from pathlib import Path
 
+from lab import ROOT
 from lab.binaries import binary, environment
 from lab.install import PYTHON, install, need
-from lab.proof import check, passed, say, shared
+from lab.proof import check, has_shared, shared
+
+LISTS = ROOT / "tests/cases.toml"
+EXCEPTED, OPEN, ALONE = (set[str](tomllib.loads(LISTS.read_text())[name]) for name in ("excepted", "open", "alone"))
+#: The programs that some cases call, each with its Debian package.
+PROGRAMS = {"kcat": "kcat", "openssl": "openssl", "faketime": "faketime", "keytool": "default-jdk-headless",
+            "mkfs.exfat": "exfatprogs", "mount.exfat-fuse": "exfat-fuse"}
 
 
-def run_cases(default: Sequence[str]) -> None:
-    """Runs the cases that the command line names, or else the given ones, and prints one line for each."""
-    directory, names = shared("cases", "CASES"), sys.argv[1:] or default
+def scripts() -> list[Path]:
+    """The cases in the directory CASES (default: ../shared/cases), apart from the exceptions. A plain clone has none."""
+    if not has_shared("cases", "CASES"):
+        return []
+    found = [path for path in sorted(shared("cases", "CASES").iterdir()) if path.is_file() and re.fullmatch(r"[\w-]+", path.name)]
+    return [path for path in found if path.name not in EXCEPTED]
+
+
+def prepare() -> None:
+    """Builds and installs what the cases need."""
+    unknown = (OPEN | ALONE) - {path.name for path in scripts()}
+    check(not unknown or os.environ.get("CASES"), f"{LISTS} names cases that do not exist: {', '.join(sorted(unknown))}")
+    binary()
     install("python")
-    need("kcat")
-    variables = {**environment(), "OTTLA": binary(), "VENV": str(PYTHON.parents[1]), "PATH": f"{PYTHON.parent}:{os.environ['PATH']}"}
-    wrong = []
-    for name in names:
-        began = time.monotonic()
-        # `timeout` sends SIGTERM, which lets a case stop its nodes.
-        done = subprocess.run(["timeout", "600", directory / name], env=variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                              text=True, errors="replace")
-        if done.returncode:
-            wrong.append(name)
-        last_line = done.stdout.strip().rpartition("\n")[2]
-        say(f"{name:32} {'WRONG' if done.returncode else 'right'} {time.monotonic() - began:4.0f} s  {last_line}")
-    check(not wrong, f"{len(wrong)} of {len(names)} cases are wrong: {', '.join(wrong)}")
-    passed(f"{len(names)} cases")
+    for program, package in PROGRAMS.items():
+        need(program, package)
+
+
+def variables(ports: range) -> dict[str, str]:
+    """The environment of a case. Cases do not reserve their ports, so those that run side by side need separate ranges."""
+    # With BOOTSTRAP, some cases would test that broker instead of this build.
+    inherited = {name: value for name, value in environment().items() if name != "BOOTSTRAP"}
+    return {**inherited, "OTTLA": binary(), "VENV": str(PYTHON.parents[1]), "PATH": f"{PYTHON.parent}:{os.environ['PATH']}",
+            "PYTHONDONTWRITEBYTECODE": "1", "PORT": str(ports.start), "CASE_PORTS": f"{ports.start}-{ports.stop}"}
+
+
+def verdict(name: str, code: int) -> str:
+    if name in OPEN:
+        return {0: "NO LONGER OPEN", 1: "known fault"}.get(code, "COULD NOT RUN")
+    return {0: "passed", 1: "FAILED"}.get(code, "COULD NOT RUN")

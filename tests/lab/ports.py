@@ -2,6 +2,9 @@
 
 import random
 import socket
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 #: Abstract Unix sockets, one for each port that was handed out. They keep proofs that run side by side from choosing the same port.
 RESERVATIONS: list[socket.socket] = []
@@ -24,3 +27,17 @@ def free_port() -> int:
                 continue
         RESERVATIONS.append(reservation)
         return port
+
+
+@contextmanager
+def port_range() -> Iterator[range]:
+    """Reserves 500 ports below those of `free_port`, for a program that chooses its own. Waits while all ranges are taken."""
+    with socket.socket(socket.AF_UNIX) as reservation:
+        while True:
+            first = random.SystemRandom().randrange(10_000, 19_000, 500)
+            try:
+                reservation.bind(f"\0ottla-lab-ports-{first}")
+                break
+            except OSError:
+                time.sleep(0.05)
+        yield range(first, first + 500)
