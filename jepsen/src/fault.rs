@@ -15,6 +15,7 @@ pub mod guard;
 mod idle;
 mod keyed;
 mod leaders;
+mod lifetime;
 pub(crate) mod link;
 mod nemesis;
 mod network;
@@ -37,6 +38,7 @@ mod view;
 mod worker;
 mod workload;
 
+pub use lifetime::Lifetime;
 pub use network::NetworkKind;
 pub use plan::Fault;
 pub use report::{Report, Result as Outcome};

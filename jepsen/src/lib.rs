@@ -4,6 +4,7 @@
 
 mod decisions;
 pub mod fault;
+mod frames;
 pub mod history;
 pub mod launch;
 pub mod load;

@@ -93,8 +93,17 @@ enum Command {
     Guard,
 }
 
+#[derive(Subcommand)]
+enum Whole {
+    /// Play the life of a cluster with a store and a standby. Exit code 0: all lifetimes are valid, 1: not, 2: they could not be run.
+    Lifetime(Box<fault::Lifetime>),
+}
+
 #[derive(clap::Args)]
+#[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 struct RunArguments {
+    #[command(subcommand)]
+    whole: Option<Whole>,
     /// What is done: a name of `ottla-fault list`, or random
     #[arg(default_value = fault::scenario::RANDOM)]
     scenario: String,
@@ -287,6 +296,13 @@ fn tell(text: &impl std::fmt::Display, is_valid: bool) -> anyhow::Result<ExitCod
 }
 
 fn run_under_faults(arguments: RunArguments) -> anyhow::Result<ExitCode> {
+    if let Some(Whole::Lifetime(lifetime)) = &arguments.whole {
+        return Ok(ExitCode::from(if lifetime.run(a_seed())? {
+            VALID
+        } else {
+            INVALID
+        }));
+    }
     let report = fault::run(&arguments.options()?)?;
     print(&report)?;
     Ok(ExitCode::from(match report.result {
@@ -309,7 +325,11 @@ fn list() -> anyhow::Result<ExitCode> {
         format!("{:<24}{}{needs}\n", one.name, one.about)
     });
     let mix = format!("{:<24}a mix of these\n", fault::scenario::RANDOM);
-    print(&lines.chain([mix]).collect::<String>())?;
+    let lifetime = format!(
+        "{:<24}all features, with faults and an operator's actions\n",
+        "lifetime"
+    );
+    print(&lines.chain([mix, lifetime]).collect::<String>())?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -86,6 +86,8 @@ pub(super) struct Cluster {
 struct Node {
     child: Option<Child>,
     build: Build,
+    /// The flags of `node start`, if they do not follow from the options.
+    flags: Option<Vec<String>>,
     is_paused: bool,
     /// It was asked to stop.
     is_stopping: bool,
@@ -98,7 +100,16 @@ struct Node {
 
 impl Cluster {
     /// Makes the network and starts all nodes; whether they serve, clients find out.
-    pub(super) fn start(mut options: ClusterOptions) -> Result<Self> {
+    pub(super) fn start(options: ClusterOptions) -> Result<Self> {
+        let mut cluster = Self::prepare(options)?;
+        for id in cluster.ids() {
+            cluster.start_node(id)?;
+        }
+        Ok(cluster)
+    }
+
+    /// Makes the network, and starts no node.
+    pub(super) fn prepare(mut options: ClusterOptions) -> Result<Self> {
         let mut guard = Guard::start(&options.guard).context("start the guard")?;
         let ids: Vec<i32> = (1..)
             .take(options.nodes + usize::from(options.has_spare))
@@ -114,6 +125,7 @@ impl Cluster {
             let node = Node {
                 child: None,
                 build: Build::Current,
+                flags: None,
                 is_paused: false,
                 is_stopping: false,
                 has_failed_disk: false,
@@ -123,7 +135,7 @@ impl Cluster {
             Ok((id, node))
         });
         let nodes = nodes.collect::<Result<_>>()?;
-        let mut cluster = Self {
+        let cluster = Self {
             options,
             nodes,
             findings: Vec::new(),
@@ -136,9 +148,6 @@ impl Cluster {
         };
         for id in ids {
             cluster.set_clock(id, 0)?;
-        }
-        for id in cluster.ids() {
-            cluster.start_node(id)?;
         }
         Ok(cluster)
     }
@@ -205,6 +214,21 @@ impl Cluster {
         self.options.own_config.insert(id, settings);
     }
 
+    /// Replaces all flags of a node from its next start on.
+    pub(super) fn set_flags(&mut self, id: i32, flags: Vec<String>) -> Result<()> {
+        self.nodes.get_mut(&id).context("no such node")?.flags = Some(flags);
+        Ok(())
+    }
+
+    /// Finishes the rebuild of a lossy disk that a kill may have interrupted, so that an offline command finds the node's files.
+    pub(super) fn settle_disk(&self, id: i32) -> Result<()> {
+        let dir = &self.options.dir;
+        if durable_dir(dir, id).exists() {
+            lossy::LossyDisk::reopen(&data_dir(dir, id), &durable_dir(dir, id))?;
+        }
+        Ok(())
+    }
+
     /// Starts a process that has the disk and the address of `id`, and calls itself node `identity`.
     fn start_as(&mut self, id: i32, identity: i32) -> Result<()> {
         if !self.has_ended(id)? {
@@ -250,13 +274,16 @@ impl Cluster {
             fs::create_dir_all(&disk).with_context(|| format!("make {}", disk.display()))?;
         }
         node.has_lost_power = false;
-        command.args(arguments(
-            &self.options,
-            &self.network,
-            (id, identity),
-            &peers,
-            has_relay,
-        ));
+        match &node.flags {
+            Some(flags) => command.args(["node", "start"]).args(flags),
+            None => command.args(arguments(
+                &self.options,
+                &self.network,
+                (id, identity),
+                &peers,
+                has_relay,
+            )),
+        };
         // To a node, such a variable is a setting; the options of the run are all that counts.
         for (name, _) in env::vars_os().filter(|(name, _)| is_setting(name)) {
             command.env_remove(name);
@@ -358,11 +385,20 @@ impl Cluster {
     }
 
     /// Damages some files of a node that is down, and returns what was done. A lossy disk adopts the damage at the next start.
-    pub(super) fn damage(&mut self, id: i32, rng: &mut Rng) -> Result<Vec<String>> {
+    pub(super) fn damage(
+        &mut self,
+        id: i32,
+        is_busy: fn(&str) -> bool,
+        rng: &mut Rng,
+    ) -> Result<Vec<String>> {
         ensure!(self.has_ended(id)?, "node {id} still runs");
         self.read_log(id)?;
         self.damaged = Some(id);
-        Ok(damage::damage(&node_data(&self.options.dir, id), rng)?)
+        Ok(damage::damage(
+            &node_data(&self.options.dir, id),
+            is_busy,
+            rng,
+        )?)
     }
 
     /// Copies the data of a node that is down.

@@ -6,7 +6,6 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::shared::TOPIC;
 use crate::rng::Rng;
 
 const SECTOR_BYTES: usize = 512;
@@ -46,7 +45,12 @@ impl Harm {
 }
 
 /// Damages one file in each of a few logs, and sometimes one file of the whole node. Returns a description of each damage.
-pub(super) fn damage(data: &[PathBuf], rng: &mut Rng) -> io::Result<Vec<String>> {
+/// `is_busy` recognises the names of the logs that clients use most.
+pub(super) fn damage(
+    data: &[PathBuf],
+    is_busy: fn(&str) -> bool,
+    rng: &mut Rng,
+) -> io::Result<Vec<String>> {
     let (mut logs, mut own) = (Vec::new(), Vec::new());
     for dir in data {
         for path in entries(dir)? {
@@ -61,7 +65,7 @@ pub(super) fn damage(data: &[PathBuf], rng: &mut Rng) -> io::Result<Vec<String>>
     for _ in 0..=rng.below(LOGS_MAX) {
         // Most logs belong to short-lived topics, but clients read those of the workload most closely.
         let wants_workload = rng.chance(70);
-        let fits = |log: &&PathBuf| !wants_workload || name(log).starts_with(TOPIC);
+        let fits = |log: &&PathBuf| !wants_workload || is_busy(name(log));
         let Some(log) = choose(logs.iter().filter(fits).cloned().collect(), rng) else {
             continue;
         };
@@ -123,7 +127,7 @@ fn entries(dir: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// The files at or below a path, without those that a node has set aside.
-fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
+pub(super) fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     if path.extension().is_some_and(|end| end == "aside") {
         return Ok(found);

@@ -7,20 +7,17 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::{BufMut as _, Bytes};
+use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{
-    FindCoordinatorRequest, ProduceRequest, RequestHeader, ResponseHeader, TopicName,
-};
-use kafka_protocol::protocol::{
-    Decodable as _, Encodable as _, HeaderVersion as _, Request, StrBytes,
-};
+use kafka_protocol::messages::{FindCoordinatorRequest, ProduceRequest, TopicName};
+use kafka_protocol::protocol::{Request, StrBytes};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{COORDINATOR_MOVE, Run};
 use crate::fault::link::{self, Link};
+use crate::frames::{decode, encode, text};
 use crate::history::{Datum, Key, Note};
 
 const CONNECT_WITHIN: Duration = Duration::from_millis(500);
@@ -249,7 +246,8 @@ impl Client {
             Trouble::Unanswered(problem)
         };
         self.correlation_id = self.correlation_id.wrapping_add(1) & i32::MAX;
-        let frame = encode(call, self.correlation_id).map_err(|error| wrong(&error))?;
+        let frame = encode(&call.request, call.version, self.correlation_id)
+            .map_err(|error| wrong(&error))?;
         let mut stream = self.connection(node).await?;
         let producing = |is_under_way| match call.to {
             Target::Leader(key) if R::KEY == ProduceRequest::KEY => {
@@ -262,7 +260,8 @@ impl Client {
         producing(false);
         let answer = answer.unwrap_or_else(|late| Err(late.into()));
         let answer = answer.map_err(|error| Trouble::Unanswered(error.to_string()))?;
-        let response = decode(call, self.correlation_id, answer).map_err(|error| wrong(&error))?;
+        let response = decode::<R>(call.version, self.correlation_id, answer)
+            .map_err(|error| wrong(&error))?;
         self.connections.insert(node, stream);
         let code = (call.code)(&response).ok_or_else(|| wrong(&"the answer is about nothing"))?;
         let Some(code) = ResponseError::try_from_code(code) else {
@@ -296,36 +295,6 @@ impl Client {
     }
 }
 
-fn encode<R: Request>(call: &Call<'_, R>, correlation_id: i32) -> anyhow::Result<Vec<u8>> {
-    let header = RequestHeader::default()
-        .with_request_api_key(R::KEY)
-        .with_request_api_version(call.version)
-        .with_correlation_id(correlation_id)
-        .with_client_id(Some(text("ottla-fault")));
-    let mut body = Vec::new();
-    header.encode(&mut body, R::header_version(call.version))?;
-    call.request.encode(&mut body, call.version)?;
-    let mut frame = Vec::new();
-    frame.put_i32(body.len().try_into()?);
-    frame.append(&mut body);
-    Ok(frame)
-}
-
-fn decode<R: Request>(
-    call: &Call<'_, R>,
-    correlation_id: i32,
-    mut answer: Bytes,
-) -> anyhow::Result<R::Response> {
-    let header = ResponseHeader::decode(&mut answer, R::Response::header_version(call.version))?;
-    anyhow::ensure!(
-        header.correlation_id == correlation_id,
-        "the answer belongs to another request"
-    );
-    let response = R::Response::decode(&mut answer, call.version)?;
-    anyhow::ensure!(answer.is_empty(), "bytes behind the answer");
-    Ok(response)
-}
-
 async fn exchange(stream: &mut Link, frame: &[u8]) -> io::Result<Bytes> {
     stream.write_all(frame).await?;
     stream.flush().await?;
@@ -347,10 +316,6 @@ pub(super) fn first_error(codes: impl IntoIterator<Item = i16>) -> Option<i16> {
     codes
         .into_iter()
         .reduce(|first, code| if first == 0 { code } else { first })
-}
-
-pub(super) fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }
 
 pub(super) fn partition(key: Key) -> i32 {

@@ -21,8 +21,9 @@ use kafka_protocol::protocol::{Decodable as _, Encodable};
 use tokio::time::Instant;
 
 use super::Run;
-use super::client::{Call, Client, Target, Trouble, first_error, key_of, millis, partition, text};
+use super::client::{Call, Client, Target, Trouble, first_error, key_of, millis, partition};
 use super::process::Positions;
+use crate::frames::text;
 use crate::history::Key;
 
 /// The same for both protocols: see [`CONFIG`](super::CONFIG).

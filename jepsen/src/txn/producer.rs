@@ -20,9 +20,10 @@ use kafka_protocol::messages::{
 };
 use tokio::time::sleep;
 
-use super::client::{Call, Client, Target, Trouble, first_error, millis, partition, text};
+use super::client::{Call, Client, Target, Trouble, first_error, millis, partition};
 use super::member::Member;
 use super::{Run, Thread, records};
+use crate::frames::text;
 use crate::history::{Key, Kind, Note, Offset, Value};
 use crate::rng::Rng;
 use crate::w3::{Account, Consumed, Disturbance, End, TransactionVersion};

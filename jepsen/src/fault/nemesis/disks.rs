@@ -13,6 +13,7 @@ use crate::fault::outcome::Trouble;
 use crate::fault::plan::Who;
 use crate::fault::run::{not_whole, patience};
 use crate::fault::scenario::met;
+use crate::fault::shared::TOPIC;
 use crate::fault::topic::{ANSWER_WITHIN, accepted};
 use crate::history::Datum;
 
@@ -24,7 +25,10 @@ impl Nemesis {
         let ids = self.nodes(who);
         self.record("damage", numbers(&ids));
         for id in ids {
-            let damaged = self.cluster.borrow_mut().damage(id, &mut self.rng);
+            let damaged =
+                self.cluster
+                    .borrow_mut()
+                    .damage(id, |log| log.starts_with(TOPIC), &mut self.rng);
             for what in damaged.with_context(|| format!("damage node {id}"))? {
                 self.shared.meet(met::DAMAGED_FILE);
                 self.record("damaged-file", Datum::Text(what));

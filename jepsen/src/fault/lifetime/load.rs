@@ -1,0 +1,171 @@
+//! The producer that writes while faults and actions happen, and books every request in the ledger.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::{self, JoinHandle};
+
+use anyhow::{Context as _, Result};
+use kafka_protocol::messages::{EndTxnRequest, InitProducerIdRequest};
+use uuid::Uuid;
+
+use super::client::{Client, Coordinator, Producer, accepted};
+use super::ledger::{Fact, Ledger, Truth};
+use super::plan::pick;
+use super::topics::{PARTITIONS, SCRATCH, Topic};
+use super::{lock, pause};
+use crate::frames::text;
+use crate::rng::Rng;
+
+const TRANSACTIONAL_ID: &str = "cashier";
+const PAUSE_MS: u64 = 60;
+
+#[derive(Debug)]
+pub(super) struct Writer {
+    pub(super) client: Client,
+    pub(super) topics: BTreeMap<Topic, Uuid>,
+    pub(super) ledger: Arc<Mutex<Ledger>>,
+    pub(super) rng: Rng,
+}
+
+impl Writer {
+    /// Writes one batch, and returns the offset after it and the facts of its records.
+    pub(super) fn write(
+        &mut self,
+        topic: Topic,
+        partition: i32,
+        producer: Option<Producer>,
+    ) -> Result<(i64, Vec<Fact>)> {
+        let id = *self.topics.get(topic).context("the topic does not exist")?;
+        self.client.with_leader(topic, partition, |client, node| {
+            let mut ledger = lock(&self.ledger);
+            // The number of keys grows, so that some of them stay deleted.
+            let keys = 4 + ledger.acknowledged as u64 / 30;
+            let records: Vec<_> = (0..=self.rng.below(3))
+                .map(|_| {
+                    ledger.send(
+                        topic,
+                        partition,
+                        self.rng.below(keys),
+                        self.rng.chance(25),
+                        producer.is_some(),
+                    )
+                })
+                .collect();
+            drop(ledger);
+            let mut offset = client.produce(node, (topic, id), partition, &records, producer)?;
+            for record in &records {
+                lock(&self.ledger).acknowledge(record.id, offset);
+                offset += 1;
+            }
+            Ok((
+                offset,
+                records
+                    .iter()
+                    .map(|record| Fact::Record(topic, record.id))
+                    .collect(),
+            ))
+        })
+    }
+
+    /// Takes a new epoch, which aborts the transaction that is open. Returns the coordinator too.
+    pub(super) fn begin(&mut self) -> Result<(i32, Producer)> {
+        let node = self
+            .client
+            .coordinator(Coordinator::Transaction, TRANSACTIONAL_ID)?;
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(Some(text(TRANSACTIONAL_ID).into()))
+            .with_transaction_timeout_ms(5000);
+        let response = self.client.call(node, 4, &request)?;
+        accepted(response.error_code).context("a transactional producer cannot start")?;
+        Ok((
+            node,
+            (
+                TRANSACTIONAL_ID,
+                response.producer_id.0,
+                response.producer_epoch,
+            ),
+        ))
+    }
+
+    /// Writes to two partitions, and then commits, aborts or leaves the transaction open.
+    fn transact(&mut self) -> Result<()> {
+        // A lost partition with one replica would hold the markers of all transactions up.
+        let topics: Vec<_> = self
+            .topics
+            .keys()
+            .copied()
+            .filter(|topic| *topic != SCRATCH)
+            .collect();
+        let (node, producer) = self.begin()?;
+        let mut facts = Vec::new();
+        for partition in PARTITIONS {
+            let topic = pick(&topics, &mut self.rng).context("there is no topic")?;
+            facts.extend(self.write(topic, partition, Some(producer))?.1);
+            pause(PAUSE_MS);
+        }
+        if self.rng.chance(15) {
+            return Ok(());
+        }
+        let commits = self.rng.chance(70);
+        let book = |truth| {
+            facts
+                .iter()
+                .filter(|_| commits)
+                .for_each(|fact| lock(&self.ledger).set(*fact, truth));
+        };
+        let request = EndTxnRequest::default()
+            .with_transactional_id(text(producer.0).into())
+            .with_producer_id(producer.1.into())
+            .with_producer_epoch(producer.2)
+            .with_committed(commits);
+        book(Truth::Maybe);
+        accepted(self.client.call(node, 5, &request)?.error_code)?;
+        book(Truth::Yes);
+        Ok(())
+    }
+
+    fn work(&mut self, has_transactions: bool) -> Result<()> {
+        if has_transactions && self.rng.chance(20) {
+            return self.transact();
+        }
+        let topics: Vec<_> = self.topics.keys().copied().collect();
+        let place = pick(&topics, &mut self.rng).zip(pick(&PARTITIONS, &mut self.rng));
+        let (topic, partition) = place.context("there is no topic")?;
+        self.write(topic, partition, None).map(drop)
+    }
+}
+
+/// A writer on a thread of its own. Once this is dropped, the ledger has the outcome of its last request.
+#[derive(Debug)]
+pub(super) struct Load {
+    stop: Arc<AtomicBool>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Load {
+    pub(super) fn start(mut writer: Writer, has_transactions: bool) -> Self {
+        let stop = Arc::new(AtomicBool::new(false));
+        let is_stopped = Arc::clone(&stop);
+        let thread = thread::spawn(move || {
+            while !is_stopped.load(Ordering::Relaxed) {
+                // Requests fail under faults. The audits check that they succeed afterwards.
+                let _ = writer.work(has_transactions);
+                pause(PAUSE_MS);
+            }
+        });
+        Self {
+            stop,
+            thread: Some(thread),
+        }
+    }
+}
+
+impl Drop for Load {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        if let Some(Err(panic)) = self.thread.take().map(JoinHandle::join) {
+            std::panic::resume_unwind(panic);
+        }
+    }
+}

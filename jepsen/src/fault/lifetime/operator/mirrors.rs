@@ -1,0 +1,306 @@
+//! The actions with the standby: pauses, rehearsals, planned switches, failovers and reversals.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, ensure};
+use serde_json::Value;
+
+use super::access::{PROPERTIES, READERS, revocation};
+use super::{Operator, PATIENCE};
+use crate::fault::lifetime::command::items;
+use crate::fault::lifetime::ledger::{Entry, Fact, Rule, Tick, Truth};
+use crate::fault::lifetime::plan::Feature;
+use crate::fault::lifetime::retry;
+use crate::fault::lifetime::topics::names;
+
+/// The mirror has this name in both directions.
+pub(super) const MIRROR: &str = "standby";
+
+#[derive(Debug, Default)]
+pub(super) struct Mirror {
+    state: State,
+    /// The last time at which an audit has found everything on the standby.
+    pub(super) synced_at: Tick,
+}
+
+#[derive(Debug, Default)]
+enum State {
+    /// There is no standby, or it has to be built anew.
+    #[default]
+    Absent,
+    Following,
+    Paused,
+    /// The standby has taken over, and the other site is down.
+    Promoted(Failover),
+}
+
+#[derive(Debug)]
+struct Failover {
+    at: Tick,
+    /// The acknowledged records that the new site lacks. The reversal has to name them.
+    lost: Vec<Entry>,
+    /// The commands that remove from the old site the topics and ACLs that may never have reached the new one. A reversal keeps those.
+    cleanup: Vec<String>,
+}
+
+impl Mirror {
+    pub(super) const fn has_standby(&self) -> bool {
+        matches!(self.state, State::Following | State::Paused)
+    }
+
+    pub(super) const fn is_following(&self) -> bool {
+        matches!(self.state, State::Following)
+    }
+
+    /// The active site has lost the record of its promotion, so no reversal is possible.
+    pub(super) fn forget_promotion(&mut self) {
+        if !self.has_standby() {
+            self.state = State::Absent;
+        }
+    }
+}
+
+fn topic_in<'a>(receipt: &'a Value, name: &str) -> Option<&'a Value> {
+    items(&receipt["topics"]).find(|topic| topic["name"] == name)
+}
+
+impl Operator<'_> {
+    fn login_flag(&self, flag: &str) -> String {
+        if self.plan.has(Feature::Acls) {
+            format!("{flag} {PROPERTIES}")
+        } else {
+            String::new()
+        }
+    }
+
+    fn mirror_creation(&self) -> String {
+        let selection = if self.plan.has(Feature::MirrorPattern) {
+            "--pattern [a-z].*"
+        } else {
+            ""
+        };
+        format!(
+            "mirror create {MIRROR} --source {} --sync-interval 1s {selection} {}",
+            self.bootstrap(self.active),
+            self.login_flag("--source-config")
+        )
+    }
+
+    fn mirror_switch(&self) -> String {
+        format!(
+            "mirror switch {MIRROR} --yes --within 20s {} {}",
+            self.login_flag("--source-config"),
+            self.login_flag("--source-admin-config")
+        )
+    }
+
+    pub(super) fn build_standby(&mut self) -> Result<()> {
+        self.found(self.standby())?;
+        self.insist(self.standby(), &self.mirror_creation())?;
+        self.mirror.state = State::Following;
+        Ok(())
+    }
+
+    /// Pauses the mirror, or resumes it if it is paused.
+    pub(super) fn pause_mirror(&mut self) -> Result<bool> {
+        if !self.mirror.is_following() {
+            return self.resume_mirror();
+        }
+        self.insist(self.standby(), &format!("mirror pause {MIRROR}"))?;
+        self.mirror.state = State::Paused;
+        Ok(true)
+    }
+
+    pub(super) fn resume_mirror(&mut self) -> Result<bool> {
+        let is_paused = matches!(self.mirror.state, State::Paused);
+        if is_paused {
+            // To accept a source that was restored meanwhile, the mirror has to reach it.
+            self.heal()?;
+            let resume = format!("mirror resume {MIRROR}");
+            let resumed = retry(PATIENCE, || {
+                let reply = self.ottla(self.standby(), &resume)?;
+                if reply.errors.contains("--accept-source") {
+                    return self
+                        .ottla(self.standby(), &format!("{resume} --accept-source --yes"))?
+                        .ok();
+                }
+                reply.ok()
+            });
+            resumed.map_err(|error| Rule::NotCured.broken(error))?;
+            self.mirror.state = State::Following;
+        }
+        Ok(is_paused)
+    }
+
+    /// Promotes one topic as a drill, and deletes it so that it is mirrored again.
+    pub(super) fn rehearse(&mut self) -> Result<bool> {
+        if !self.mirror.is_following() {
+            return Ok(false);
+        }
+        self.audit()?;
+        self.start_load();
+        // The promotion of its only topic would end the mirror.
+        let Some(topic) = self.any_topic(|_| true).filter(|_| self.topics.len() > 1) else {
+            return Ok(false);
+        };
+        self.insist(
+            self.standby(),
+            &format!("mirror promote {MIRROR} --topic {topic} --force --yes"),
+        )?;
+        self.insist(
+            self.standby(),
+            &format!("topic delete {topic} --if-exists --yes"),
+        )?;
+        self.audit().map(|()| true)
+    }
+
+    /// A planned switch may lose nothing, although the last changes have had no time to reach the standby.
+    pub(super) fn switch(&mut self) -> Result<bool> {
+        self.reverse()?;
+        self.heal()?;
+        self.resume_mirror()?;
+        self.stop_load();
+        let is_one_command = self.knows("mirror switch")? && self.rng.chance(60);
+        let command = if is_one_command {
+            self.mirror_switch()
+        } else {
+            format!("mirror promote {MIRROR} --yes --within 20s")
+        };
+        self.end_transaction()?;
+        self.cure(self.standby())?;
+        let promoted = retry(PATIENCE, || {
+            self.ottla(self.standby(), &command)?.ok().or_else(|error| {
+                self.follow_mirror_advice(self.standby())?;
+                Err(error)
+            })
+        });
+        promoted.map_err(|error| Rule::NotCured.broken(error))?;
+        self.active = self.standby();
+        self.kept.clear();
+        if !is_one_command {
+            self.create_reversed()?;
+        }
+        self.audit().map(|()| true)
+    }
+
+    /// The active site dies under load, and the standby is promoted by force.
+    pub(super) fn fail_over(&mut self) -> Result<bool> {
+        if !self.mirror.has_standby() {
+            return Ok(false);
+        }
+        self.lose_site()?;
+        self.mirror.state = State::Absent;
+        self.active = self.standby();
+        self.cure_errors(self.active)?;
+        let receipt = self.insist(
+            self.active,
+            &format!("mirror promote {MIRROR} --force --yes"),
+        )?;
+
+        let (mut ledger, synced_at) = (self.ledger(), self.mirror.synced_at);
+        let due = ledger.entries().iter().filter(|entry| {
+            ledger.truth(entry.fact()) == Truth::Yes && ledger.is_continuous(entry.topic, synced_at)
+        });
+        let mut due: Vec<_> = due.copied().collect();
+        // The promotion has printed how far each partition was copied. Below that, it may only abort transactions.
+        let end = |entry: &Entry| {
+            topic_in(&receipt, entry.topic)?["promotion"]["end_offsets"]
+                [usize::try_from(entry.partition).ok()?]
+            .as_i64()
+        };
+        let copied: BTreeSet<_> = due
+            .iter()
+            .filter(|entry| !entry.is_transactional && entry.offset < end(entry))
+            .map(Entry::fact)
+            .collect();
+        due.retain(|entry| !ledger.may_shrink(entry.topic));
+        let period = synced_at..=ledger.now();
+        ledger.rewind(&period, |fact| {
+            !copied.contains(&fact) && !matches!(fact, Fact::OpensLogin { .. })
+        });
+
+        let is_unsure = |fact| ledger.truth(fact) == Truth::Maybe;
+        let topics = names()
+            .filter(|topic| is_unsure(Fact::Exists(topic)) && topic_in(&receipt, topic).is_none());
+        let users = READERS
+            .into_iter()
+            .filter(|user| names().any(|topic| is_unsure(Fact::MayRead { user, topic })));
+        let cleanup = topics
+            .map(|topic| format!("topic delete {topic} --if-exists --yes"))
+            .chain(users.map(revocation))
+            .collect();
+        drop(ledger);
+
+        self.audit()?;
+        due.retain(|entry| self.ledger().truth(entry.fact()) != Truth::Yes);
+        let at = self.ledger().now();
+        self.mirror.state = State::Promoted(Failover {
+            at,
+            lost: due,
+            cleanup,
+        });
+        Ok(true)
+    }
+
+    /// The site that had failed returns, and becomes the standby.
+    pub(super) fn reverse(&mut self) -> Result<bool> {
+        if self.mirror.has_standby() || !self.plan.has(Feature::Standby) {
+            return Ok(false);
+        }
+        self.heal()?;
+        if let State::Promoted(failover) = std::mem::take(&mut self.mirror.state) {
+            self.start(&self.nodes(self.standby()))?;
+            self.cure(self.standby())?;
+            for command in &failover.cleanup {
+                self.insist(self.standby(), command)?;
+            }
+            let receipt = if self.knows("mirror switch")? && self.rng.chance(60) {
+                self.insist(self.active, &self.mirror_switch())?["reversal"].take()
+            } else {
+                self.create_reversed()?
+            };
+            self.check_losses_are_named(&failover, &receipt)?;
+            self.mirror.state = State::Following;
+        } else {
+            self.attempt(&format!("mirror delete {MIRROR} --yes"))?;
+            self.build_standby()?;
+        }
+        self.audit().map(|()| true)
+    }
+
+    fn create_reversed(&self) -> Result<Value> {
+        if !self.knows("mirror switch")? {
+            // Such a release does not replace the mirror of an earlier promotion.
+            self.ottla(self.standby(), &format!("mirror delete {MIRROR} --yes"))?;
+        }
+        self.insist(
+            self.standby(),
+            &format!("{} --reverse --yes", self.mirror_creation()),
+        )
+    }
+
+    fn check_losses_are_named(&self, failover: &Failover, receipt: &Value) -> Result<()> {
+        for entry in failover
+            .lost
+            .iter()
+            .filter(|entry| self.ledger().is_continuous(entry.topic, failover.at))
+        {
+            let holds = |range: &Value| {
+                range["partition"] == entry.partition
+                    && (range["start"].as_i64()..range["end"].as_i64()).contains(&entry.offset)
+            };
+            let is_named = topic_in(receipt, entry.topic).is_some_and(|topic| {
+                !topic["kept"].is_null()
+                    || ["set_aside", "aborted", "trimmed"]
+                        .iter()
+                        .any(|list| items(&topic[list]).any(holds))
+            });
+            ensure!(
+                is_named,
+                Rule::LossUnnamed
+                    .broken(format!("the reversal removes {entry:?} without naming it"))
+            );
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,181 @@
+//! The actions on nodes: moves, restarts, upgrades, joining and leaving, and the recovery of the quorum.
+
+use std::fs;
+
+use anyhow::Result;
+use serde_json::{Value, json};
+
+use super::Operator;
+use crate::fault::lifetime::command::{each, items, string};
+use crate::fault::lifetime::ledger::{Fact, Rule, Truth};
+use crate::fault::lifetime::plan::Feature;
+use crate::fault::lifetime::topics::{self, PARTITIONS, SCRATCH};
+
+impl Operator<'_> {
+    /// Moves a topic's replicas to other nodes and directories, and does not wait for them.
+    pub(super) fn move_replicas(&mut self) -> Result<bool> {
+        let Some(topic) = self.any_topic(|_| true) else {
+            return Ok(false);
+        };
+        let dirs = self.cluster.data_dirs();
+        let partitions = PARTITIONS.map(|partition| {
+            let mut replicas = self.nodes(self.active);
+            replicas.sort_by_cached_key(|_| self.rng.next_u64());
+            replicas.truncate(if topic == SCRATCH { 1 } else { 3 });
+            let log_dirs: Vec<_> = replicas.iter().map(|node| dirs[node].get(self.rng.index(4)).map_or_else(|| "any".into(), |dir| dir.to_string_lossy())).collect();
+            json!({"topic": topic, "partition": partition, "replicas": replicas, "log_dirs": log_dirs})
+        });
+        let plan = json!({"version": 1, "partitions": partitions}).to_string();
+        self.shell.note(&plan);
+        fs::write(self.shell.dir.join("move.json"), plan)?;
+        self.attempt("reassign apply move.json")
+    }
+
+    /// Restarts a site's nodes one at a time, and waits for `cluster health` in between.
+    pub(super) fn roll(&mut self, site: usize) -> Result<()> {
+        for node in self.nodes(site) {
+            self.stop(node)?;
+            self.start(&[node])?;
+            self.cure_errors(site)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn upgrade(&mut self) -> Result<bool> {
+        if self.is_upgraded {
+            return Ok(false);
+        }
+        self.heal()?;
+        self.is_upgraded = true;
+        let mut sites = vec![self.active];
+        if self.mirror.has_standby() {
+            sites.insert(self.rng.index(2), self.standby());
+        }
+        for site in sites {
+            self.roll(site)?;
+            self.insist(site, "cluster upgrade")?;
+        }
+        Ok(true)
+    }
+
+    pub(super) fn join_node(&mut self) -> Result<bool> {
+        let site = &mut self.sites[self.active];
+        let (spare, was_grown) = (site.spare, std::mem::replace(&mut site.is_grown, true));
+        if !was_grown {
+            self.start(&[spare])?;
+        }
+        Ok(!was_grown)
+    }
+
+    pub(super) fn remove_node(&mut self) -> Result<bool> {
+        let spare = self.sites[self.active].spare;
+        if !self.sites[self.active].is_grown {
+            return Ok(false);
+        }
+        self.heal()?;
+        // A deleted topic loses its replicas on that node.
+        self.kept.clear();
+        self.cluster.leaving = Some(spare);
+        self.insist(
+            self.active,
+            &format!("broker decommission {spare} --yes --wait"),
+        )?;
+        self.cluster.kill(spare)?;
+        self.cluster.wipe(spare)?;
+        self.cluster.leaving = None;
+        self.sites[self.active].is_grown = false;
+        // This frees the id, so that the node can join again.
+        self.insist(self.active, &format!("broker recommission {spare}"))?;
+        self.audit().map(|()| true)
+    }
+
+    /// All nodes but one lose their disks. The survivor is that of the latest fault, so it is often behind.
+    pub(super) fn recover_quorum(&mut self) -> Result<bool> {
+        if !self.plan.has(Feature::Replication) {
+            return self.recover_without_metadata();
+        }
+        // With three nodes, the survivor has a replica of every replicated partition.
+        self.remove_node()?;
+        let nodes = self.nodes(self.active);
+        let intact: Vec<_> = nodes
+            .iter()
+            .copied()
+            .filter(|node| Some(*node) != self.faults.destroyed)
+            .collect();
+        let any = self.pick(&intact)?;
+        let survivor = self
+            .faults
+            .victim
+            .filter(|node| intact.contains(node))
+            .unwrap_or(any);
+        self.lose_site()?;
+        for &node in nodes.iter().filter(|node| **node != survivor) {
+            self.cluster.wipe(node)?;
+        }
+        let audited_at = self.ledger().audited_at;
+        let period = audited_at..=self.ledger().now();
+        self.ledger().rewind(&period, |_| true);
+        self.ledger().endangered.insert(SCRATCH);
+        self.recover_on(survivor)?;
+        self.audit().map(|()| true)
+    }
+
+    /// A single node loses its directory `raft`. The operator has a record of the topics' settings, and enters them again.
+    fn recover_without_metadata(&mut self) -> Result<bool> {
+        self.audit()?;
+        let (site, node) = (self.active, self.nodes(self.active)[0]);
+        if self.has_store() {
+            let status = self.ottla(site, "remote status")?.json;
+            self.sites[site].prefix = string(&status["url"]).rsplit('/').take(1).collect();
+        }
+        let described = self.insist(site, "topic describe")?;
+        self.lose_site()?;
+        fs::remove_dir_all(self.cluster.data_dirs()[&node][0].join("raft"))?;
+        self.ledger()
+            .rewind(&(0..=0), |fact| matches!(fact, Fact::MayRead { .. }));
+        let now = self.ledger().now();
+        self.ledger().rewind(&(now..=now), |_| true);
+        self.mirror.forget_promotion();
+        self.recover_on(node)?;
+        self.insist(site, "cluster upgrade")?;
+        for topic in items(&described["topics"]) {
+            let pairs: Vec<_> = items(&topic["configs"])
+                .filter(|one| one["source"] == "DYNAMIC_TOPIC_CONFIG")
+                .map(|one| format!("{}={}", string(&one["key"]), string(&one["value"])))
+                .collect();
+            self.insist(
+                site,
+                &format!(
+                    "topic alter {} {}",
+                    string(&topic["name"]),
+                    each("--set", &pairs.join(" "))
+                ),
+            )?;
+        }
+        self.create_users(site)?;
+        self.configure_queue()?;
+        self.audit().map(|()| true)
+    }
+
+    fn recover_on(&mut self, survivor: i32) -> Result<()> {
+        self.cluster.settle_disk(survivor)?;
+        let report = self
+            .offline(survivor, &["quorum", "recover", "--adopt-all", "--yes"])?
+            .ok();
+        let report: Value = report.map_err(|error| Rule::NotCured.broken(error))?;
+        self.faults.has_recovered = true;
+        self.start(&self.nodes(self.active))?;
+        // The manual says to check the adopted logs for topics that were deleted on purpose.
+        for name in items(&report["plan"]["unknown"]).filter_map(|one| one["adopted_as"].as_str()) {
+            let is_wanted = topics::find(name)
+                .is_some_and(|topic| self.ledger().truth(Fact::Exists(topic)) == Truth::Yes);
+            if !is_wanted && !name.starts_with("__") {
+                self.insist(
+                    self.active,
+                    &format!("topic delete {name} --if-exists --yes"),
+                )?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,400 @@
+//! The plan of a lifetime: the features in use, the nodes' settings, and the faults and actions in their order.
+//!
+//! A plan stays valid if any of its lines are removed. Each step has a seed of its own for its details, and the operator skips a
+//! step that does not apply.
+
+use std::fmt;
+use std::str::FromStr;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use clap::ValueEnum;
+
+use crate::rng::Rng;
+
+/// How many faults and actions a seed draws.
+const STEPS: usize = 16;
+
+/// Each seed gives the nodes some of these groups of settings.
+const SETTINGS: [&[&str]; 6] = [
+    &["metadata.log.max.snapshot.interval.ms=2000"],
+    &[
+        "broker.heartbeat.interval.ms=500",
+        "broker.session.timeout.ms=4000",
+    ],
+    &["replica.lag.time.max.ms=4000"],
+    &["follower.fetch.last.tiered.offset.enable=true"],
+    &["log.segment.delete.delay.ms=0"],
+    &["leader.imbalance.check.interval.seconds=5"],
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(super) enum Feature {
+    /// Each cluster has three nodes instead of one.
+    Replication,
+    /// One topic has a single replica.
+    Unreplicated,
+    FlushOnAck,
+    Compaction,
+    Transactions,
+    Groups,
+    Queues,
+    Acls,
+    Tiering,
+    Backups,
+    ScheduledBackups,
+    Standby,
+    /// The mirror selects its topics by a pattern.
+    MirrorPattern,
+    OlderRelease,
+}
+
+impl Feature {
+    /// The share of the seeds that use this feature.
+    const fn percent(self) -> u64 {
+        match self {
+            Self::Replication => 80,
+            Self::OlderRelease => 20,
+            Self::Unreplicated
+            | Self::FlushOnAck
+            | Self::ScheduledBackups
+            | Self::MirrorPattern => 35,
+            _ => 55,
+        }
+    }
+
+    const fn needs(self) -> Option<Self> {
+        match self {
+            Self::ScheduledBackups => Some(Self::Backups),
+            Self::MirrorPattern => Some(Self::Standby),
+            _ => None,
+        }
+    }
+}
+
+/// What a step does. The faults come first, and the operator's actions follow `Audit`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(super) enum Kind {
+    Kill,
+    CrashAll,
+    Freeze,
+    CutLink,
+    ClosedPort,
+    WrongClock,
+    WrongSettings,
+    FullDisk,
+    PowerCut,
+    Blackout,
+    LostDisk,
+    DamagedFiles,
+    OldDisk,
+    StoreOutage,
+    LostObject,
+    StandbyCrash,
+    /// Ends the faults, applies the cures and compares the clusters with the ledger.
+    Audit,
+    ChangeRetention,
+    ChangeCompaction,
+    EraseKeys,
+    TierTopic,
+    Trim,
+    DeleteTopic,
+    RecreateTopic,
+    UndeleteTopic,
+    MoveReplicas,
+    MoveController,
+    RollingRestart,
+    JoinNode,
+    RemoveNode,
+    Upgrade,
+    ChangeAcls,
+    ChangeUser,
+    BackUp,
+    Sweep,
+    RestoreTopic,
+    RestoreCluster,
+    RecoverQuorum,
+    PauseMirror,
+    Rehearse,
+    Switch,
+    FailOver,
+    Reverse,
+}
+
+impl Kind {
+    pub(super) fn is_fault(self) -> bool {
+        self < Self::Audit
+    }
+
+    /// Whether the fault can destroy a replica. Two such faults could destroy every copy of a record, so an audit separates them.
+    pub(super) const fn is_destructive(self) -> bool {
+        matches!(
+            self,
+            Self::PowerCut | Self::Blackout | Self::LostDisk | Self::DamagedFiles | Self::OldDisk
+        )
+    }
+
+    pub(super) const fn needs_a_lossy_disk(self) -> bool {
+        matches!(self, Self::PowerCut | Self::Blackout | Self::FullDisk)
+    }
+
+    /// Whether the step may come before the upgrade. The others would only find the known faults of the older release.
+    pub(super) const fn suits_an_older_release(self) -> bool {
+        matches!(
+            self,
+            Self::Kill
+                | Self::CrashAll
+                | Self::Freeze
+                | Self::StoreOutage
+                | Self::StandbyCrash
+                | Self::ChangeRetention
+                | Self::TierTopic
+                | Self::DeleteTopic
+                | Self::MoveReplicas
+                | Self::ChangeUser
+                | Self::BackUp
+                | Self::Upgrade
+        )
+    }
+
+    /// The step needs one of these features, if there are any.
+    const fn needs(self) -> &'static [Feature] {
+        match self {
+            Self::CutLink
+            | Self::ClosedPort
+            | Self::WrongSettings
+            | Self::PowerCut
+            | Self::LostDisk
+            | Self::DamagedFiles
+            | Self::OldDisk
+            | Self::MoveController
+            | Self::JoinNode
+            | Self::RemoveNode => &[Feature::Replication],
+            Self::Blackout => &[Feature::FlushOnAck],
+            Self::StoreOutage | Self::LostObject | Self::Sweep => {
+                &[Feature::Tiering, Feature::Backups]
+            }
+            Self::ChangeCompaction | Self::EraseKeys => &[Feature::Compaction],
+            Self::TierTopic => &[Feature::Tiering],
+            Self::Upgrade => &[Feature::OlderRelease],
+            Self::ChangeAcls | Self::ChangeUser => &[Feature::Acls],
+            Self::BackUp | Self::RestoreTopic | Self::RestoreCluster => &[Feature::Backups],
+            Self::StandbyCrash
+            | Self::PauseMirror
+            | Self::Rehearse
+            | Self::Switch
+            | Self::FailOver
+            | Self::Reverse => &[Feature::Standby],
+            _ => &[],
+        }
+    }
+
+    /// The action without which this one has nothing to work on.
+    const fn follows(self) -> Option<Self> {
+        match self {
+            Self::UndeleteTopic => Some(Self::DeleteTopic),
+            Self::RemoveNode => Some(Self::JoinNode),
+            Self::RestoreTopic | Self::RestoreCluster => Some(Self::BackUp),
+            Self::Reverse => Some(Self::FailOver),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Line {
+    Feature(Feature),
+    /// A `KEY=VALUE` for all nodes.
+    Setting(String),
+    /// The number is the seed for the details, such as the node or the topic.
+    Step(Kind, u64),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Plan {
+    pub(super) lines: Vec<Line>,
+}
+
+impl Plan {
+    /// Each seed uses only some kinds of steps, so that those repeat and meet in different orders.
+    pub(super) fn draw(seed: u64) -> Self {
+        let (mut rng, mut plan) = (Rng::new(seed), Self::default());
+        for &feature in Feature::value_variants() {
+            if rng.chance(feature.percent()) && feature.needs().is_none_or(|other| plan.has(other))
+            {
+                plan.lines.push(Line::Feature(feature));
+            }
+        }
+        let settings = SETTINGS.into_iter().filter(|_| rng.chance(40)).flatten();
+        plan.lines
+            .extend(settings.map(|pair| Line::Setting((*pair).to_owned())));
+
+        let mut kinds = Kind::value_variants().to_vec();
+        kinds.retain(|kind| plan.allows(*kind) && !matches!(kind, Kind::Audit | Kind::Upgrade));
+        // Disks that can lose power make all nodes several times slower.
+        let is_lossy = rng.chance(30);
+        kinds.retain(|kind| is_lossy || !kind.needs_a_lossy_disk());
+        let mut steps = Vec::new();
+        if plan.has(Feature::OlderRelease) {
+            let early: Vec<_> = kinds
+                .iter()
+                .copied()
+                .filter(|kind| kind.suits_an_older_release())
+                .collect();
+            steps.extend((0..3).filter_map(|_| pick(&early, &mut rng)));
+            steps.push(Kind::Upgrade);
+        }
+        // A step that needs a feature is possible in fewer seeds, so more of those keep it.
+        kinds.retain(|kind| {
+            rng.chance(
+                if matches!(kind.needs(), [] | [Feature::Replication]) && !kind.needs_a_lossy_disk()
+                {
+                    30
+                } else {
+                    50
+                },
+            )
+        });
+        let (faults, mut actions): (Vec<_>, Vec<_>) =
+            kinds.into_iter().partition(|kind| kind.is_fault());
+        let first: Vec<_> = actions.iter().filter_map(|kind| kind.follows()).collect();
+        actions.extend(first);
+        for _ in steps.len()..STEPS {
+            let choice = pick(if rng.chance(38) { &faults } else { &actions }, &mut rng);
+            let kind = choice.unwrap_or(Kind::Kill);
+            steps.push(
+                kind.follows()
+                    .filter(|first| !steps.contains(first))
+                    .unwrap_or(kind),
+            );
+            if rng.chance(12) {
+                steps.push(Kind::Audit);
+            }
+        }
+        plan.lines.extend(
+            steps
+                .into_iter()
+                .map(|kind| Line::Step(kind, rng.below(1000))),
+        );
+        plan
+    }
+
+    pub(super) fn has(&self, feature: Feature) -> bool {
+        self.lines.contains(&Line::Feature(feature))
+    }
+
+    pub(super) fn allows(&self, kind: Kind) -> bool {
+        kind.needs().is_empty() || kind.needs().iter().any(|feature| self.has(*feature))
+    }
+
+    /// Refuses a plan from a file that would pass without testing what its author meant.
+    pub(super) fn checked(self) -> Result<Self> {
+        ensure!(!self.lines.is_empty(), "the plan is empty");
+        for (kind, _) in self.steps() {
+            ensure!(
+                self.allows(kind),
+                "the step {} needs the line `feature {}`",
+                name(&kind),
+                name(&kind.needs()[0])
+            );
+        }
+        Ok(self)
+    }
+
+    pub(super) fn steps(&self) -> impl Iterator<Item = (Kind, u64)> {
+        self.lines.iter().filter_map(|line| match line {
+            Line::Step(kind, seed) => Some((*kind, *seed)),
+            _ => None,
+        })
+    }
+}
+
+pub(super) fn pick<T: Clone>(choices: &[T], rng: &mut Rng) -> Option<T> {
+    choices.get(rng.index(choices.len())).cloned()
+}
+
+/// The name of a feature or a step in plans and reports.
+pub(super) fn name(value: &impl ValueEnum) -> String {
+    value
+        .to_possible_value()
+        .map(|value| value.get_name().to_owned())
+        .unwrap_or_default()
+}
+
+fn named<T: ValueEnum>(word: &str) -> Result<T> {
+    T::from_str(word, true).map_err(|_| {
+        let all: Vec<_> = T::value_variants().iter().map(name).collect();
+        anyhow!("{word:?} is not one of {}", all.join(", "))
+    })
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.lines.iter().try_for_each(|line| match line {
+            Line::Feature(feature) => writeln!(f, "feature {}", name(feature)),
+            Line::Setting(pair) => writeln!(f, "setting {pair}"),
+            Line::Step(kind, seed) => writeln!(f, "{} {seed}", name(kind)),
+        })
+    }
+}
+
+impl FromStr for Plan {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let mut lines = Vec::new();
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        for (line, number) in text.split(['\n', '\r']).zip(1..) {
+            lines.extend(parse_line(line).with_context(|| format!("line {number}"))?);
+        }
+        Ok(Self { lines })
+    }
+}
+
+fn parse_line(line: &str) -> Result<Option<Line>> {
+    let words: Vec<_> = line
+        .split_whitespace()
+        .take_while(|word| !word.starts_with('#'))
+        .collect();
+    Ok(Some(match words[..] {
+        [] => return Ok(None),
+        ["feature", feature] => Line::Feature(named(feature)?),
+        ["setting", pair] if pair.contains('=') => Line::Setting(pair.to_owned()),
+        [kind] => Line::Step(named(kind)?, 0),
+        [kind, seed] if kind != "setting" => Line::Step(
+            named(kind)?,
+            seed.parse().context("only a number may follow a step")?,
+        ),
+        _ => bail!("a line must be `feature NAME`, `setting KEY=VALUE` or `STEP NUMBER`"),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn plans_use_every_step_and_can_be_read_back() {
+        let mut kinds = BTreeSet::new();
+        for plan in (0..100).map(Plan::draw) {
+            assert_eq!(plan.to_string().parse::<Plan>().unwrap(), plan);
+            assert!(plan.steps().all(|(kind, _)| plan.allows(kind)));
+            kinds.extend(plan.steps().map(|(kind, _)| kind));
+        }
+        assert_eq!(Vec::from_iter(kinds), Kind::value_variants());
+    }
+
+    #[test]
+    fn an_edited_plan_is_read_and_a_mistake_is_named() {
+        let plan: Plan = "\u{feff}feature acls\r\n\r\n\tkill  7 # why\raudit"
+            .parse()
+            .unwrap();
+        assert_eq!(plan.to_string(), "feature acls\nkill 7\naudit 0\n");
+        assert!(Plan::default().checked().is_err());
+        let error = "back-up 1".parse::<Plan>().unwrap().checked().unwrap_err();
+        assert!(error.to_string().ends_with("`feature backups`"));
+        let error = "kill 1\r\nkil 2".parse::<Plan>().unwrap_err();
+        assert!(format!("{error:#}").starts_with("line 2: \"kil\" is not one of kill, "));
+    }
+}

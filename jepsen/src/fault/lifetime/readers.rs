@@ -1,0 +1,207 @@
+//! A consumer group and a share group that catch up at each audit. Neither may skip a record, whatever has happened in between.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, ensure};
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::share_acknowledge_request::{
+    AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+};
+use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{
+    OffsetCommitRequest, OffsetFetchRequest, ShareAcknowledgeRequest, ShareFetchRequest,
+    ShareGroupHeartbeatRequest,
+};
+use kafka_protocol::records::RecordBatchDecoder;
+use uuid::Uuid;
+
+use super::client::{Client, Coordinator, accepted, only, parse};
+use super::ledger::{Fact, Ledger, Log, RecordId, Rule, Truth};
+use super::operator::PATIENCE;
+use super::retry;
+use super::topics::Topic;
+use crate::frames::text;
+
+const GROUP: &str = "billing";
+pub(super) const QUEUE: &str = "workers";
+const MEMBER: &str = "worker";
+const ACCEPT: i8 = 1;
+/// The epochs with which a member joins its group or opens a session, and with which it ends them.
+const OPEN: i32 = 0;
+const CLOSE: i32 = -1;
+
+#[derive(Debug, Default)]
+pub(super) struct Readers {
+    consumed: BTreeSet<RecordId>,
+    finished_jobs: BTreeSet<RecordId>,
+}
+
+impl Readers {
+    /// Checks where the group would continue in this log, and commits the log's end.
+    pub(super) fn consume(
+        &mut self,
+        client: &mut Client,
+        ledger: &mut Ledger,
+        log: &Log,
+    ) -> Result<()> {
+        let Log {
+            topic, partition, ..
+        } = *log;
+        let stuck = |error: anyhow::Error| {
+            Rule::NotCured.broken(error.context("the consumer group cannot work"))
+        };
+        let position = retry(PATIENCE, || position(client, log)).map_err(stuck)?;
+        let skipped = log
+            .records
+            .iter()
+            .find(|(offset, record)| *offset < position && !self.consumed.contains(&record.id));
+        // A partition that has lost its only replica reuses offsets that the group has committed.
+        ensure!(
+            ledger.endangered.contains(topic) || skipped.is_none() && position <= log.offsets.end,
+            Rule::RecordSkipped.broken(format!("the group is at {position} in {topic}-{partition} with the offsets {:?}, and has not read {skipped:?}", log.offsets))
+        );
+        ledger.judge_position(log, position)?;
+        self.consumed
+            .extend(log.records.iter().map(|(_, record)| record.id));
+        retry(PATIENCE, || commit(client, log)).map_err(stuck)?;
+        ledger.set(
+            Fact::Committed(topic, partition, log.offsets.end),
+            Truth::Yes,
+        );
+        Ok(())
+    }
+
+    /// Takes jobs from the queue until it has had every record of this log.
+    pub(super) fn work(
+        &mut self,
+        client: &mut Client,
+        ledger: &Ledger,
+        log: &Log,
+        topic_id: Uuid,
+    ) -> Result<()> {
+        let mut jobs = BTreeSet::new();
+        let worked =
+            retry(PATIENCE, || {
+                heartbeat(client, log.topic, OPEN)?;
+                while let Some(open) = log.records.iter().find(|(_, job)| {
+                    !jobs.contains(&job.id) && !self.finished_jobs.contains(&job.id)
+                }) {
+                    let taken = client.with_leader(log.topic, log.partition, |client, node| {
+                        take_jobs(client, node, topic_id, log.partition, &mut jobs)
+                    });
+                    taken.with_context(|| format!("the queue does not deliver {open:?}"))?;
+                }
+                heartbeat(client, log.topic, CLOSE)
+            });
+        for id in &jobs {
+            ledger
+                .judge_fact(Fact::Record(log.topic, *id), true)
+                .context("the queue has delivered a deleted or aborted job")?;
+        }
+        self.finished_jobs.extend(jobs);
+        Ok(worked.map_err(|error| Rule::RecordSkipped.broken(error))?)
+    }
+}
+
+pub(super) fn position(client: &mut Client, log: &Log) -> Result<i64> {
+    let topic = OffsetFetchRequestTopic::default()
+        .with_name(text(log.topic).into())
+        .with_partition_indexes(vec![log.partition]);
+    let request = OffsetFetchRequest::default()
+        .with_group_id(text(GROUP).into())
+        .with_topics(Some(vec![topic]));
+    let node = client.coordinator(Coordinator::Group, GROUP)?;
+    let response = client.call(node, 7, &request)?;
+    accepted(response.error_code)?;
+    let answer = only(only(response.topics)?.partitions)?;
+    accepted(answer.error_code)?;
+    Ok(answer.committed_offset)
+}
+
+fn commit(client: &mut Client, log: &Log) -> Result<()> {
+    let partition = OffsetCommitRequestPartition::default()
+        .with_partition_index(log.partition)
+        .with_committed_offset(log.offsets.end);
+    let topic = OffsetCommitRequestTopic::default()
+        .with_name(text(log.topic).into())
+        .with_partitions(vec![partition]);
+    let request = OffsetCommitRequest::default()
+        .with_group_id(text(GROUP).into())
+        .with_topics(vec![topic]);
+    let node = client.coordinator(Coordinator::Group, GROUP)?;
+    accepted(only(only(client.call(node, 8, &request)?.topics)?.partitions)?.error_code)
+}
+
+fn heartbeat(client: &mut Client, topic: Topic, epoch: i32) -> Result<()> {
+    let request = ShareGroupHeartbeatRequest::default()
+        .with_group_id(text(QUEUE).into())
+        .with_member_id(text(MEMBER))
+        .with_member_epoch(epoch)
+        .with_subscribed_topic_names(Some(vec![text(topic).into()]));
+    let node = client.coordinator(Coordinator::Group, QUEUE)?;
+    accepted(client.call(node, 1, &request)?.error_code)
+}
+
+/// Opens a session, accepts the jobs of one fetch, and closes the session.
+fn take_jobs(
+    client: &mut Client,
+    node: i32,
+    topic_id: Uuid,
+    partition: i32,
+    jobs: &mut BTreeSet<RecordId>,
+) -> Result<()> {
+    let wanted = FetchPartition::default().with_partition_index(partition);
+    let request = ShareFetchRequest::default()
+        .with_group_id(Some(text(QUEUE).into()))
+        .with_member_id(Some(text(MEMBER)))
+        .with_share_session_epoch(OPEN)
+        .with_max_wait_ms(500)
+        .with_min_bytes(1)
+        .with_max_records(500)
+        .with_batch_size(500)
+        .with_topics(vec![
+            FetchTopic::default()
+                .with_topic_id(topic_id)
+                .with_partitions(vec![wanted]),
+        ]);
+    let response = client.call(node, 1, &request)?;
+    accepted(response.error_code)?;
+    let data = only(only(response.responses)?.partitions)?;
+    accepted(data.error_code)?;
+    let acquired = data.acquired_records;
+    ensure!(!acquired.is_empty(), "the worker gets no jobs");
+    for batch in RecordBatchDecoder::decode_all(&mut data.records.unwrap_or_default())? {
+        for record in batch.records.iter().filter(|record| !record.control) {
+            if acquired
+                .iter()
+                .any(|run| (run.first_offset..=run.last_offset).contains(&record.offset))
+            {
+                jobs.insert(parse(record)?.id);
+            }
+        }
+    }
+    let batches = acquired.iter().map(|run| {
+        AcknowledgementBatch::default()
+            .with_first_offset(run.first_offset)
+            .with_last_offset(run.last_offset)
+            .with_acknowledge_types(vec![ACCEPT])
+    });
+    let finished = AcknowledgePartition::default()
+        .with_partition_index(partition)
+        .with_acknowledgement_batches(batches.collect());
+    let request = ShareAcknowledgeRequest::default()
+        .with_group_id(request.group_id)
+        .with_member_id(request.member_id)
+        .with_share_session_epoch(CLOSE)
+        .with_topics(vec![
+            AcknowledgeTopic::default()
+                .with_topic_id(topic_id)
+                .with_partitions(vec![finished]),
+        ]);
+    let response = client.call(node, 1, &request)?;
+    accepted(response.error_code)?;
+    accepted(only(only(response.responses)?.partitions)?.error_code)
+}
