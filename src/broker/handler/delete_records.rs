@@ -128,6 +128,10 @@ async fn find(
     if !image.is_tiered(replica.key().topic) {
         return Ok((replica, before));
     }
+    // The replica refuses this too, but only after the new start has been recorded.
+    if image.mirrors().writer_of(replica.key().topic).is_some() {
+        return Err(ErrorCode::PolicyViolation);
+    }
     // The start of both tiers is recorded first. The local start then follows as in any other topic.
     let led = partitions::find_led(cx, named, asked.partition_index, -1).await?;
     let (key, before) = (
