@@ -13,7 +13,7 @@ use ottla_config::subscription::SubscriptionError;
 use ottla_config::topic_keys::{self, TopicKey};
 use ottla_config::{
     DELETED_TOPIC_RETENTION, Layers, LiveConfig, REMOTE_STORAGE_URL, Tiering, TopicConfig,
-    TopicConfigError, broker_keys, group_keys, share, subscription, tls,
+    TopicConfigError, agreement, broker_keys, group_keys, share, subscription, tls,
 };
 use ottla_metadata::image::{
     ASSIGNMENTS, Assignments, BrokerImage, CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS,
@@ -41,6 +41,8 @@ use crate::decide::{Decision, Settings, check_leaving};
 
 /// Kafka's limit: a value's length was once a 16-bit number.
 const VALUE_SIZE_MAX: usize = 32_767;
+const CLEANUP_POLICY: &str = "cleanup.policy";
+const DEFAULT_CLEANUP_POLICY: &str = "log.cleanup.policy";
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
@@ -203,7 +205,61 @@ fn alter_one(
     if are_limited && old.get(ASSIGNMENTS) != assignments {
         check_assignments((image, earlier), &facts)?;
     }
+    if old.get(DEFAULT_CLEANUP_POLICY) != new.get(DEFAULT_CLEANUP_POLICY) {
+        check_default_policy((image, earlier), &facts)?;
+    }
     Ok(facts)
+}
+
+/// Whether topics inherit compaction. They do only if all brokers agree on it (decision 0045).
+fn compacts_by_default(image: &MetadataImage) -> bool {
+    let compacts = |policy: &str| list_items(policy).contains(&"compact");
+    agreement::values(image, DEFAULT_CLEANUP_POLICY)
+        .map(|(_, policy)| compacts(policy))
+        .reduce(|all, one| all && one)
+        .unwrap_or_else(|| {
+            // At older feature levels, the brokers do not declare their settings.
+            let policy = image
+                .cluster_overrides()
+                .and_then(|it| it.get(DEFAULT_CLEANUP_POLICY));
+            policy.is_some_and(|it| compacts(it))
+        })
+}
+
+fn is_tiered_with_default_policy(overrides: &Overrides) -> bool {
+    Tiering::is_enabled(overrides) && !overrides.contains_key(CLEANUP_POLICY)
+}
+
+/// Refuses a new default from which a tiered topic would inherit compaction.
+fn check_default_policy(
+    (image, earlier): (&MetadataImage, &[Record]),
+    facts: &[Record],
+) -> Result<(), AlterConfigsError> {
+    let mut after = image.clone();
+    for facts in [earlier, facts] {
+        let _ = after.apply_records(facts);
+    }
+    if compacts_by_default(image) || !compacts_by_default(&after) {
+        return Ok(());
+    }
+    for topic in after.topics().iter_by_name() {
+        // A mirror gives its topics the source's policy as soon as the default differs.
+        let is_mirrored = after
+            .mirrors()
+            .writer_of(topic.id())
+            .is_some_and(|it| it != NO_MIRROR);
+        if !is_mirrored
+            && after
+                .topic_overrides(topic.id())
+                .is_some_and(is_tiered_with_default_policy)
+        {
+            let name = topic.name();
+            return Err(AlterConfigsError::Conflict(format!(
+                "The tiered topic {name} inherits {DEFAULT_CLEANUP_POLICY} and cannot be compacted. Run `ottla topic alter {name} --set {CLEANUP_POLICY}=delete` first."
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Whether the cluster can do without what a broker is not to have any more.
@@ -441,6 +497,13 @@ pub(super) fn check_topic_values(
         ..Layers::of_static(&settings.fixed)
     };
     Tiering::check(&layers, was_tiered)?;
+    // The layers above are the controller's, and the brokers may have other defaults.
+    if is_tiered_with_default_policy(&new)
+        && !is_tiered_with_default_policy(old)
+        && compacts_by_default(image)
+    {
+        return Err(TopicConfigError::TieredAndCompacted);
+    }
     Ok(new)
 }
 
