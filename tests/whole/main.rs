@@ -22,6 +22,7 @@ mod lab;
 mod backups;
 mod cli;
 mod cluster;
+mod combinations;
 mod faulty;
 mod import;
 mod mirror;
