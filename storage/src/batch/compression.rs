@@ -353,8 +353,13 @@ mod tests {
     proptest! {
         #[test]
         fn every_codec_returns_what_it_was_given(
-            body in proptest::collection::vec(0..4_u8, 0..100_000),
+            size in 0..100_000_usize,
+            seed in any::<u64>(),
         ) {
+            // A strategy for each byte would take longer than the codecs.
+            let next = |it: &u64| Some(it.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
+            let states = std::iter::successors(Some(seed), next).take(size);
+            let body: Vec<u8> = states.map(|it| it.to_be_bytes()[0] >> 6).collect();
             for codec in Compression::ALL {
                 let packed = packed(codec, &body);
                 prop_assert_eq!(&*codec.decompress(&packed, body.len()).unwrap(), &body[..]);
