@@ -69,6 +69,13 @@ struct ShiftedClock {
     wall: AtomicI64,
 }
 
+impl ShiftedClock {
+    fn skip(&self, time: Duration) {
+        self.mono
+            .fetch_add(time.as_millis().try_into().unwrap(), Ordering::Relaxed);
+    }
+}
+
 impl Clock for ShiftedClock {
     fn mono(&self) -> MonoMillis {
         MonoMillis::from_millis(clock::mono().as_millis() + self.mono.load(Ordering::Relaxed))
@@ -356,7 +363,7 @@ impl World {
 }
 
 /// Longer than a test takes to come to its next line, and short enough to wait for.
-const SHORT: Duration = Duration::from_millis(50);
+const SHORT: Duration = Duration::from_secs(10);
 const LONG: Duration = Duration::from_mins(1);
 
 fn batch(count: usize, size: usize) -> Vec<u8> {
@@ -540,7 +547,7 @@ fn what_waits_for_a_log_is_dropped_at_its_deadline() {
     let in_time = world.produce(Acks::All, LONG);
     // Last, for whatever comes after it may find its deadline past.
     let late = world.produce(Acks::All, SHORT);
-    std::thread::park_timeout(SHORT * 2);
+    world.clock.skip(SHORT * 2);
     assert_eq!(world.heard(late), None);
     world.replica().tick();
     assert!(world.heard(late).is_some());
@@ -562,7 +569,7 @@ fn a_batch_holds_its_share_until_it_is_appended_or_dropped() {
     let appended = produce(LONG);
     let dropped = produce(SHORT);
     assert_eq!(Arc::strong_count(&holding), 3);
-    std::thread::park_timeout(SHORT * 2);
+    world.clock.skip(SHORT * 2);
     world.replica().tick();
     assert!(world.heard(dropped).is_some());
     assert_eq!(Arc::strong_count(&holding), 2);

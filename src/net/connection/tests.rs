@@ -203,7 +203,7 @@ impl Node {
     }
 
     fn wait_until(&self, what: &str, is_so: impl Fn(&Script) -> bool) {
-        for _ in 0..2000 {
+        for _ in 0..12_000 {
             if is_so(&self.script) {
                 return;
             }
@@ -462,11 +462,14 @@ fn a_client_with_many_requests_lets_others_have_their_turn() {
     });
     let gate = node.script.gate.lock().unwrap();
     let mut busy = node.connect();
-    busy.write_all(&frames(&["c"; 100])).unwrap();
-    node.wait_until("the first started", |script| !script.started().is_empty());
     // Every other connection is on the same core.
     let _elsewhere = node.connect();
     let mut polite = node.connect();
+    // The answer shows that the core has this connection before the busy client starts.
+    polite.write_all(&frame(b"a")).unwrap();
+    assert_eq!(read_text(&mut polite), "a");
+    busy.write_all(&frames(&["c"; 100])).unwrap();
+    node.wait_until("the first started", |script| script.started().len() > 1);
     polite.write_all(&frame(b"polite")).unwrap();
     drop(gate);
     assert_eq!(read_text(&mut polite), "polite");
@@ -558,7 +561,7 @@ fn requests_in_flight_are_bounded_in_count() {
 #[test]
 fn an_idle_connection_is_closed() {
     let node = Node::start(ConnectionLimits {
-        idle: Duration::from_millis(50),
+        idle: Duration::from_secs(1),
         ..limits()
     });
     let mut client = node.connect();

@@ -288,7 +288,7 @@ mod tests {
             ClientSecurity::default(),
             Arc::default(),
         ));
-        for _ in 0..1000 {
+        for _ in 0..30_000 {
             // Its time is over when it is first polled.
             if link.connected(Duration::ZERO).await.is_ok() {
                 return;

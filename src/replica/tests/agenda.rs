@@ -32,7 +32,7 @@ impl World {
     }
 
     fn pass(&self, millis: u64) {
-        self.clock.mono.fetch_add(millis, Ordering::Relaxed);
+        self.clock.skip(Duration::from_millis(millis));
     }
 
     /// Appends a batch, whatever the clocks say.

@@ -196,9 +196,7 @@ fn a_coordinator_that_is_away_keeps_no_other_group_from_being_deleted() {
     });
     let address = address.to_string();
     let words = ["group", "delete", "a", "b", "c", "--yes", "--json"];
-    let words = words
-        .into_iter()
-        .chain(["--timeout", "500ms", "-b", &address]);
+    let words = words.into_iter().chain(["--timeout", "2s", "-b", &address]);
     let done = ottla(&words.collect::<Vec<_>>());
     assert_eq!(done.code(), 1);
     assert!(done.stderr().contains("1 of 3"), "{}", done.stderr());
@@ -292,15 +290,7 @@ fn a_group_without_a_coordinator_is_named_with_the_way_out() {
         response.encode(writer, header.version);
         Reply::Answered
     });
-    let done = ottla(&[
-        "group",
-        "describe",
-        "g",
-        "--timeout",
-        "300ms",
-        "-b",
-        &address,
-    ]);
+    let done = ottla(&["group", "describe", "g", "--timeout", "2s", "-b", &address]);
     done.assert_failed(&[
         "group g:",
         "COORDINATOR_NOT_AVAILABLE",

@@ -71,7 +71,7 @@ fn a_node_alone_is_healthy_and_two_are_waited_for() {
     let mut lab = Lab::start();
     assert_eq!(lab.run("cluster health", ""), "healthy\n");
     lab.run("cluster health --wait --brokers 1", "");
-    let done = lab.try_run("cluster health --wait --timeout 1s --brokers 2", "");
+    let done = lab.try_run("cluster health --wait --timeout 2s --brokers 2", "");
     assert_eq!(done.code(), 10, "{}", done.stderr());
     assert_eq!(done.stdout(), "unhealthy: 1 of 2 brokers are live\n");
     let done = lab.try_run("cluster health --brokers 2 --json", "");

@@ -54,7 +54,7 @@ fn a_partition_without_a_leader_is_waited_for_as_long_as_the_timeout() {
 #[test]
 fn a_partition_without_a_leader_holds_up_none_that_a_group_gives_with_it() {
     let broker = broker(vec![Some(batch(0, "a")), None], |_, _| Fate::Answered);
-    let line = "consume t --group g --from-beginning --timeout 5s -n 1";
+    let line = "consume t --group g --from-beginning -n 1";
     let done = consume(&broker, line);
     assert_eq!(
         (done.code(), done.stdout().as_str()),

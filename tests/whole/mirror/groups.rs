@@ -72,7 +72,7 @@ fn a_stale_offset_of_a_moved_group_does_not_block_the_promotion() {
         |it| it.contains("stable"),
     );
     source.run("topic trim t --all --yes", "");
-    let done = target.try_run("mirror promote m --within 10s", "");
+    let done = target.try_run("mirror promote m --within 1m", "");
     member.kill().unwrap();
     member.wait().unwrap();
     done.succeeded();

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use ottla::clock::wall;
 use ottla::wire::error_code::ErrorCode;
@@ -11,12 +10,11 @@ use ottla::wire::records::Records;
 use ottla_storage::batch::{BatchBuilder, Batches, NewRecord};
 use rustix::process::Signal;
 
-use crate::lab::Lab;
 use crate::lab::client::Client;
 use crate::lab::records::{create_topic, produce};
 use crate::lab::run::signal;
+use crate::lab::{Lab, PATIENCE};
 
-const SOON: Duration = Duration::from_secs(30);
 const KEYS: usize = 7;
 
 fn keyed(number: usize) -> Vec<u8> {
@@ -114,7 +112,7 @@ fn the_latest_value_of_each_key_is_served_throughout() {
         }
         assert!(
             lab.node(1)
-                .says(&["cleaned a log", "records_dropped"], SOON)
+                .says(&["cleaned a log", "records_dropped"], PATIENCE)
         );
         // A read of it takes a few milliseconds: the cleaner has some tens of seconds.
         let is_small = (0..5000).any(|_| read_all(&mut client, "t").len() < 60);
@@ -124,7 +122,7 @@ fn the_latest_value_of_each_key_is_served_throughout() {
         assert!(found.is_sorted_by(|a, b| a.0 < b.0), "S2");
         signal(lab.node(1).id(), Signal::USR1);
         let counted = ["log cleaner since the start", "uncleanable_partitions=0"];
-        assert!(lab.node(1).says(&counted, SOON));
+        assert!(lab.node(1).says(&counted, PATIENCE));
         if round == 0 {
             lab.crash_and_restart(1);
         } else {

@@ -1,13 +1,9 @@
 //! What replication went through: counted, and said to whoever asks.
 
-use std::time::Duration;
-
 use rustix::process::Signal;
 
-use crate::lab::Lab;
 use crate::lab::run::signal;
-
-const SOON: Duration = Duration::from_secs(10);
+use crate::lab::{Lab, PATIENCE};
 
 /// The place of a process that was killed is taken by the next one: that is a fence, and nobody else.
 #[test]
@@ -20,15 +16,15 @@ fn a_signal_asks_for_the_counters() {
         "isr_shrinks=0",
         "fences_restart=0",
     ];
-    assert!(lab.node(1).says(&nothing, SOON));
+    assert!(lab.node(1).says(&nothing, PATIENCE));
     lab.crash_and_restart(1);
     ask(&lab);
     let fence = ["a broker is fenced", "another process of the broker"];
-    assert!(lab.node(1).says(&fence, SOON));
+    assert!(lab.node(1).says(&fence, PATIENCE));
     let counted = [
         "replication since the start",
         "fences_session=0",
         "fences_restart=1",
     ];
-    assert!(lab.node(1).says(&counted, SOON));
+    assert!(lab.node(1).says(&counted, PATIENCE));
 }

@@ -3,14 +3,11 @@
 use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
-use std::time::Duration;
 
 use ottla_jepsen::launch::NodeCommand;
 
 use crate::lab::http::{exchange, http_address, http_socket, shows};
-use crate::lab::{Lab, OTTLA};
-
-const SOON: Duration = Duration::from_secs(30);
+use crate::lab::{Lab, OTTLA, PATIENCE};
 
 fn http(lab: &Lab) -> String {
     http_address(lab.node(1), "http://")
@@ -94,7 +91,7 @@ fn a_node_that_waits_for_its_peers_is_live_and_has_not_started() {
         .arguments(["--id", "1", "--peers", &peers, "--http", &address])
         .spawn()
         .unwrap();
-    assert!(node.says(&["waiting for"], SOON));
+    assert!(node.says(&["waiting for"], PATIENCE));
     shows(&address, "/livez", &["200 OK"]);
     shows(
         &address,
@@ -125,7 +122,7 @@ fn a_port_that_is_taken_stops_the_start_only_if_it_was_configured() {
     let held = TcpListener::bind(ottla::config::DEFAULT_HTTP);
     let other = tempfile::tempdir().unwrap();
     let node = NodeCommand::node(OTTLA, other.path()).start().unwrap();
-    assert!(held.is_err() || node.says(&["a port with --http"], SOON));
+    assert!(held.is_err() || node.says(&["a port with --http"], PATIENCE));
 }
 
 #[test]
@@ -158,14 +155,14 @@ fn levels_change_while_a_node_runs_and_slow_requests_are_logged() {
     let lab = Lab::with(&["request.slow.ms=0"]);
     let debugged = |line| lab.run(line, "").matches("DEBUG").count();
     assert_eq!(debugged("node log-level ottla.net=debug"), 1);
-    assert!(lab.node(1).says(&["DEBUG", "connection ended"], SOON));
+    assert!(lab.node(1).says(&["DEBUG", "connection ended"], PATIENCE));
     assert_eq!(debugged("node log-level --reset ottla.net --id 1"), 0);
     lab.try_run("node log-level kafka=debug", "")
         .assert_failed(&["kafka does not exist"]);
-    assert!(
-        lab.node(1)
-            .says(&["slow request", "Metadata", "queue_ms=", "send_ms="], SOON)
-    );
+    assert!(lab.node(1).says(
+        &["slow request", "Metadata", "queue_ms=", "send_ms="],
+        PATIENCE
+    ));
 }
 
 #[test]
@@ -203,7 +200,7 @@ fn systemd_hears_of_start_status_and_stop() {
     let home = tempfile::tempdir().unwrap();
     let (path, data) = (home.path().join("notify"), home.path().join("data"));
     let socket = UnixDatagram::bind(&path).unwrap();
-    socket.set_read_timeout(Some(SOON)).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
     let variable = format!("NOTIFY_SOCKET={}", path.display());
     let command = NodeCommand::new("env").arguments([
         &variable,

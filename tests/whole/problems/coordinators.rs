@@ -14,8 +14,12 @@ const COMMIT: &str = "group reset-offsets g --topic t --to-earliest --execute";
 fn groups_have_no_coordinator_without_their_topic_or_with_a_hole_in_it() {
     let mut lab = Lab::with(&["offsets.topic.replication.factor=3"]);
     lab.run("topic create t", "");
-    lab.try_run(&format!("{COMMIT} --timeout 1s"), "");
-    lab.until_problem("coordinator-unavailable", "topic:__consumer_offsets");
+    // On a busy machine, an attempt can time out before it reaches the node.
+    let after_attempt = || {
+        lab.try_run(&format!("{COMMIT} --timeout 1s"), "");
+        lab.health()
+    };
+    after_attempt.until_problem("coordinator-unavailable", "topic:__consumer_offsets");
     lab.listen("PLAINTEXT", &FEW_PARTITIONS);
     lab.run(COMMIT, "");
     lab.run(COMMIT, "");

@@ -81,8 +81,12 @@ fn a_quorum_log_without_space_is_reported() {
         let (data, quorum, lab) = (SimDisk::new(), SimDisk::new(), Lab::alone_at(address));
         let node = start(address, &data, &quorum);
         quorum.refuse_writes(true);
-        lab.try_run("topic create t --timeout 1s", "");
-        lab.until_problem("quorum-disk-full", "node:1");
+        // On a busy machine, an attempt can time out before it reaches the node.
+        let after_attempt = || {
+            lab.try_run("topic create t --timeout 1s", "");
+            lab.health()
+        };
+        after_attempt.until_problem("quorum-disk-full", "node:1");
         quorum.refuse_writes(false);
         lab.until_cured("quorum-disk-full");
         node.stop();

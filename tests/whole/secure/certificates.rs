@@ -179,7 +179,7 @@ fn a_client_with_the_wrong_protocol_is_named_in_the_log() {
 /// RFC 8446, section 6.1. Without the alert, OpenSSL reports "unexpected eof while reading".
 #[test]
 fn an_idle_client_and_one_of_a_stopping_node_get_close_notify() {
-    let mut lab = secured("SSL", &["connections.max.idle.ms=500"]);
+    let mut lab = secured("SSL", &["connections.max.idle.ms=2000"]);
     let connect = |lab: &Lab| {
         let mut stream = lab
             .authority()

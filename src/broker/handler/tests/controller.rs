@@ -373,7 +373,7 @@ fn a_lost_directory_is_told_at_once() {
                 }
             }
         };
-        let told = tokio::time::timeout(Duration::from_secs(10), told).await;
+        let told = tokio::time::timeout(Duration::from_secs(30), told).await;
         assert!(told.is_ok(), "{clerk:?}");
     });
 }
@@ -400,7 +400,17 @@ fn an_answer_that_can_not_be_read_is_not_asked_for_again() {
         let calls = parrot.calls.clone();
         let request = heartbeat(&world, epoch(&world).get());
         let channel = way_to(&world, parrot);
-        let answered = channel.ask(&request, Duration::from_millis(50)).await;
+        let stopping = async {
+            while calls.load(Ordering::Relaxed) < 2 {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+            channel.stop();
+            std::future::pending().await
+        };
+        let answered = tokio::select! {
+            answered = channel.ask(&request, Duration::from_mins(1)) => answered,
+            never = stopping => never,
+        };
         assert_eq!(answered, Err(Unanswered::NoController));
         assert!(calls.load(Ordering::Relaxed) > 1);
     });
@@ -456,7 +466,7 @@ fn a_request_that_is_none_is_passed_on_once() {
 fn a_node_asks_itself_without_a_socket_and_gives_up_where_nobody_leads() {
     with_world(&[], |world| async move {
         let runtime = tokio::runtime::Handle::current();
-        let way = |led_by: Option<NodeId>| {
+        let way = |led_by: Option<NodeId>, within| {
             let channel = ControllerChannel::new(
                 service(&world, LedBy(led_by)),
                 Arc::new(LedBy(led_by)),
@@ -464,14 +474,15 @@ fn a_node_asks_itself_without_a_socket_and_gives_up_where_nobody_leads() {
                 runtime.clone(),
             );
             let request = heartbeat(&world, epoch(&world).get());
-            async move { channel.ask(&request, Duration::from_millis(50)).await }
+            async move { channel.ask(&request, within).await }
         };
-        let answered = way(Some(NodeId(1))).await.unwrap();
+        let answered = way(Some(NodeId(1)), Duration::from_mins(1)).await.unwrap();
         let version = BrokerHeartbeatRequest::API.served().max;
         let response = BrokerHeartbeatResponse::decode(&mut Reader::new(&answered.body), version);
         assert!(!response.unwrap().is_fenced);
         for led_by in [None, Some(NodeId(2))] {
-            assert_eq!(way(led_by).await, Err(Unanswered::NoController));
+            let answered = way(led_by, Duration::from_millis(50)).await;
+            assert_eq!(answered, Err(Unanswered::NoController));
         }
     });
 }

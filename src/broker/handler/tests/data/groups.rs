@@ -117,8 +117,11 @@ fn a_coordinator_without_contact_tells_no_offsets() {
         let client = world.client();
         serving(&client).await;
         assert_eq!(commit(&world, &client, 9, 7).await, ErrorCode::None);
-        world.broker.contact.heard(clock::mono());
+        // This contact stays fresh, however long the fetch takes.
+        let later = clock::mono().saturating_add(Duration::from_hours(1));
+        world.broker.contact.heard(later);
         assert_eq!(fetch(&world, &client, 9).await, (ErrorCode::None, 7));
+        world.broker.contact.heard(clock::mono());
         tokio::time::sleep(Duration::from_millis(250)).await;
         for version in [1, 7, 9] {
             let (code, offset) = fetch(&world, &client, version).await;
