@@ -25,7 +25,7 @@ use super::topic::{ADMIN_WITHIN, ANSWER_WITHIN, DATA_WITHIN, accepted, millis};
 
 /// Kafka's codes for the kinds of feature updates.
 const UPGRADE: i8 = 1;
-const SAFE_DOWNGRADE: i8 = 2;
+const UNSAFE_DOWNGRADE: i8 = 3;
 /// Kafka's codes for the configs of a broker, and for what is done to one.
 const BROKER: i8 = 4;
 const SET: i8 = 0;
@@ -87,7 +87,8 @@ impl Shared {
     pub(super) async fn set_feature_level(&self, build: Build) -> Result<(), Trouble> {
         let (level, upgrade_type) = match build {
             Build::Current => (FEATURE_MAX, UPGRADE),
-            Build::Older => (FEATURE_MIN, SAFE_DOWNGRADE),
+            // The first level cannot keep the topics that the workload has deleted.
+            Build::Older => (FEATURE_MIN, UNSAFE_DOWNGRADE),
         };
         let request = UpdateFeaturesRequest {
             timeout_ms: millis(ADMIN_WITHIN),
