@@ -15,6 +15,8 @@ use ottla_metadata::mirror::DELETE_PROTECTION;
 use ottla_replica::{ReplicaKey, Replicas};
 use ottla_storage::log_dir::LogDir;
 use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::Request;
 use ottla_wire::messages::purge_topic::PurgeTopicRequest;
 
 use crate::Broker;
@@ -126,8 +128,8 @@ async fn purge(broker: &Broker, dir: &LogDir, deletion: &Deletion) {
         name: deletion.name.to_string().into(),
         timeout_ms: TIMEOUT_MS,
     };
-    // This broker forwards the request to the controller.
-    let asked = broker.ask_peer(broker.id, request, |_| true, |told| told.error_code);
+    let change = AlterKeptTopics::Purge(deletion.id, clock::wall());
+    let asked = ask_controller(broker, change, request, |_| true, |told| told.error_code);
     let (topic, dir) = (&deletion.name, dir.path().display());
     match asked.await {
         Ok(code) if !code.is_error() => tracing::warn!(
@@ -140,4 +142,29 @@ async fn purge(broker: &Broker, dir: &LogDir, deletion: &Deletion) {
             tracing::info!(%topic, %dir, error, "could not purge a deleted topic to free the disk");
         }
     }
+}
+
+/// Asks the controller for a change, which `request` describes too. A broker of a cluster sends the request to its own listener, which
+/// forwards it. A single node has no login for its listener, and is the controller itself.
+pub(crate) async fn ask_controller<R: Request + Send + 'static>(
+    broker: &Broker,
+    change: AlterKeptTopics,
+    request: R,
+    is_wanted: impl Fn(&MetadataImage) -> bool,
+    code: impl FnOnce(R::Response<'_>) -> ErrorCode,
+) -> Result<ErrorCode, String> {
+    if broker.config.is_clustered() {
+        return broker.ask_peer(broker.id, request, is_wanted, code).await;
+    }
+    let altered = broker.admin.controller.alter_kept_topics(change);
+    tokio::time::timeout(
+        Duration::from_millis(TIMEOUT_MS.unsigned_abs().into()),
+        altered,
+    )
+    .await
+    .map_err(|_| "the controller does not answer")?
+    .map_err(|error| error.to_string())?
+    .map_err(|refusal| refusal.to_string())?;
+    broker.caught_up().await;
+    Ok(ErrorCode::None)
 }

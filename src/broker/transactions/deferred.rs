@@ -19,6 +19,7 @@ use ottla_wire::messages::defer_txn_marker::DeferTxnMarkerRequest;
 
 use super::sender::{Failures, send_all};
 use crate::Broker;
+use crate::kept_topics::ask_controller;
 
 /// How long the controller may take to record an outcome. The coordinator then asks again.
 const TIMEOUT_MS: i32 = 5000;
@@ -90,14 +91,30 @@ async fn record(
         let deletion = image.deletions().find(topic);
         deletion.is_some_and(|it| it.awaits_outcome(producer_id))
     };
-    // This broker forwards the request to the controller.
-    let asked = broker.ask_peer(broker.id, request, is_awaited, |told| told.error_code);
+    let asked = ask_controller(broker, change_of(&request), request, is_awaited, |told| {
+        told.error_code
+    });
     let answer = asked.await;
     if !is_awaited(&broker.metadata.load()) {
         return Ok(());
     }
     let reason = answer.map_or_else(|reason| reason, |code| code.to_string());
     Err(format!("the outcome is not recorded yet: {reason}"))
+}
+
+/// What the request asks of the controller.
+pub(crate) fn change_of(request: &DeferTxnMarkerRequest) -> AlterKeptTopics {
+    AlterKeptTopics::DeferMarker {
+        id: TopicId::new(request.topic_id),
+        producer_id: request.producer_id,
+        marker: DeferredMarker {
+            partitions: request.partitions.clone(),
+            producer_epoch: request.producer_epoch,
+            coordinator_epoch: request.coordinator_epoch,
+            is_commit: request.is_commit,
+            transaction_version: request.transaction_version,
+        },
+    }
 }
 
 /// Tries once to write each marker that a restored topic lacks. Returns whether any is left.

@@ -1,5 +1,6 @@
 //! The first administrator, the audit log, and who may ask what over HTTP.
 
+use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 
 use ottla::wire::error_code::ErrorCode;
@@ -13,7 +14,7 @@ use crate::lab::client::Client;
 use crate::lab::http::{http_get, http_socket};
 use crate::lab::records::create_topic;
 use crate::lab::secured::{AUTHORIZER, PASSWORD};
-use crate::lab::{Lab, assert_says};
+use crate::lab::{Lab, assert_says, until};
 
 #[test]
 fn the_first_administrator_stays_one_without_its_file() {
@@ -310,4 +311,30 @@ fn metrics_can_be_left_open() {
     let statuses = ["/metrics", "/readyz", "/debug/node.log"]
         .map(|path| http_get(http_socket(node), path, None).0);
     assert_eq!(statuses, [200, 401, 401]);
+}
+
+/// A single node cannot log in to its own listener, so it must reach its controller directly.
+#[test]
+fn a_secured_single_node_ends_a_transaction_in_a_deleted_topic_and_purges_early() {
+    let lab = secured("SASL_PLAINTEXT", &["delete.topic.retention.free.percent=0"]);
+    let login = "--user admin --password-file admin.txt";
+    let run = |line: &str| lab.run(&format!("{line} {login}"), "");
+    run("topic create t -p 1");
+    let mut producer = lab.background(&format!("produce t --transactional-id x {login}"));
+    producer
+        .stdin
+        .as_mut()
+        .unwrap()
+        .write_all(b"open\n")
+        .unwrap();
+    run("consume t --from-beginning -n 1 --isolation read_uncommitted");
+    producer.kill().unwrap();
+    producer.wait().unwrap();
+    run("topic delete t --yes");
+    lab.run(&format!("produce u --transactional-id x {login}"), "next\n");
+
+    run("broker config set delete.topic.retention.free.percent=100");
+    until("the deleted topic is purged", || {
+        !run("topic deleted --json").contains("topic_id")
+    });
 }
