@@ -45,11 +45,18 @@ pub(super) struct Calendar {
     troubled_at: MonoMillis,
     /// A verdict that stays for [`WAIT`] if the node is alone.
     lasting: Option<Verdict>,
+    /// The time of the last run, while the clock that this run began with does not fit it.
+    unexplained: Option<WallMillis>,
     pub(super) jumps: Jumps,
 }
 
 fn origin_of(now: MonoMillis, time: WallMillis) -> WallMillis {
     time.saturating_sub(now.since(MonoMillis::ZERO))
+}
+
+/// Whether a node that starts at `time` has no reason to doubt it after a run at `seen`.
+fn continues(time: WallMillis, seen: WallMillis) -> bool {
+    agree(time, seen) || (seen..=seen.saturating_add(ABSENCE_MAX)).contains(&time)
 }
 
 impl Calendar {
@@ -60,6 +67,7 @@ impl Calendar {
             system_origin: origin,
             troubled_at: now,
             lasting: None,
+            unexplained: None,
             jumps: Jumps::default(),
         }
     }
@@ -68,6 +76,7 @@ impl Calendar {
     pub(super) fn resume(&mut self, now: MonoMillis, seen: WallMillis, jumps: Jumps) {
         let believed = self.believed(now);
         self.jumps = jumps;
+        self.unexplained = Some(seen).filter(|seen| !continues(believed, *seen));
         if believed > seen.saturating_add(ABSENCE_MAX) {
             self.jumps.note(seen, believed);
             self.lasting = Some(Verdict::Returned(seen));
@@ -105,6 +114,15 @@ impl Calendar {
         let origin = origin_of(now, system);
         if !agree(std::mem::replace(&mut self.system_origin, origin), origin) {
             self.troubled_at = now;
+        }
+        // A single node that has started with a wrong clock accepts a correction at once, as it would after a restart.
+        if self
+            .unexplained
+            .take_if(|seen| others.is_empty() && continues(system, *seen))
+            .is_some()
+        {
+            self.believe(now, system);
+            self.lasting = None;
         }
         // A node that doubts its own clock disputes nobody's.
         let readings = others
@@ -148,6 +166,7 @@ impl Calendar {
         if is_uncompared {
             return Verdict::Uncompared;
         }
+        self.unexplained.take_if(|_| has_waited);
         self.lasting.take_if(|_| has_waited || !with.is_empty());
         self.lasting.unwrap_or(Verdict::Confirmed)
     }
@@ -238,6 +257,21 @@ mod tests {
                     .rewind(time(11, 365), Duration::from_hours(24)),
                 time(11, -1)
             );
+        }
+    }
+
+    #[test]
+    fn a_single_node_that_boots_with_a_wrong_clock_accepts_the_correction() {
+        for wrong in [365, -365] {
+            let calendar = &mut booted(wrong);
+            calendar.resume(
+                MonoMillis::ZERO,
+                time(0, 0).saturating_sub(Duration::from_mins(5)),
+                Jumps::default(),
+            );
+            assert_ne!(judge(calendar, 1, wrong, &[]), Verdict::Confirmed);
+            assert_ne!(judge(calendar, 2, 7, &[]), Verdict::Confirmed);
+            assert_eq!(judge(calendar, 3, 0, &[]), Verdict::Confirmed);
         }
     }
 
