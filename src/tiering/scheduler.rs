@@ -34,6 +34,9 @@ const RETRY_AFTER: Duration = Duration::from_mins(1);
 /// The jobs that may wait, and those whose outcomes are remembered.
 const JOBS_MAX: usize = 16;
 
+/// A scheduled backup waits at most this long for a clock that is in doubt. One that is dated in the future would pass for the newest.
+const CLOCK_PATIENCE: Duration = Duration::from_mins(10);
+
 const PUT_OFF_INTERVALS: u32 = 24;
 const UNKNOWN: &str = "this broker does not know the action";
 
@@ -197,6 +200,7 @@ pub(super) async fn run(agent: Rc<Agent>) {
     ];
     let (mut backoff, mut check_at) = (Backoff::new(LOOK_EVERY, RETRY_AFTER), MonoMillis::ZERO);
     let mut has_greeted = false;
+    let mut clock_trusted_at = clock::mono();
     loop {
         if agent.is_in_charge()
             && agent.connection().is_ok()
@@ -235,7 +239,15 @@ pub(super) async fn run(agent: Rc<Agent>) {
             continue;
         }
         for (work, interval, not_before) in &mut periodic {
+            let is_trusted = clock::is_trusted();
+            if is_trusted {
+                clock_trusted_at = clock::mono();
+            }
+            let awaits_clock = *work == Work::PeriodicBackup
+                && !is_trusted
+                && clock::mono().since(clock_trusted_at) < CLOCK_PATIENCE;
             if *not_before <= clock::mono()
+                && !awaits_clock
                 && is_due(&agent, work, *interval)
                 && carry_out(&agent, work.clone()).await.error.is_some()
             {

@@ -161,3 +161,27 @@ fn a_topic_that_is_deleted_under_a_disputed_clock_is_kept() {
     std::thread::park_timeout(std::time::Duration::from_secs(2));
     lab.run("topic restore t", "");
 }
+
+/// The jump makes a backup due. Dated in the future, it would block the later ones, and a restore would take it for the newest.
+#[test]
+fn a_clock_that_jumps_ahead_causes_no_backup() {
+    let mut lab = Lab::alone().with_machines();
+    lab.listen(
+        "PLAINTEXT",
+        &["remote.storage.url=file://{}/store", "backup.enable=true"],
+    );
+    until("the first backup is made", || {
+        lab.try_run("backup status", "").code() == 0
+    });
+    lab.set_machine(1, "days-ahead", 365);
+    // The sweep that reports this comes after any backup that is due.
+    until("a sweep is put off", || {
+        lab.try_run("cluster health --json", "")
+            .stdout()
+            .contains("deletion-delayed")
+    });
+    lab.set_machine(1, "days-ahead", 0);
+    lab.until_cured("clock-wrong");
+    lab.run("backup now", "");
+    assert_eq!(lab.json("backup status")["count"], 2);
+}
