@@ -139,7 +139,7 @@ fn exactly_the_listed_combinations_are_refused() {
     defaults(&mut table);
     unfinished_restore(&mut table);
     // An import takes Kafka's directories instead of a running node, so `import.rs` tests this refusal.
-    let untried = Vec::from_iter(table.listed.difference(&table.refused));
+    let untried = table.listed.difference(&table.refused).collect::<Vec<_>>();
     assert_eq!(untried, [&pair("import", "tiered storage")]);
 }
 
@@ -241,9 +241,9 @@ fn mirrored_topics(table: &mut Table, source: &Lab) {
         |it| it.contains("only supports topics with cleanup.policy=delete"),
     );
     lab.run("topic delete later --yes", "");
-    lab.run("mirror status m --wait --within 1m", "");
     until("the topic is copied again", || {
         lab.try_run("topic describe later", "").code() == 0
+            && lab.try_run("mirror status m", "").code() == 0
     });
 }
 
@@ -330,4 +330,30 @@ fn unfinished_restore(table: &mut Table) {
         &[COPIED, ("changing tiering", &tier)],
     );
     table.try_all(&lab, "unfinished restore", "copy", &CHANGES);
+}
+
+#[test]
+fn one_request_cannot_compact_by_default_and_tier_a_topic() {
+    let lab = node();
+    lab.run("topic create t", "");
+    let changes = [
+        (4, "", "log.cleanup.policy", "compact"),
+        (2, "t", "remote.storage.enable", "true"),
+    ];
+    let resources = changes.map(|(resource_type, name, key, value)| AlterConfigsResource {
+        resource_type,
+        resource_name: name.into(),
+        configs: vec![AlterableConfig {
+            name: key.into(),
+            value: Some(value.into()),
+        }],
+    });
+    let request = AlterConfigsRequest {
+        resources: resources.into(),
+        validate_only: false,
+    };
+    let codes = lab.connect(1).call(2, &request, |it| {
+        [0, 1].map(|index| it.responses[index].error_code)
+    });
+    assert_eq!(codes, [ErrorCode::None, ErrorCode::InvalidConfig]);
 }

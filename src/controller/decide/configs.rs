@@ -146,7 +146,16 @@ fn alter_one(
     new = match &resource {
         ConfigResource::Topic(id) => {
             let name = image.topics().by_id(*id).map_or("", |topic| topic.name());
-            check_topic_values(settings, image, name, &old, &new)?
+            // The same request may have changed the default that the topic inherits.
+            let changes_default = |record: &Record| matches!(record, Record::Config { key, .. } if key == DEFAULT_CLEANUP_POLICY);
+            let after = (is_tiered_with_default_policy(&new)
+                && earlier.iter().any(changes_default))
+            .then(|| {
+                let mut after = image.clone();
+                let _ = after.apply_records(earlier);
+                after
+            });
+            check_topic_values(settings, after.as_ref().unwrap_or(image), name, &old, &new)?
         }
         ConfigResource::Broker(_) | ConfigResource::Cluster => {
             // They are no settings, and nobody can change them.
