@@ -425,8 +425,10 @@ impl Pair<'_> {
             tombstones_last(settings),
         );
         let differs = |key| value(settings, key) != own_setting(local, &image, own, key).as_ref();
-        let is_late = tombstones_last
-            .is_some_and(|it| clock::wall().saturating_sub(it).as_millis() > promotion.at_ms);
+        // During an outage, the source may have had a shorter `delete.retention.ms` than it has now.
+        let is_late = tombstones_last.is_some_and(|it| {
+            promotion.forced || clock::wall().saturating_sub(it).as_millis() > promotion.at_ms
+        });
         let has_passed = own
             .partitions()
             .any(|(_, it)| it.leader_epoch.get() >= promotion.first_epoch);

@@ -33,7 +33,7 @@ fn topics_that_cannot_be_cut_are_kept_and_copied_again() {
         &east,
         &[
             "topic create expired trimmed deleted renewed rehearsed plain -p 1",
-            "topic create compacted uncompacted -p 1 -c cleanup.policy=compact",
+            "topic create compacted uncompacted purged -p 1 -c cleanup.policy=compact",
         ],
     );
     let kept = [
@@ -43,6 +43,7 @@ fn topics_that_cannot_be_cut_are_kept_and_copied_again() {
         "renewed",
         "compacted",
         "uncompacted",
+        "purged",
     ];
     for name in kept {
         east.run(&format!("produce {name} -K :"), "1:a\n2:b\n");
@@ -61,6 +62,8 @@ fn topics_that_cannot_be_cut_are_kept_and_copied_again() {
         ],
     );
     west.run("produce renewed", "new\n");
+    // The settings do not show whether the cleaner was allowed to remove this tombstone in the meantime.
+    west.run("produce purged -K : -Z", "1:\n");
     run_all(
         &east,
         &[
