@@ -196,9 +196,6 @@ fn defaults(table: &mut Table) {
         };
         let compact = format!("broker config set log.{COMPACTED} {scope}");
         lab.run(&format!("topic create t -c {TIERED}"), "");
-        until("the node has declared its defaults", || {
-            lab.try_run(&format!("{compact} --dry-run"), "").code() == 1
-        });
         refuse(&compact);
         lab.run("topic alter t --set cleanup.policy=delete", "");
         lab.run(&compact, "");

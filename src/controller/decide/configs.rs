@@ -227,11 +227,20 @@ fn compacts_by_default(image: &MetadataImage) -> bool {
         .map(|(_, policy)| compacts(policy))
         .reduce(|all, one| all && one)
         .unwrap_or_else(|| {
-            // At older feature levels, the brokers do not declare their settings.
-            let policy = image
-                .cluster_overrides()
-                .and_then(|it| it.get(DEFAULT_CLEANUP_POLICY));
-            policy.is_some_and(|it| compacts(it))
+            // A single node declares no settings, and neither do brokers at older feature levels.
+            image
+                .brokers()
+                .iter()
+                .map(|broker| {
+                    let mut layers = image
+                        .broker_overrides(broker.id)
+                        .into_iter()
+                        .chain(image.cluster_overrides());
+                    let policy = layers.find_map(|it| it.get(DEFAULT_CLEANUP_POLICY));
+                    policy.is_some_and(|it| compacts(it))
+                })
+                .min()
+                == Some(true)
         })
 }
 
