@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_storage::batch::Batches;
+use ottla_storage::batch::{BatchHeader, Batches};
 use ottla_storage::time::WallMillis;
 use ottla_storage::{LeaderEpoch, Offset};
 
@@ -188,6 +188,17 @@ impl Progress {
             .any(|lasting| since.is_none_or(|since| since.saturating_add(lasting) < now))
     }
 
+    /// Whether the source has received this batch and let its delete horizon pass, all since the copy was last safe. This reveals a
+    /// short `delete.retention.ms` that the source had only while the mirror was not looking.
+    fn has_expired_unseen(&self, header: &BatchHeader, now: WallMillis) -> bool {
+        self.safe_since
+            .zip(header.delete_horizon())
+            .is_some_and(|(since, horizon)| {
+                let is_newer = self.complete_at >= Some(since) || header.max_timestamp() >= since;
+                is_newer && (since..=now).contains(&horizon)
+            })
+    }
+
     /// The source has sent records, as the leader in `source_epoch`. The lane also checks them for lost markers.
     pub(super) fn on_records(
         &self,
@@ -196,7 +207,7 @@ impl Progress {
         records: Bytes,
         source_epoch: LeaderEpoch,
     ) -> Verdict {
-        let (mut next, mut has_gap) = (log.end, false);
+        let (mut next, is_late, mut may_lack_deletes) = (log.end, self.is_late(now), false);
         for batch in Batches::new(&records) {
             let header = match batch {
                 Ok(batch) => *batch.header(),
@@ -206,12 +217,14 @@ impl Progress {
             if header.leader_epoch() > Some(source_epoch) {
                 return Err(unusable(next, "its leader epoch is above the leader's"));
             }
-            has_gap |=
-                header.base_offset() > next || header.record_count() <= header.last_offset_delta();
+            may_lack_deletes |= if is_late {
+                header.base_offset() > next || header.record_count() <= header.last_offset_delta()
+            } else {
+                self.has_expired_unseen(&header, now)
+            };
             next = header.next_offset();
         }
-        if has_gap && log.start < log.end && self.is_late(now) && !self.rules.allows_missed_deletes
-        {
+        if may_lack_deletes && log.start < log.end && !self.rules.allows_missed_deletes {
             return Err(format!(
                 "the source has compacted records after offset {} while the mirror was more than delete.retention.ms behind, so deleted keys \
                  could stay here: {COPY_AGAIN}, or accept those keys with `ottla mirror alter --allow-missed-deletes`",

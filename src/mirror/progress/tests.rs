@@ -63,6 +63,42 @@ fn a_gap_is_safe_for_as_long_as_tombstones_last_after_the_last_end_that_was_reac
     assert!(takes(&progress, 999, 60));
 }
 
+/// A batch at offset 60 with this timestamp and this delete horizon, in seconds.
+fn cleaned(written: i64, horizon: i64) -> Vec<u8> {
+    let mut bytes = batch(60);
+    bytes[22] |= 0x40;
+    bytes[27..35].copy_from_slice(&at(horizon).as_millis().to_be_bytes());
+    bytes[35..43].copy_from_slice(&at(written).as_millis().to_be_bytes());
+    let checksum = crc32c::crc32c(&bytes[21..]);
+    bytes[17..21].copy_from_slice(&checksum.to_be_bytes());
+    bytes
+}
+
+#[test]
+fn a_passed_horizon_stops_the_copy_only_if_its_batch_is_newer_than_the_copy() {
+    let mut progress = compacted();
+    let takes = |progress: &Progress, written, horizon| {
+        let records = cleaned(written, horizon).into();
+        progress
+            .on_records(at(105), &log(50), records, LeaderEpoch::ZERO)
+            .is_ok()
+    };
+    progress.saw(at(100), offset(50), &log(0));
+    assert!(
+        takes(&progress, 93, 103),
+        "old tombstones expire during a first copy"
+    );
+    assert!(takes(&progress, 101, 111), "the horizon has not passed");
+    assert!(!takes(&progress, 101, 103));
+    // Once the copy has been complete, the producer's timestamp does not matter.
+    progress.saw(at(100), offset(50), &log(50));
+    assert!(!takes(&progress, 1, 103));
+    assert!(
+        takes(&progress, 1, 11),
+        "the source is itself copying old batches"
+    );
+}
+
 #[test]
 fn a_batch_vouches_only_for_its_own_transaction_and_leader() {
     let (id, epoch) = (ProducerId::default(), LeaderEpoch::ZERO);

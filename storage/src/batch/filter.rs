@@ -46,14 +46,16 @@ pub(crate) fn retained(
 }
 
 /// The batch of `header` without any record: it still says which offsets and sequences there were, and of whom.
+/// It keeps its delete horizon.
 ///
 /// # Errors
 /// None that its fixed size could cause.
 pub(crate) fn emptied(header: &BatchHeader) -> Result<Vec<u8>, BuildError> {
     let mut out = *header;
     out.record_count = 0;
-    out.base_timestamp = header.max_timestamp;
-    out.attributes = out.attributes.with_delete_horizon(false);
+    if header.delete_horizon().is_none() {
+        out.base_timestamp = header.max_timestamp;
+    }
     assemble(out, &[], Compression::None, &CompressionLevels::default())
 }
 

@@ -110,6 +110,7 @@ impl Round<'_> {
             } else {
                 Offset::ZERO
             },
+            last_expired: found.last_expired,
             producers: &producers,
             records_bytes_max: compaction.records_bytes_max,
         };

@@ -8,6 +8,8 @@
 //!   so it needs no index of aborted transactions.
 //! - A batch of which nothing stays goes, unless it is needed: the last one of an active producer keeps its sequence, the
 //!   last one of a segment the offset after it, the first one of a leader epoch the epoch's start.
+//! - The last batch whose delete horizon has passed stays too, if only as a header. A mirror that has missed a tombstone or a marker
+//!   therefore always meets such a horizon, whatever `delete.retention.ms` is by then (X4).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -60,6 +62,8 @@ pub(crate) struct Rules<'a> {
     pub(crate) delete_retention: Duration,
     /// Tombstones and markers at or above this offset stay, whatever their horizon.
     pub(crate) deletable_end: Offset,
+    /// The last offset of the last batch whose delete horizon had passed when the round began.
+    pub(crate) last_expired: Option<Offset>,
     pub(crate) producers: &'a LastOfProducers,
     /// A batch that decompresses to more is not judged.
     pub(crate) records_bytes_max: usize,
@@ -100,7 +104,8 @@ impl Rules<'_> {
     ) -> Result<Judgement, RuleError> {
         let header = batch.header();
         let is_mapped = header.base_offset() < self.end;
-        let is_needed = is_needed || self.is_last_of_producer(header);
+        let is_needed =
+            is_needed || self.is_last_of_producer(header) || self.is_last_expired(header);
         if header.attributes().is_control() {
             let is_unneeded = course.pass_control(header, marker_of(batch)?);
             if is_mapped {
@@ -183,9 +188,17 @@ impl Rules<'_> {
 
     fn is_past(&self, header: &BatchHeader) -> bool {
         header.last_offset() < self.deletable_end
+            && Some(header.last_offset()) <= self.last_expired
             && header
                 .delete_horizon()
                 .is_some_and(|horizon| horizon <= self.now)
+    }
+
+    /// A later header without records counts too, because a clock that is behind does not see that its horizon has passed.
+    fn is_last_expired(&self, header: &BatchHeader) -> bool {
+        let offset = Some(header.last_offset());
+        let is_emptied = header.record_count() == 0 && header.delete_horizon().is_some();
+        offset == self.last_expired || (is_emptied && offset > self.last_expired)
     }
 
     fn next_horizon(&self) -> WallMillis {

@@ -22,6 +22,8 @@ pub(super) struct Survey {
     pub(super) dirty_records: u64,
     /// Where the round ends: with the range, or before a transaction of which nobody can say yet how it ends.
     pub(super) end: Offset,
+    /// The last offset of the last batch in the range whose delete horizon has passed.
+    pub(super) last_expired: Option<Offset>,
 }
 
 /// Walks the batches from the log's front to the end of the range, and on from there until every transaction that began
@@ -35,6 +37,8 @@ pub(super) fn survey(
 ) -> Result<Survey, CleanError> {
     let mut transactions = TxnScan::default();
     let mut dirty_records: u64 = 0;
+    let clock = &course.log.directory.clock;
+    let (now, mut last_expired) = (clock.wall().min(clock.confirmed()), None);
     for at in 0..view.segments.len() {
         let Some(visible) = view.visible(at).filter(|visible| visible.size > 0) else {
             continue;
@@ -58,6 +62,9 @@ pub(super) fn survey(
             let is_done = is_beyond && transactions.first_open().is_none();
             if header.base_offset() >= stable_end || is_done {
                 break;
+            }
+            if !is_beyond && header.delete_horizon().is_some_and(|it| it <= now) {
+                last_expired = Some(header.last_offset());
             }
             if header.attributes().is_control() {
                 let marker = marker_of(&batch);
@@ -90,6 +97,7 @@ pub(super) fn survey(
         aborted: transactions.into_aborted(),
         dirty_records,
         end,
+        last_expired,
     })
 }
 

@@ -164,6 +164,29 @@ fn a_tombstone_stays_for_its_time_and_no_longer() {
 }
 
 #[test]
+fn the_header_of_the_last_expired_tombstone_stays() {
+    let (_disk, bench, mut log) = open(&config());
+    put(&mut log, &[("first", Some("of the epoch"))]);
+    for _ in 0..2 {
+        put(&mut log, &[("a", None)]);
+        let last = log.log_end();
+        put(&mut log, &[("b", None)]);
+        for _ in 0..4 {
+            fill(&mut log);
+            settle(&mut log, &bench);
+            clean(&mut log, &bench);
+            bench.clock.advance(DELETE_RETENTION);
+        }
+        let expired: Vec<_> = batches(&log)
+            .into_iter()
+            .filter(|(header, _)| header.delete_horizon().is_some())
+            .map(|(header, _)| (header.base_offset(), header.record_count()))
+            .collect();
+        assert_eq!(expired, [(last, 0)]);
+    }
+}
+
+#[test]
 fn batches_keep_all_but_the_records_that_go() {
     for codec in Compression::ALL {
         let (_disk, bench, mut log) = open(&config());

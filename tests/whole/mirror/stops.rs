@@ -52,6 +52,27 @@ fn a_source_that_has_lost_records_or_made_the_topic_anew_stops_the_copy() {
     assert_eq!(read(&target), "a\nb\nc\nd\n");
 }
 
+/// The mirror judged by the source's present setting, and called a copy with the deleted key complete.
+#[test]
+fn a_purge_of_tombstones_during_a_pause_stops_the_mirror() {
+    let source = node(&["log.cleaner.backoff.ms=20"]);
+    source.run("topic create t -p 1 -c cleanup.policy=compact -c segment.ms=1 -c min.cleanable.dirty.ratio=0", "");
+    source.run("produce t -K :", "key:old\n");
+    let target = mirror_of(&source);
+    target.run("mirror pause m", "");
+    await_partition(&target, "state", "paused");
+    source.run("topic alter t --set delete.retention.ms=1", "");
+    source.run("produce t -K : -Z", "key:\n");
+    until("the source has dropped the tombstone", || {
+        source.run("produce t -K :", "other:new\n");
+        read(&source).starts_with("new")
+    });
+    source.run("topic alter t --delete delete.retention.ms", "");
+    target.run("mirror resume m", "");
+    assert_stops(&target, "delete.retention.ms");
+    assert_eq!(read(&target), "old\n");
+}
+
 #[test]
 fn compaction_past_a_paused_mirror_stops_it() {
     let source = node(&["log.cleaner.backoff.ms=20"]);

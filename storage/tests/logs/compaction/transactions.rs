@@ -48,7 +48,7 @@ fn end_txn(log: &mut PartitionLog, id: i64, is_commit: bool) {
 fn markers(log: &PartitionLog) -> Vec<(i64, i64, bool)> {
     let control = batches(log)
         .into_iter()
-        .filter(|(h, _)| h.attributes().is_control());
+        .filter(|(h, _)| h.attributes().is_control() && h.record_count() > 0);
     let of = |(h, _): (BatchHeader, Vec<u8>)| {
         (
             h.producer_id().unwrap().get(),
