@@ -11,6 +11,7 @@ use ottla::wire::messages::alter_share_group_offsets::{
 };
 use ottla::wire::messages::metadata::MetadataRequest;
 
+use crate::lab::problems::Health as _;
 use crate::lab::records::{batch, produce};
 use crate::lab::run::finish;
 use crate::lab::{Lab, until, until_answer};
@@ -360,4 +361,30 @@ fn c5_the_progress_outlives_the_leader() {
         lab.run("consume dlq.t --from-beginning --exit", "")
             .starts_with("c\n")
     );
+}
+
+#[test]
+fn a_queue_that_waits_for_a_stopped_coordinator_is_reported() {
+    let mut lab = Lab::three();
+    lab.listen(
+        "PLAINTEXT",
+        &[
+            "offsets.topic.num.partitions=1",
+            "offsets.topic.replication.factor=1",
+        ],
+    );
+    lab.run("cluster health --wait --brokers 3", "");
+    let stopped = coordinator(&lab);
+    let leader = stopped % 3 + 1;
+    create(&lab, &[leader], &[]);
+    configure(&lab, &[("share.auto.offset.reset", "earliest")]);
+    lab.run("produce t", "a\nb\n");
+    let mut member = Member::join(&lab, leader, "m");
+    assert_eq!(member.take(1), "a1");
+
+    lab.stop(stopped);
+    member.fetch(1, 100);
+    lab.until_problem("queue-stalled", "group:g");
+    lab.start_all();
+    lab.until_cured("queue-stalled");
 }

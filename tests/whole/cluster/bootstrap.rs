@@ -7,9 +7,9 @@ use std::time::Duration;
 use ottla::clock::mono;
 use ottla::wire::error_code::ErrorCode;
 use ottla_jepsen::launch::NodeCommand;
-use ottla_jepsen::port;
-use ottla_jepsen::proxy::{Door, Proxies};
+use rustix::process::Signal;
 
+use crate::lab::run::signal;
 use crate::lab::{IDS, Lab, OTTLA, PATIENCE, at, free_address, free_addresses, named, until};
 
 /// Long enough for a node that would begin a second cluster to do so.
@@ -240,60 +240,20 @@ fn all_nodes_are_killed_at_each_step() {
 /// Node 2 may have what was committed, so node 1 and an empty node 3 are not enough for anything.
 #[test]
 fn a_voter_is_wiped_while_another_is_cut_off() {
-    let own = free_addresses();
-    let doors: Vec<_> = own.iter().map(|_| port::listen().unwrap()).collect();
-    let told: Vec<_> = doors
-        .iter()
-        .map(|door| door.local_addr().unwrap())
-        .collect();
-    let mut lab = Lab::three_at(&told);
+    let mut lab = Lab::three();
     for id in IDS {
-        let listeners = format!(
-            "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{}",
-            own[at(id)]
-        );
-        let (id_text, data) = (id.to_string(), lab.data(id));
-        let command = NodeCommand::new(OTTLA)
-            .arguments([
-                "node",
-                "start",
-                "--id",
-                &id_text,
-                "--peers",
-                &named(&lab.quorum),
-            ])
-            .arguments(["--config", &listeners])
-            .arguments(["--config", "controller.listener.names=CONTROLLER", "--data"])
-            .arguments([data]);
+        let command = lab.command(id, &named(&lab.quorum));
         lab.commands[at(id)] =
             command.log_filter("info,openraft=off,ottla_raft=debug,ottla::quorum=debug");
-    }
-    let doors = IDS.iter().zip(doors).zip(own);
-    let doors = doors.map(|((node, listener), behind)| Door {
-        node: *node,
-        listener,
-        behind,
-        has_records: false,
-    });
-    let network = Proxies::start(doors.collect()).unwrap();
-    let spawn = |lab: &mut Lab, id| {
-        let starting = network.starting();
         lab.spawn(id);
-        starting.runs(id, lab.node(id).id());
-    };
-    for id in IDS {
-        spawn(&mut lab, id);
     }
     lab.assert_is_one_cluster("kept");
-    for other in [1, 3] {
-        network.cut(2, other, &[true, false]);
-        network.cut(other, 2, &[true, false]);
-    }
+    signal(lab.node(2).id(), Signal::STOP);
     lab.take(3).kill().unwrap();
     lab.wipe(3);
-    spawn(&mut lab, 3);
+    lab.spawn(3);
     lab.take(1).kill().unwrap();
-    spawn(&mut lab, 1);
+    lab.spawn(1);
     // Node 1 looks for votes. It finds the new disk where the old one was, and asks it for none.
     let other = [
         "was not found where it was looked for",
@@ -311,7 +271,7 @@ fn a_voter_is_wiped_while_another_is_cut_off() {
     assert!(!lab.node(3).says(&["leads the quorum"], Duration::ZERO));
     let voted = ["was asked for a vote", "is_granted=true"];
     assert!(!lab.node(3).says(&voted, Duration::ZERO));
-    network.heal();
+    signal(lab.node(2).id(), Signal::CONT);
     lab.until_ready();
     lab.until_live(&IDS);
     lab.until_known("kept");

@@ -1,11 +1,11 @@
 //! Problems of groups, queues and transactions.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 
 use super::FEW_PARTITIONS;
+use crate::lab::Lab;
 use crate::lab::problems::Health as _;
-use crate::lab::{Lab, until_answer};
 use crate::repair::create;
 
 const COMMIT: &str = "group reset-offsets g --topic t --to-earliest --execute";
@@ -71,28 +71,11 @@ fn dead_letters_that_cannot_be_written_are_reported_also_after_a_restart() {
 }
 
 #[test]
-fn a_transaction_and_a_queue_that_wait_for_a_stopped_broker_are_reported() {
+fn a_transaction_that_waits_for_a_stopped_broker_is_reported() {
     let mut lab = Lab::three();
-    lab.listen(
-        "PLAINTEXT",
-        &[&FEW_PARTITIONS[..], &["offsets.topic.replication.factor=1"]].concat(),
-    );
+    lab.listen("PLAINTEXT", &FEW_PARTITIONS);
     lab.run("cluster health --wait --brokers 3", "");
-    lab.run("produce jobs", "first\n");
-    let mut worker = lab.background("consume jobs --queue q --from-beginning -n 2 --timeout 2m");
-    let described = until_answer(
-        || {
-            lab.try_run("topic describe __consumer_offsets --json", "")
-                .stdout()
-        },
-        |it| it.contains("\"leader\""),
-    );
-    let described: serde_json::Value = serde_json::from_str(&described).unwrap();
-    let coordinator = described["topics"][0]["partitions"][0]["leader"]
-        .as_i64()
-        .unwrap();
-    let coordinator = i32::try_from(coordinator).unwrap();
-    create(&lab, &[coordinator], &[]);
+    create(&lab, &[3], &[]);
     let mut producer = lab.background("produce t --transactional-id x --transaction-timeout 10m");
     producer
         .stdin
@@ -104,21 +87,10 @@ fn a_transaction_and_a_queue_that_wait_for_a_stopped_broker_are_reported() {
         "consume t --from-beginning -n 1 --isolation read_uncommitted",
         "",
     );
-    worker
-        .stdout
-        .as_mut()
-        .unwrap()
-        .read_exact(&mut [0; 6])
-        .unwrap();
 
-    lab.stop(coordinator);
+    lab.stop(3);
     producer.wait().unwrap();
-    lab.run("produce jobs", "second\n");
     lab.until_problem("transaction-stuck", "partition:t-0");
-    lab.until_problem("queue-stalled", "group:q");
     lab.start_all();
     lab.until_cured("transaction-stuck");
-    lab.until_cured("queue-stalled");
-    worker.kill().unwrap();
-    worker.wait().unwrap();
 }
