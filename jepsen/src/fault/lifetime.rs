@@ -88,7 +88,9 @@ impl Machine {
     /// Why this machine has to leave a line of a plan out, if it has to.
     fn obstacle(&self, line: &Line) -> Option<&'static str> {
         match line {
-            Line::Feature(Feature::OlderRelease) if self.older.is_none() => {
+            Line::Feature(Feature::OlderRelease) | Line::Step(Kind::Upgrade, _)
+                if self.older.is_none() =>
+            {
                 Some("upgrades need --older")
             }
             Line::Step(kind, _) if kind.needs_a_lossy_disk() && self.lossy.is_none() => {
