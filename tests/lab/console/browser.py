@@ -3,6 +3,7 @@
 SHOTS: a directory for screenshots. PAGES: a directory such as src/console/web, whose files are served instead of the binary's.
 """
 
+import ctypes
 import os
 import re
 import sys
@@ -15,10 +16,13 @@ from typing import Any, TypeVar
 
 from playwright.sync_api import Browser, Locator, Route, sync_playwright
 
-from lab.proof import check
+from lab.binaries import binary
+from lab.install import need
+from lab.proof import check, run
 
 T = TypeVar("T")
 PATIENCE = 30
+CLONE_NEWNET = 0x4000_0000
 DESKTOP, PHONE = {"width": 1280, "height": 800}, {"width": 390, "height": 800}
 QUIET = ("--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync")
 NONE = "\u2013"
@@ -188,6 +192,19 @@ class Tab:
                 self.page.screenshot(path=f"{shots}/{name}-{look}.png", full_page=not self.text("dialog"), clip={"x": 0, "y": 0, **viewport, "height": 1300})
             check(beyond == 0, f"{name} is {beyond} px wider than a window of {viewport['width']}")
         check(not self.errors, f"the browser has logged, by {name}: {self.errors[:5]}")
+
+
+def enter_own_network() -> None:
+    """Moves this proof into a network namespace with only a loopback interface. Call it after all downloads and before any node starts.
+
+    Chromium fails its requests with ERR_NETWORK_CHANGED when an address of the machine changes, and other proofs add bridges all the time.
+    A user who may not create a namespace cannot add a bridge either.
+    """
+    need("ip", "iproute2")
+    # A build may have to download crates.
+    binary()
+    if ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0:
+        run("ip", "link", "set", "lo", "up")
 
 
 @contextmanager

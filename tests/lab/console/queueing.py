@@ -1,14 +1,12 @@
 """The page and the metrics of a share group, compared with what its members did."""
 
 from lab.console.browser import Tab, same
-from lab.install import install
 from lab.monitoring import Lab
 from lab.proof import wait_for
 from lab.queues.workers import Worker
 
 
 def queue(tab: Tab, lab: Lab) -> None:
-    install("queues")
     lab.ottla("topic create chores -p 1")
     lab.ottla("group config set crew share.record.lock.duration.ms=60000")
     lab.ottla("produce chores", "bad\n" + "0,ACCEPT:600000,ACCEPT:600000\n" * 2)
