@@ -104,10 +104,10 @@ fn a_problem_that_the_user_may_not_see_is_not_checked() {
         lab.admin(line);
     }
     until_answer(
-        || lab.admin_json("cluster health"),
+        || lab.admin_json("cluster health --wait"),
         |it| it["problems"].as_array().unwrap().len() == 2,
     );
-    let health = report(&lab.try_as(bob, "cluster health --json", ""));
+    let health = report(&lab.try_as(bob, "cluster health --wait --json", ""));
     assert_eq!(health["problems"], json!([]));
     let reason = health["not_checked"][0]["reason"].as_str().unwrap();
     assert!(
