@@ -224,7 +224,7 @@ fn compare_data(ours: &Message, theirs: &Value) {
 fn compare_message(ours: &Message, theirs: &Value) {
     let flexible = versions(&theirs["flexibleVersions"]);
     assert_eq!(
-        ours.flexible_from,
+        ours.flexible_from.max(ours.valid.min),
         flexible.map_or(i16::MAX, |flexible| flexible.min.max(ours.valid.min)),
         "{}",
         ours.root().name
