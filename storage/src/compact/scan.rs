@@ -37,8 +37,7 @@ pub(super) fn survey(
 ) -> Result<Survey, CleanError> {
     let mut transactions = TxnScan::default();
     let mut dirty_records: u64 = 0;
-    let clock = &course.log.directory.clock;
-    let (now, mut last_expired) = (clock.wall().min(clock.confirmed()), None);
+    let (now, mut last_expired) = (course.log.directory.clock.expiry(), None);
     for at in 0..view.segments.len() {
         let Some(visible) = view.visible(at).filter(|visible| visible.size > 0) else {
             continue;
