@@ -22,7 +22,7 @@ use crate::{message, problems, say, value};
 
 /// Between two looks of one that waits.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long one look waits for one answer: a node that hangs must not use up the whole time.
+/// The least time that a node has for an answer, unless the whole timeout is shorter.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// How long the other bootstrap addresses have to name their cluster. They are allowed to be down.
 const OTHERS_WITHIN: Duration = Duration::from_secs(1);
@@ -121,11 +121,16 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
     }
 }
 
+/// The time that a node has for one answer. A node that hangs must not use up the whole timeout, but a longer timeout must help a slow node.
+fn answer_time(timeout: Duration) -> Duration {
+    ANSWER_WITHIN.max(timeout / 20).min(timeout)
+}
+
 /// What is missing now, and whether that is a refused login. A node that waits for its cluster accepts and does not answer: the next one is asked then.
 async fn look(options: &mut Options, security: &Arc<Security>) -> (Verdict, bool) {
     let mut unreachable = None;
     for _ in 0..options.bootstrap.len() {
-        let within = ANSWER_WITHIN.min(options.timeout);
+        let within = answer_time(options.timeout);
         let mut client = Client::new(options.bootstrap.clone(), within, Arc::clone(security));
         match View::ask(&mut client).await {
             Ok(view) => {
@@ -183,5 +188,16 @@ impl Report for Health {
         } else {
             writeln!(out, "unhealthy: {}", self.verdict.missing.join("; "))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_longer_timeout_gives_a_node_more_time_to_answer() {
+        let seconds = |timeout| answer_time(Duration::from_secs(timeout)).as_secs();
+        assert_eq!([1, 10, 60, 120, 600].map(seconds), [1, 3, 3, 6, 30]);
     }
 }
