@@ -7,7 +7,8 @@
 //! - What lies at or above the end of the mapped part stays as it is, except for aborted records: a cleaned segment has none,
 //!   so it needs no index of aborted transactions.
 //! - A batch of which nothing stays goes, unless it is needed: the last one of an active producer keeps its sequence, the
-//!   last one of a segment the offset after it, the first one of a leader epoch the epoch's start.
+//!   last one of a segment the offset after it, the first one of a leader epoch the epoch's start. A marker that is needed
+//!   stays whole, because kafka-python and aiokafka cannot read past a control batch without a record.
 //! - The last batch whose delete horizon has passed stays too, if only as a header. A mirror that has missed a tombstone or a marker
 //!   therefore always meets such a horizon, whatever `delete.retention.ms` is by then (X4).
 
@@ -130,7 +131,7 @@ impl Rules<'_> {
     ) -> Result<Judgement, RuleError> {
         let header = batch.header();
         let horizon = header.delete_horizon();
-        if header.record_count() == 0 || (is_unneeded && self.is_past(header)) {
+        if header.record_count() == 0 || (is_unneeded && !is_needed && self.is_past(header)) {
             return without_records(header, is_needed);
         }
         let mut kept = Kept::Whole;

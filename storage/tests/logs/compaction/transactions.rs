@@ -48,8 +48,9 @@ fn end_txn(log: &mut PartitionLog, id: i64, is_commit: bool) {
 fn markers(log: &PartitionLog) -> Vec<(i64, i64, bool)> {
     let control = batches(log)
         .into_iter()
-        .filter(|(h, _)| h.attributes().is_control() && h.record_count() > 0);
+        .filter(|(h, _)| h.attributes().is_control());
     let of = |(h, _): (BatchHeader, Vec<u8>)| {
+        assert_eq!(h.record_count(), 1, "some clients fail at an empty marker");
         (
             h.producer_id().unwrap().get(),
             h.base_offset().get(),
