@@ -166,7 +166,9 @@ impl Router {
             };
             match described.get(&**lane.replica.topic()) {
                 Some(Ok(settings)) => {
-                    lane.progress.borrow_mut().source_tombstones_last = tombstones_last(settings);
+                    let mut progress = lane.progress.borrow_mut();
+                    progress.source_tombstones_last = tombstones_last(settings);
+                    progress.source_asked_at = Some(clock::wall());
                 }
                 None if lane.is_active() && lane.route().is_none() => continue,
                 _ => {}

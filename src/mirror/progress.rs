@@ -72,6 +72,8 @@ pub(super) struct Progress {
     starts: Option<Range<Offset>>,
     /// The source's own `delete.retention.ms` when fetching last began. The local setting may be from before a pause.
     pub(super) source_tombstones_last: Option<Duration>,
+    /// When that setting was read. Before this time, the source may have had a value that the mirror never saw.
+    pub(super) source_asked_at: Option<WallMillis>,
     latest: Option<Sighting>,
     /// The oldest sighting that the local log has not reached.
     goal: Option<Sighting>,
@@ -190,7 +192,7 @@ impl Progress {
 
     /// Whether the source has received this batch and let its delete horizon pass, all since the copy was last safe. This reveals a
     /// short `delete.retention.ms` that the source had only while the mirror was not looking.
-    fn has_expired_unseen(&self, header: &BatchHeader, now: WallMillis) -> bool {
+    pub(super) fn has_expired_unseen(&self, header: &BatchHeader, now: WallMillis) -> bool {
         self.safe_since
             .zip(header.delete_horizon())
             .is_some_and(|(since, horizon)| {

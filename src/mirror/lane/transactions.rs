@@ -5,8 +5,9 @@
 use std::ops::Range;
 
 use anyhow::{Context as _, Result};
+use ottla_storage::Offset;
+use ottla_storage::batch::BatchHeader;
 use ottla_storage::time::WallMillis;
-use ottla_storage::{Offset, ProducerId};
 
 use super::Lane;
 use crate::clock;
@@ -50,34 +51,40 @@ impl Lane {
         records: &[u8],
     ) -> Result<Option<String>> {
         let now = clock::wall();
-        if !log.has_open_transaction || !self.progress.borrow().is_late(now) {
+        if !log.has_open_transaction || !may_lack_marker(records, log.end, None) {
             return Ok(None);
         }
         let producers = self.replica.producers().await;
         for (id, entry) in producers.context("the local log is not open yet")? {
             let Some(first) = entry
                 .txn_first_offset()
-                .filter(|_| may_lack_marker(records, log.end, id))
+                .filter(|_| may_lack_marker(records, log.end, Some(id)))
             else {
                 continue;
             };
-            let start = {
+            let (start, is_late, source_end) = {
                 let progress = self.progress.borrow();
                 let seen_at =
                     progress
                         .witnesses
                         .seen_at(source.leader_epoch, id, &(first..log.end));
-                if !progress.may_have_expired(seen_at, now) {
+                let is_late = progress.is_late(now) && progress.may_have_expired(seen_at, now);
+                if !is_late && seen_at >= progress.source_asked_at {
                     continue;
                 }
-                first.max(progress.source_start)
+                let source_end = progress.source_end().unwrap_or_default();
+                (first.max(progress.source_start), is_late, source_end)
             };
             // The last batch is the most likely one to have survived.
             let last = entry
                 .last_batch()
                 .map_or(start, |it| it.base_offset.max(start));
-            if !has_batch(source, id, last..last.next().min(log.end)).await?
-                && !has_batch(source, id, start..last).await?
+            let is_own = |it: &BatchHeader| it.producer_id() == Some(id);
+            // The only trace of a purge can lie far ahead, behind the producer's next commit.
+            let shows_purge = |it: &BatchHeader| self.progress.borrow().has_expired_unseen(it, now);
+            if !has_batch(source, last..last.next().min(log.end), is_own).await?
+                && !has_batch(source, start..last, is_own).await?
+                && (is_late || has_batch(source, log.end..source_end, shows_purge).await?)
             {
                 return Ok(Some(format!(
                     "the source has compacted the transaction at offset {first} while the mirror was more than delete.retention.ms behind, \
@@ -89,16 +96,16 @@ impl Lane {
     }
 }
 
-/// Whether the source still has a batch of the producer among these offsets.
+/// Whether the source has a wanted batch among these offsets.
 async fn has_batch(
     source: &SourceLog<'_>,
-    producer: ProducerId,
     mut offsets: Range<Offset>,
+    is_wanted: impl Fn(&BatchHeader) -> bool,
 ) -> Result<bool> {
     let mut bytes_max = READ_BYTES_MIN;
     while !offsets.is_empty() {
         for header in headers(&source.read(offsets.start, bytes_max).await?) {
-            if header.base_offset() < offsets.end && header.producer_id() == Some(producer) {
+            if header.base_offset() < offsets.end && is_wanted(&header) {
                 return Ok(true);
             }
             offsets.start = offsets.start.max(header.next_offset());

@@ -51,13 +51,17 @@ pub(crate) fn headers(records: &[u8]) -> impl Iterator<Item = BatchHeader> {
 }
 
 /// Whether records that follow the offset `end` have room for a removed marker before the producer's next one. A marker is a batch
-/// of its own, so it never lay among the offsets of a batch that still has records.
-pub(crate) fn may_lack_marker(records: &[u8], mut end: Offset, producer: ProducerId) -> bool {
+/// of its own, so it never lay among the offsets of a batch that still has records. Without a producer, any such room counts.
+pub(crate) fn may_lack_marker(
+    records: &[u8],
+    mut end: Offset,
+    producer: Option<ProducerId>,
+) -> bool {
     for header in headers(records) {
         if header.base_offset() > end || header.record_count() == 0 {
             return true;
         }
-        if header.attributes().is_control() && header.producer_id() == Some(producer) {
+        if header.attributes().is_control() && header.producer_id() == producer {
             break;
         }
         end = header.next_offset();

@@ -11,7 +11,7 @@ use crate::mirror::{await_partition, batches, create, node, read};
 /// A source, its paused copy, and a producer whose open transaction has the offsets 1 and 2 in both.
 fn paused_in_a_transaction() -> (Lab, Lab, Child) {
     let (source, target) = (node(&["log.cleaner.backoff.ms=20"]), node(&[]));
-    source.run("topic create t -p 1 -c cleanup.policy=compact -c delete.retention.ms=1 -c segment.ms=1 -c min.cleanable.dirty.ratio=0", "");
+    source.run("topic create t -p 1 -c cleanup.policy=compact -c segment.ms=1 -c min.cleanable.dirty.ratio=0", "");
     // The cleaner always keeps the first batch of a leader epoch.
     source.run("produce t -K :", "plain:a\n");
     target.run(&create(&source, "--allow-missed-deletes"), "");
@@ -22,6 +22,7 @@ fn paused_in_a_transaction() -> (Lab, Lab, Child) {
     }
     target.run("mirror pause m", "");
     await_partition(&target, "state", "paused");
+    source.run("topic alter t --set delete.retention.ms=1", "");
     (source, target, producer)
 }
 
@@ -54,10 +55,25 @@ fn a_transaction_that_the_source_still_has_is_copied_across_a_gap() {
 
 #[test]
 fn a_later_commit_never_takes_the_place_of_a_lost_abort_marker() {
+    assert_stops_at_a_lost_marker(1);
+}
+
+/// The mirror judged by the source's present setting, and the copy showed the aborted records as committed.
+#[test]
+fn a_purge_of_markers_during_a_pause_stops_the_mirror() {
+    assert_stops_at_a_lost_marker(86_400_000);
+}
+
+/// The source has this `delete.retention.ms` when the mirror resumes.
+fn assert_stops_at_a_lost_marker(retention_ms: u32) {
     let (source, target, mut producer) = paused_in_a_transaction();
     producer.kill().unwrap();
     producer.wait().unwrap();
     compact(&source);
+    source.run(
+        &format!("topic alter t --set delete.retention.ms={retention_ms}"),
+        "",
+    );
     target.run("mirror resume m", "");
     let reason = await_partition(&target, "state", "stopped")["reason"].to_string();
     assert!(
