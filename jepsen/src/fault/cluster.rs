@@ -362,11 +362,13 @@ impl Cluster {
         };
         self.guard.gone(&Made::Process(child.id()))?;
         node.child = None;
+        self.read_log(id)?;
+        let node = self.nodes.get(&id).context("no such node")?;
         // One that has just begun does not listen for signals yet, and has nothing to put in order.
         let is_in_order = status.success() || status.signal() == Some(Signal::TERM.as_raw());
         // A decommissioned node ends with 0, or with 1 if it learns of it while it starts.
         let has_left = self.leaving == Some(id) && matches!(status.code(), Some(0 | 1));
-        let may_end = node.has_failed_disk || has_left;
+        let may_end = node.has_failed_disk || has_left || node.log.had_no_room_to_start;
         if !(may_end || node.is_stopping && is_in_order) {
             let how = if node.is_stopping { "" } else { " unasked" };
             let finding = format!("node {id} ended{how}: {status}");

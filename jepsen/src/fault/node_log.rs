@@ -58,6 +58,8 @@ pub(super) struct NodeLog {
     pub(super) met: BTreeMap<&'static str, u64>,
     /// The broker epoch that the node was given last.
     pub(super) epoch: Option<BrokerEpoch>,
+    /// Whether the last line is the error of a process that found no space to start. One that has registered must survive a full disk.
+    pub(super) had_no_room_to_start: bool,
 }
 
 impl NodeLog {
@@ -68,6 +70,7 @@ impl NodeLog {
             partial: Vec::new(),
             met: BTreeMap::new(),
             epoch: None,
+            had_no_room_to_start: false,
         })
     }
 
@@ -87,6 +90,9 @@ impl NodeLog {
             }
             self.epoch = epoch_in(line).or(self.epoch);
             let holds_any = |texts: &[&str]| texts.iter().any(|text| line.contains(text));
+            self.had_no_room_to_start = self.epoch.is_none()
+                && line.starts_with("error: ")
+                && holds_any(&["is full: free", "No space left on device"]);
             let is_damage = holds_any(&DAMAGE) && !holds_any(&NO_DAMAGE);
             if holds_any(&BUGS) || !expects_damage && is_damage {
                 bugs.push(line.to_owned());
@@ -106,6 +112,21 @@ mod tests {
     use std::io::Write as _;
 
     use super::*;
+
+    #[test]
+    fn only_a_node_that_has_not_registered_may_exit_for_lack_of_space() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = NodeLog::create(dir.path().join("node-1.log")).unwrap();
+        let mut node = File::options().append(true).open(log.path()).unwrap();
+        let full = "error: the disk that holds /data is full: free 67108864 bytes";
+        let registered = "INFO ottla::broker: registered with the controller epoch=1";
+        let excused = [full, "error: the address is in use", registered, full].map(|line| {
+            writeln!(node, "{line}").unwrap();
+            log.read(false).unwrap();
+            log.had_no_room_to_start
+        });
+        assert_eq!(excused, [true, false, false, false]);
+    }
 
     #[test]
     fn whole_lines_tell_of_events_bugs_and_the_epoch() {
