@@ -371,6 +371,22 @@ impl Ledger {
                 .any(|fact| self.since(*fact, 0) != Truth::No)
     }
 
+    /// The records of this log that every replica must have. Each replica compacts by itself, so another leader may have removed the rest.
+    pub(super) fn lasting<'l>(
+        &self,
+        log: &'l Log,
+    ) -> impl Iterator<Item = &'l (i64, Record)> + use<'l> {
+        let was_compacted = self.since(Fact::Compacted(log.topic), 0) != Truth::No;
+        let latest: BTreeMap<_, _> = log
+            .records
+            .iter()
+            .map(|(offset, record)| (record.key, *offset))
+            .collect();
+        log.records.iter().filter(move |(offset, record)| {
+            !was_compacted || (latest[&record.key] == *offset && !record.is_tombstone)
+        })
+    }
+
     /// The consumer group may not have fallen behind any offset that it has committed.
     pub(super) fn judge_position(&self, log: &Log, position: i64) -> Result<(), Finding> {
         let at = |offset| Fact::Committed(log.topic, log.partition, offset);

@@ -54,9 +54,8 @@ impl Readers {
             Rule::NotCured.broken(error.context("the consumer group cannot work"))
         };
         let position = retry(PATIENCE, || position(client, log)).map_err(stuck)?;
-        let skipped = log
-            .records
-            .iter()
+        let skipped = ledger
+            .lasting(log)
             .find(|(offset, record)| *offset < position && !self.consumed.contains(&record.id));
         // A partition that has lost its only replica reuses offsets that the group has committed.
         ensure!(

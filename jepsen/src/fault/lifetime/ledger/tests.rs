@@ -168,3 +168,15 @@ fn a_lost_tombstone_names_its_key() {
         "{finding}"
     );
 }
+
+/// A new leader still had a value that the old one had compacted away, and the group seemed to have skipped it.
+#[test]
+fn a_group_need_not_have_read_a_value_that_compaction_may_remove() {
+    let mut ledger = with_keys(&[1, 2, 1]);
+    write(&mut ledger, 3, true);
+    let log = log(&ledger, &[0, 1, 2, 3]);
+    let offsets = |ledger: &Ledger| ledger.lasting(&log).map(|it| it.0).collect::<Vec<_>>();
+    assert_eq!(offsets(&ledger), [0, 1, 2, 3]);
+    ledger.set(Fact::Compacted(TOPIC), Truth::Maybe);
+    assert_eq!(offsets(&ledger), [1, 2]);
+}
