@@ -153,18 +153,25 @@ def living() -> dict[int, tuple[int, str]]:
     return found
 
 
+def with_descendants(known: dict[int, str]) -> dict[int, str]:
+    """Those of these processes that still live, and their descendants, each with its start time."""
+    processes = living()
+    family = [pid for pid, (_, started) in processes.items() if known.get(pid) == started]
+    for member in family:
+        family.extend(pid for pid, (parent, _) in processes.items() if parent == member and pid not in family)
+    return {pid: processes[pid][1] for pid in family}
+
+
 def stop(process: subprocess.Popen[bytes]) -> None:
     """Lets a proof clean up, and then kills what is left of it. Its servers are not in its process group."""
-    before, family = living(), [process.pid]
-    for member in family:
-        family.extend(pid for pid, (parent, _) in before.items() if parent == member)
+    family = with_descendants({process.pid: living()[process.pid][1]})
     process.terminate()
     with suppress(subprocess.TimeoutExpired):
         process.wait(GRACE_SECONDS)
-    for pid, (_, started) in living().items():
-        if pid in family and started == before[pid][1]:
-            with suppress(OSError):
-                os.kill(pid, signal.SIGKILL)
+    # The proof's other threads may have started further clients meanwhile.
+    for pid in with_descendants(family):
+        with suppress(OSError):
+            os.kill(pid, signal.SIGKILL)
     process.wait()
 
 
