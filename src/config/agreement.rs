@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use ottla_metadata::{BrokerId, MetadataImage, Overrides};
 
+use crate::describe::{self, ConfigEntry};
 use crate::key::list_items;
-use crate::{Layers, NodeConfig, broker_keys, topic_keys};
+use crate::{ConfigSource, Layers, NodeConfig, broker_keys, topic_keys};
 
 /// The setting that turns sidelining and early fencing off.
 pub const SIDELINE_ENABLE: &str = "broker.sideline.enable";
@@ -184,6 +185,28 @@ pub fn topic_overrides(layers: &Layers<'_>, image: &MetadataImage) -> Overrides 
         }
     }
     overrides
+}
+
+/// Describes a topic with the values that are in force. Mirrors copy them, so one node's shorter default must not show.
+pub fn topic_entries(
+    layers: &Layers<'_>,
+    image: &MetadataImage,
+    replication_factor: usize,
+) -> Vec<ConfigEntry> {
+    let mut agreed = topic_overrides(layers, image);
+    let mut entries = describe::topic_entries(layers, replication_factor);
+    for entry in entries
+        .iter_mut()
+        .filter(|it| it.source != ConfigSource::Topic)
+    {
+        if let Some(value) = agreed
+            .remove(&*entry.name)
+            .filter(|it| entry.value.as_ref() != Some(it))
+        {
+            (entry.value, entry.source) = (Some(value), ConfigSource::Static);
+        }
+    }
+    entries
 }
 
 /// The defaults of topics and groups that the node with these `layers` uses, by the names of the broker settings.

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use ottla_config::describe;
+use ottla_config::agreement;
 use ottla_controller::command::{
     Assignment, CreateTopicError, CreateTopics, CreatedTopic, NewTopic,
 };
@@ -246,7 +246,7 @@ fn effective_configs(cx: &Context, created: &CreatedTopic) -> Vec<CreatableTopic
     let image = cx.broker.metadata.image();
     let layers = cx.broker.config_layers(&image, Some(&created.overrides));
     let replication_factor = usize::try_from(created.replication_factor).unwrap_or(0);
-    let entries = describe::topic_entries(&layers, replication_factor).into_iter();
+    let entries = agreement::topic_entries(&layers, &image, replication_factor).into_iter();
     let shown = entries.map(|entry| CreatableTopicConfigs {
         name: entry.name.into(),
         value: entry.value.map(Cow::Owned),

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use ottla_config::describe::{self, ConfigEntry};
-use ottla_config::{ConfigSource, Layers, StaticConfig};
+use ottla_config::{ConfigSource, Layers, StaticConfig, agreement};
 use ottla_controller::command::{AlterConfigsError, NamedResource};
 use ottla_controller::decide::check_name;
 use ottla_metadata::{BrokerId, ConfigResource};
@@ -129,7 +129,11 @@ fn topic(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
     let layers = cx
         .broker
         .config_layers(&image, image.topic_overrides(topic.id()));
-    Ok(describe::topic_entries(&layers, topic.replication_factor()))
+    Ok(agreement::topic_entries(
+        &layers,
+        &image,
+        topic.replication_factor(),
+    ))
 }
 
 fn group(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {

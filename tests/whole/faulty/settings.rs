@@ -3,6 +3,7 @@
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
 use ottla::wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
+use ottla::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 
 use super::FREQUENT_RETENTION;
 use crate::lab::problems::Health as _;
@@ -25,6 +26,19 @@ fn retention_keeps_more_until_all_nodes_agree() {
     create(&lab, &[3], &[]);
     lab.until_written(3);
     assert_eq!(lab.retained(3), 1);
+    // Node 3 described its own value. A mirror copied that, and the standby deleted the records after its promotion.
+    let resources = vec![DescribeConfigsResource {
+        resource_type: 2,
+        resource_name: "t".into(),
+        configuration_keys: Some(vec!["retention.ms".into()]),
+    }];
+    let request = DescribeConfigsRequest {
+        resources,
+        ..DescribeConfigsRequest::default()
+    };
+    lab.connect(3).call(4, &request, |it| {
+        assert_eq!(it.results[0].configs[0].value.as_deref(), Some("604800000"));
+    });
     lab.run("broker config set log.retention.ms=1", "");
     lab.until_cured("settings-differ");
     lab.until_empty();
