@@ -5,6 +5,8 @@
 
 use crate::archive::{self, ArchivedPayloadRecord, EntryRecord, LogIdRecord, MembershipRecord};
 use crate::log::frame::{self, Content, FrameError, Link};
+// The fuzz targets include this file without the rest of the crate.
+#[cfg(not(fuzzing))]
 pub use crate::repair::verify;
 use crate::snapshot::{self, DecodeError};
 use crate::types::{DirectoryId, LogIndex, Member, NodeId, Term};
