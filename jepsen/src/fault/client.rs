@@ -52,11 +52,8 @@ pub(crate) struct Answer<R> {
 impl Connection {
     /// Connects.
     pub(crate) async fn open(address: SocketAddr, within: Duration) -> Result<Self, CallError> {
-        let stream = match timeout(within, link::connect(address)).await {
-            Ok(stream) => stream.map_err(CallError::Connect)?,
-            Err(_) => return Err(CallError::Connect(io::ErrorKind::TimedOut.into())),
-        };
-        Ok(Self::over(stream))
+        let stream = link::connect(address, within).await;
+        stream.map(Self::over).map_err(CallError::Connect)
     }
 
     pub(super) fn over(stream: Link) -> Self {

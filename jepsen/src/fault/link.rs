@@ -23,12 +23,14 @@ use ottla::wire::messages::sasl_authenticate::SaslAuthenticateRequest;
 use ottla::wire::messages::sasl_handshake::SaslHandshakeRequest;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::client::Connection;
 
-/// The caller limits the time of the whole login.
-const ANSWER_WITHIN: Duration = Duration::from_mins(1);
+/// The time for each step of a TLS handshake and a login. All clients hash their passwords on one thread, so with a short limit they
+/// would time out together and begin again without end.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Debug + Send + Unpin {}
 
@@ -81,15 +83,20 @@ pub(super) fn secure(
     ])
 }
 
-pub(crate) async fn connect(address: SocketAddr) -> io::Result<Link> {
-    let socket = TcpStream::connect(address).await?;
+/// How much longer an exchange may take because of logins, its own or those of the thread's other clients.
+pub(super) fn login_delay() -> Duration {
+    CREDENTIALS.with_borrow(|it| it.as_ref().map_or(Duration::ZERO, |_| ANSWER_WITHIN))
+}
+
+/// Opens a TCP connection `within` the given time, and then secures it.
+pub(crate) async fn connect(address: SocketAddr, within: Duration) -> io::Result<Link> {
+    let socket = timeout(within, TcpStream::connect(address)).await??;
     socket.set_nodelay(true)?;
     let Some((tls, login)) = CREDENTIALS.with_borrow(Clone::clone) else {
         return Ok(Box::new(socket));
     };
-    let stream = TlsConnector::from(tls.current())
-        .connect(address.ip().into(), socket)
-        .await?;
+    let handshake = TlsConnector::from(tls.current()).connect(address.ip().into(), socket);
+    let stream = timeout(ANSWER_WITHIN, handshake).await??;
     let mut connection = Connection::over(Box::new(stream));
     log_in(&mut connection, &login)
         .await

@@ -19,6 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use super::client::{CallError, Connection};
 use super::leaders::Leaders;
+use super::link::login_delay;
 use super::outcome::Trouble;
 use super::recorder::Recorder;
 use super::scenario::met;
@@ -266,9 +267,12 @@ impl Shared {
     pub(super) async fn follow(self: Rc<Self>, address: SocketAddr) {
         let mut connection = None;
         loop {
-            if timeout(REFRESH_WITHIN, self.look(address, &mut connection))
-                .await
-                .is_err()
+            if timeout(
+                REFRESH_WITHIN + login_delay(),
+                self.look(address, &mut connection),
+            )
+            .await
+            .is_err()
             {
                 connection = None;
             }
@@ -315,7 +319,9 @@ impl Shared {
             allow_auto_topic_creation: false,
             ..MetadataRequest::default()
         };
-        let answer = connection.call(&request, REFRESH_WITHIN).await?;
+        let answer = connection
+            .call(&request, REFRESH_WITHIN + login_delay())
+            .await?;
         let response = answer.decode()?;
         let topics = response.topics.iter();
         let topics: Vec<_> = topics
@@ -337,7 +343,9 @@ impl Shared {
                 partitions: vec![RequestedPartitionData::default()],
             }],
         };
-        let answer = connection.call(&request, REFRESH_WITHIN).await?;
+        let answer = connection
+            .call(&request, REFRESH_WITHIN + login_delay())
+            .await?;
         let response = answer.decode()?;
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         let quorum = partitions.next();

@@ -288,7 +288,7 @@ impl Client {
         }
         let connecting = async {
             let address = self.run.address(node).ok_or(io::ErrorKind::NotFound)?;
-            timeout(CONNECT_WITHIN, link::connect(address)).await?
+            link::connect(address, CONNECT_WITHIN).await
         };
         let connected = connecting.await;
         connected.map_err(|error| Trouble::Unsent(format!("connect to node {node}: {error}")))
