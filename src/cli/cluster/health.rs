@@ -123,7 +123,9 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
 
 /// The time that a node has for one answer. A node that hangs must not use up the whole timeout, but a longer timeout must help a slow node.
 fn answer_time(timeout: Duration) -> Duration {
-    ANSWER_WITHIN.max(timeout / 20).min(timeout)
+    (timeout / 20)
+        .clamp(ANSWER_WITHIN, ANSWER_WITHIN * 10)
+        .min(timeout)
 }
 
 /// What is missing now, and whether that is a refused login. A node that waits for its cluster accepts and does not answer: the next one is asked then.
@@ -198,6 +200,6 @@ mod tests {
     #[test]
     fn a_longer_timeout_gives_a_node_more_time_to_answer() {
         let seconds = |timeout| answer_time(Duration::from_secs(timeout)).as_secs();
-        assert_eq!([1, 10, 60, 120, 600].map(seconds), [1, 3, 3, 6, 30]);
+        assert_eq!([1, 60, 120, 600, 3600].map(seconds), [1, 3, 6, 30, 30]);
     }
 }
