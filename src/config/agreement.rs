@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ottla_metadata::{BrokerId, MetadataImage, Overrides};
 
-use crate::describe::{self, ConfigEntry};
+use crate::describe::{self, ConfigEntry, Synonym};
 use crate::key::list_items;
 use crate::{ConfigSource, Layers, NodeConfig, broker_keys, topic_keys};
 
@@ -195,15 +195,22 @@ pub fn topic_entries(
 ) -> Vec<ConfigEntry> {
     let mut agreed = topic_overrides(layers, image);
     let mut entries = describe::topic_entries(layers, replication_factor);
-    for entry in entries
+    for (entry, key) in entries
         .iter_mut()
-        .filter(|it| it.source != ConfigSource::Topic)
+        .zip(topic_keys::TOPIC_KEYS)
+        .filter(|(it, _)| it.source != ConfigSource::Topic)
     {
         if let Some(value) = agreed
             .remove(&*entry.name)
             .filter(|it| entry.value.as_ref() != Some(it))
         {
             (entry.value, entry.source) = (Some(value), ConfigSource::Static);
+            let winner = key.synonyms.first().map(|it| Synonym {
+                name: it.broker.to_owned(),
+                value: entry.value.clone(),
+                source: entry.source,
+            });
+            entry.synonyms.splice(..0, winner);
         }
     }
     entries

@@ -34,10 +34,13 @@ fn retention_keeps_more_until_all_nodes_agree() {
     }];
     let request = DescribeConfigsRequest {
         resources,
+        include_synonyms: true,
         ..DescribeConfigsRequest::default()
     };
     lab.connect(3).call(4, &request, |it| {
-        assert_eq!(it.results[0].configs[0].value.as_deref(), Some("604800000"));
+        let described = &it.results[0].configs[0];
+        assert_eq!(described.value.as_deref(), Some("604800000"));
+        assert_eq!(described.synonyms[0].value, described.value);
     });
     lab.run("broker config set log.retention.ms=1", "");
     lab.until_cured("settings-differ");
