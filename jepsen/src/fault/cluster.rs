@@ -241,7 +241,7 @@ impl Cluster {
         };
         let node = self.nodes.get_mut(&id).context("no such node")?;
         node.is_stopping = false;
-        node.log.epoch = None;
+        (node.log.epoch, node.log.had_no_room_to_start) = (None, false);
         let log = File::options().append(true).open(node.log.path());
         let log = log.with_context(|| format!("open {}", node.log.path().display()))?;
         let (program, is_lossy) = match (node.build, &self.options.lossy) {
