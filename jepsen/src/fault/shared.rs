@@ -267,12 +267,9 @@ impl Shared {
     pub(super) async fn follow(self: Rc<Self>, address: SocketAddr) {
         let mut connection = None;
         loop {
-            if timeout(
-                REFRESH_WITHIN + login_delay(),
-                self.look(address, &mut connection),
-            )
-            .await
-            .is_err()
+            if timeout(look_within(), self.look(address, &mut connection))
+                .await
+                .is_err()
             {
                 connection = None;
             }
@@ -319,9 +316,7 @@ impl Shared {
             allow_auto_topic_creation: false,
             ..MetadataRequest::default()
         };
-        let answer = connection
-            .call(&request, REFRESH_WITHIN + login_delay())
-            .await?;
+        let answer = connection.call(&request, look_within()).await?;
         let response = answer.decode()?;
         let topics = response.topics.iter();
         let topics: Vec<_> = topics
@@ -343,9 +338,7 @@ impl Shared {
                 partitions: vec![RequestedPartitionData::default()],
             }],
         };
-        let answer = connection
-            .call(&request, REFRESH_WITHIN + login_delay())
-            .await?;
+        let answer = connection.call(&request, look_within()).await?;
         let response = answer.decode()?;
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         let quorum = partitions.next();
@@ -370,4 +363,9 @@ fn is_whole(topic: &MetadataResponseTopic<'_>) -> bool {
     partitions.all(|partition| {
         partition.leader_id >= 0 && partition.isr_nodes.len() == partition.replica_nodes.len()
     })
+}
+
+/// The time that a node has to describe the cluster. The logins of other clients can delay its answer.
+fn look_within() -> Duration {
+    REFRESH_WITHIN + login_delay()
 }
