@@ -165,13 +165,15 @@ impl Router {
                 continue;
             };
             match described.get(&**lane.replica.topic()) {
-                Some(Ok(settings)) => {
+                Some(answer) => {
                     let mut progress = lane.progress.borrow_mut();
-                    progress.source_tombstones_last = tombstones_last(settings);
+                    if let Ok(settings) = answer {
+                        progress.source_tombstones_last = tombstones_last(settings);
+                    }
                     progress.source_asked_at = Some(clock::wall());
                 }
                 None if lane.is_active() && lane.route().is_none() => continue,
-                _ => {}
+                None => {}
             }
             let is_other = !topic.error.is_error() && !is_same_topic(&lane.state.borrow(), topic);
             match (lane.is_active(), is_other) {

@@ -72,7 +72,7 @@ pub(super) struct Progress {
     starts: Option<Range<Offset>>,
     /// The source's own `delete.retention.ms` when fetching last began. The local setting may be from before a pause.
     pub(super) source_tombstones_last: Option<Duration>,
-    /// When that setting was read. Before this time, the source may have had a value that the mirror never saw.
+    /// When the mirror asked for that setting, even in vain. Before this time, the source may have had a value that the mirror never saw.
     pub(super) source_asked_at: Option<WallMillis>,
     latest: Option<Sighting>,
     /// The oldest sighting that the local log has not reached.
@@ -192,13 +192,16 @@ impl Progress {
 
     /// Whether the source has received this batch and let its delete horizon pass, all since the copy was last safe. This reveals a
     /// short `delete.retention.ms` that the source had only while the mirror was not looking.
-    pub(super) fn has_expired_unseen(&self, header: &BatchHeader, now: WallMillis) -> bool {
+    fn has_expired_unseen(&self, header: &BatchHeader, now: WallMillis) -> bool {
+        let is_newer = self.complete_at.max(Some(header.max_timestamp())) >= self.safe_since;
+        is_newer && self.has_expired_since_safe(header, now)
+    }
+
+    /// Whether the delete horizon of this batch has passed since the copy was last safe, however old its records are.
+    pub(super) fn has_expired_since_safe(&self, header: &BatchHeader, now: WallMillis) -> bool {
         self.safe_since
             .zip(header.delete_horizon())
-            .is_some_and(|(since, horizon)| {
-                let is_newer = self.complete_at >= Some(since) || header.max_timestamp() >= since;
-                is_newer && (since..=now).contains(&horizon)
-            })
+            .is_some_and(|(since, horizon)| (since..=now).contains(&horizon))
     }
 
     /// The source has sent records, as the leader in `source_epoch`. The lane also checks them for lost markers.

@@ -81,7 +81,8 @@ impl Lane {
                 .map_or(start, |it| it.base_offset.max(start));
             let is_own = |it: &BatchHeader| it.producer_id() == Some(id);
             // The only trace of a purge can lie far ahead, behind the producer's next commit.
-            let shows_purge = |it: &BatchHeader| self.progress.borrow().has_expired_unseen(it, now);
+            let shows_purge =
+                |it: &BatchHeader| self.progress.borrow().has_expired_since_safe(it, now);
             if !has_batch(source, last..last.next().min(log.end), is_own).await?
                 && !has_batch(source, start..last, is_own).await?
                 && (is_late || has_batch(source, log.end..source_end, shows_purge).await?)

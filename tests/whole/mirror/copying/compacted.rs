@@ -5,12 +5,20 @@ use std::process::Child;
 
 use ottla_storage::batch::Batches;
 
+use crate::lab::secured::AUTHORIZER;
 use crate::lab::{Lab, until, until_answer};
 use crate::mirror::{await_partition, batches, create, node, read};
 
+const SOURCE: [&str; 3] = [
+    "log.cleaner.backoff.ms=20",
+    AUTHORIZER,
+    "allow.everyone.if.no.acl.found=true",
+];
+const END_PURGE: &str = "topic alter t --set delete.retention.ms=86400000";
+
 /// A source, its paused copy, and a producer whose open transaction has the offsets 1 and 2 in both.
 fn paused_in_a_transaction() -> (Lab, Lab, Child) {
-    let (source, target) = (node(&["log.cleaner.backoff.ms=20"]), node(&[]));
+    let (source, target) = (node(&SOURCE), node(&[]));
     source.run("topic create t -p 1 -c cleanup.policy=compact -c segment.ms=1 -c min.cleanable.dirty.ratio=0", "");
     // The cleaner always keeps the first batch of a leader epoch.
     source.run("produce t -K :", "plain:a\n");
@@ -55,25 +63,53 @@ fn a_transaction_that_the_source_still_has_is_copied_across_a_gap() {
 
 #[test]
 fn a_later_commit_never_takes_the_place_of_a_lost_abort_marker() {
-    assert_stops_at_a_lost_marker(1);
+    assert_stops_at_a_lost_marker(|_, _| {});
 }
 
 /// The mirror judged by the source's present setting, and the copy showed the aborted records as committed.
 #[test]
 fn a_purge_of_markers_during_a_pause_stops_the_mirror() {
-    assert_stops_at_a_lost_marker(86_400_000);
+    assert_stops_at_a_lost_marker(|source, _| {
+        source.run(END_PURGE, "");
+    });
 }
 
-/// The source has this `delete.retention.ms` when the mirror resumes.
-fn assert_stops_at_a_lost_marker(retention_ms: u32) {
-    let (source, target, mut producer) = paused_in_a_transaction();
+#[test]
+fn a_purge_is_found_although_the_source_hides_its_settings() {
+    assert_stops_at_a_lost_marker(|source, _| {
+        source.run("acl add --allow ANONYMOUS --operation read --topic t", "");
+    });
+}
+
+#[test]
+fn a_purge_is_found_after_a_restart_although_its_only_trace_has_an_old_timestamp() {
+    assert_stops_at_a_lost_marker(|source, target| {
+        until("only old tombstones have a delete horizon", || {
+            source.run(
+                "produce t --input json",
+                r#"{"key": "gone", "value": null, "timestamp": 1000000000000}"#,
+            );
+            // Only a record with a current timestamp rolls the segment.
+            source.run("produce t -K :", "roll:now\n");
+            let bytes = batches(source);
+            let expiring = Batches::new(&bytes)
+                .flatten()
+                .map(|it| *it.header())
+                .filter(|it| it.delete_horizon().is_some());
+            expiring.map(|it| it.max_timestamp().as_millis()).max() == Some(1_000_000_000_000)
+        });
+        source.run(END_PURGE, "");
+        target.stop_and_restart(1);
+    });
+}
+
+/// `before_resuming` gets the source and the target, once the source has removed the marker.
+fn assert_stops_at_a_lost_marker(before_resuming: impl FnOnce(&Lab, &mut Lab)) {
+    let (source, mut target, mut producer) = paused_in_a_transaction();
     producer.kill().unwrap();
     producer.wait().unwrap();
     compact(&source);
-    source.run(
-        &format!("topic alter t --set delete.retention.ms={retention_ms}"),
-        "",
-    );
+    before_resuming(&source, &mut target);
     target.run("mirror resume m", "");
     let reason = await_partition(&target, "state", "stopped")["reason"].to_string();
     assert!(
