@@ -115,6 +115,13 @@ def kill_group(process: subprocess.Popen[bytes]) -> None:
         process.wait()
 
 
+def freeze(process: subprocess.Popen[Any]) -> None:
+    """Returns when all threads of the process have stopped. On a busy machine, they can run for a while after SIGSTOP."""
+    process.send_signal(signal.SIGSTOP)
+    if process.returncode is None:
+        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+
 def kill_servers(below: Path = Path("/")) -> None:
     for process, data in list(LAUNCHED.items()):
         if data.absolute().is_relative_to(below):
