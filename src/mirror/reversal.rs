@@ -16,6 +16,7 @@ use super::source::{Offsets, explained};
 use super::starts::retained_below;
 use super::status::set_aside;
 use super::sync::Syncer;
+use super::topics::is_same_topic;
 use super::{freeze, groups, origin};
 use crate::broker::apply::topic_config;
 use crate::clock;
@@ -500,9 +501,11 @@ fn check(
     copy: &TopicStatus,
 ) -> Result<()> {
     let name = own.name();
+    // Epochs tell the order only if one topic is a copy of the other. A topic from a backup has a promotion with unrelated epochs.
     let promotions = image
         .mirrors()
         .topic(own.id())
+        .filter(|it| is_same_topic(it, source) || copy.source_id == own.id().to_string())
         .and_then(|it| it.promotion())
         .zip(copy.promotion.as_ref());
     ensure!(

@@ -13,7 +13,7 @@ use crate::lab::Lab;
 use crate::restore::restore;
 use crate::tiering::SETTINGS;
 
-fn lab_with(settings: &[&str]) -> Lab {
+pub(crate) fn lab_with(settings: &[&str]) -> Lab {
     Lab::with(&[&SETTINGS[..], settings].concat())
 }
 
@@ -24,7 +24,7 @@ fn three_with(settings: &[&str]) -> Lab {
 }
 
 /// Makes a backup, and returns its id.
-fn back_up(lab: &Lab) -> String {
+pub(crate) fn back_up(lab: &Lab) -> String {
     lab.json("backup now")["moment_ms"].to_string()
 }
 

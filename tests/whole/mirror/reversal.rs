@@ -9,6 +9,7 @@ use super::{
     allows, assert_has, await_partition, await_records, commit, committed, create, guarded,
     mirror_of, node, run_all, source, status, verified,
 };
+use crate::backups::{back_up, lab_with};
 use crate::lab::records::{batch, produce};
 use crate::lab::run::finish;
 use crate::lab::{Lab, copy_directory, until, until_answer};
@@ -102,6 +103,32 @@ fn topics_that_cannot_be_cut_are_kept_and_copied_again() {
         east.run(&format!("topic restore {name} --as old-{name}"), "");
         assert_eq!(records(&east, &format!("old-{name}")), expected);
     }
+}
+
+/// The restore counted as the later promotion, so neither cluster could follow the other.
+#[test]
+fn a_topic_from_a_backup_does_not_make_its_cluster_the_active_one() {
+    let east = lab_with(&[]);
+    east.run("produce t", "a\n");
+    back_up(&east);
+    let west = mirror_of(&east);
+    west.run("mirror promote m --force --yes", "");
+    west.run("produce t", "b\n");
+    run_all(&east, &["topic delete t --yes", "backup restore t"]);
+
+    let receipt = east.json(&create(&west, "--reverse --yes"));
+    assert!(topic(&receipt, "t")["kept"].is_object(), "{receipt}");
+    await_records(&east, "a\nb\n");
+
+    east.run("mirror promote m --force --yes", "");
+    east.try_run(
+        &format!(
+            "mirror create wrong --source {} --reverse --yes",
+            west.address(1)
+        ),
+        "",
+    )
+    .assert_failed(&["this is the active cluster"]);
 }
 
 #[test]
