@@ -305,7 +305,7 @@ impl<C: Fn() -> bool> Mover<C> {
             if !self.is_served(replica) {
                 return Err(failure);
             }
-            // It could not be closed in order.
+            // It could not be closed in order. The directory would scan it only when it has room, which further moves may have to make.
             if failure == OpenFailure::Unrecovered && !std::mem::replace(&mut is_scanned, true) {
                 let scanned = home.recover(&config);
                 scanned.map_err(|_| OpenFailure::Offline)?;

@@ -98,8 +98,13 @@ fn scan(directory: &Arc<Directory>, catalog: &Arc<Catalog>, key: LogKey, config:
     directory.events.partition(key, event);
 }
 
-/// What stopped the scan passes. The few logs that met it are scanned on the I/O thread: the others are long done.
-fn scan_later(directory: &Arc<Directory>, catalog: &Arc<Catalog>, key: LogKey, config: &Config) {
+/// Scans a log once a shortage has passed. Few logs need this, so the I/O thread does it.
+pub(super) fn scan_later(
+    directory: &Arc<Directory>,
+    catalog: &Arc<Catalog>,
+    key: LogKey,
+    config: &Config,
+) {
     let (catalog, config) = (Arc::clone(catalog), Arc::clone(config));
     directory.after(RETRY_AFTER, move |directory| {
         if directory.is_offline() {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::recover::scan_later;
 use super::{Done, LogDir, LogStatus, worker};
 use crate::checkpoint::{
     LOG_START_FILE, LogName, RECOVERY_POINT_FILE, REPLICATION_FILE, encode_offsets,
@@ -19,7 +20,7 @@ use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
 use crate::log::PartitionLog;
 
-/// Why a log was not closed in order. It will be scanned at the next start.
+/// Why a log was not closed in order. It is scanned when the shortage has passed, or else at the next start.
 #[derive(Debug, thiserror::Error)]
 pub enum CloseError {
     /// The disk is full.
@@ -53,6 +54,7 @@ impl LogDir {
         let catalog = Arc::clone(&self.catalog);
         let (key, topic) = (log.key(), Arc::clone(&log.shared().topic));
         let unsynced_bytes = log.shared().unsynced_bytes();
+        let config = Arc::clone(log.config());
         let work = move |directory: &Arc<Directory>| -> Job {
             let result = match directory.failure() {
                 Some(_) => Err(CloseError::Offline),
@@ -66,13 +68,14 @@ impl LogDir {
                     error
                 }),
             };
-            let status = if result.is_ok() {
-                LogStatus::Closed
-            } else {
-                LogStatus::Unrecovered
-            };
-            Box::new(move |_| {
-                catalog.set(key, status);
+            Box::new(move |directory| {
+                if result.is_ok() {
+                    catalog.set(key, LogStatus::Closed);
+                } else {
+                    // Until its scan, the log can neither be opened nor give up its name.
+                    catalog.set(key, LogStatus::Unrecovered);
+                    scan_later(directory, &catalog, key, &config);
+                }
                 done(result);
             })
         };

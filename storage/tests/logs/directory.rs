@@ -232,6 +232,29 @@ fn a_scan_that_met_a_full_disk_is_done_again() {
     assert!(bench.create(key(0), &config).is_ok());
 }
 
+/// Nothing scanned such a log before the next start, so a topic that was deleted and restored lacked a replica.
+#[test]
+fn a_log_that_was_closed_on_a_full_disk_opens_when_there_is_room() {
+    let disk = SimDisk::new();
+    let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+    let mut log = bench.create(key(0), &small_config()).unwrap();
+    let written = append_many(&mut log, 30);
+    bench.settle();
+    disk.limit_space(Some(0));
+    bench
+        .dir
+        .close(log, Box::new(|closed| assert!(closed.is_err())));
+    bench.dir.run_pending();
+    assert_eq!(bench.dir.unrecovered(), [key(0)]);
+    disk.limit_space(None);
+    for _ in 0..3 {
+        bench.clock.advance(Duration::from_secs(1));
+        bench.dir.run_pending();
+    }
+    let log = bench.create(key(0), &small_config()).unwrap();
+    assert_eq!(contents(&log), written);
+}
+
 /// A truncation that met a full disk was done again after its log had gone, and took the directory with it, or the files
 /// of the next log of that name.
 #[test]
