@@ -1,5 +1,6 @@
 //! The data directory of a node that does not run, for tools. Opening it takes the node's lock, and repairs and removes nothing.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,11 +8,13 @@ use std::sync::Arc;
 use super::identity::Identity;
 use super::start::{StartError, fault, lock};
 use super::{names, remove};
+use crate::clean_shutdown;
 use crate::fs::{File, Fs, OpenMode};
-use crate::ids::{LeaderEpoch, LogId};
+use crate::ids::{LeaderEpoch, LogId, Offset};
 use crate::journal::LogKey;
 use crate::meta_properties::{MetaProperties, guard};
 use crate::recovery::{OpenError, epochs, read_metadata};
+use crate::segment::scan::HeaderScan;
 use crate::segment::{FileKind, Home};
 
 /// A locked data directory.
@@ -32,7 +35,7 @@ pub struct StoredLog {
     pub topic: String,
     /// The size of its segments.
     pub bytes: u64,
-    /// The last leader epoch in its checkpoint.
+    /// The last leader epoch in its checkpoint or its batches.
     pub last_epoch: Option<LeaderEpoch>,
     /// Whether it was set aside.
     pub is_stray: bool,
@@ -82,14 +85,15 @@ impl StoppedDir {
     pub fn logs(&self) -> Result<Vec<StoredLog>, StartError> {
         let mut logs = Vec::new();
         let entries = self.fs.list(&self.path).map_err(at(&self.path))?;
+        let was_clean = entries.iter().any(|it| it.name == clean_shutdown::FILE);
         for entry in entries.iter().filter(|entry| entry.is_dir) {
-            let log = self.read_log(&entry.name);
+            let log = self.read_log(&entry.name, was_clean);
             logs.extend(log.map_err(at(&self.path.join(&entry.name)))?);
         }
         Ok(logs)
     }
 
-    fn read_log(&self, name: &str) -> io::Result<Option<StoredLog>> {
+    fn read_log(&self, name: &str, was_clean: bool) -> io::Result<Option<StoredLog>> {
         let former = names::before_stray(name);
         let Some((topic, partition)) = names::parse_log_dir_name(former.unwrap_or(name)) else {
             return Ok(None);
@@ -100,25 +104,25 @@ impl StoppedDir {
             Ok(None) | Err(OpenError::DamagedMetadata(_)) => LogId::new(uuid::Uuid::nil()),
             Err(error) => return Err(io::Error::other(error)),
         };
-        let mut bytes = 0;
+        let mut segments = BTreeMap::new();
         for file in self.fs.list(&dir)? {
-            if matches!(FileKind::parse(&file.name), Some((_, FileKind::Log))) {
-                bytes += self
-                    .fs
-                    .open(&dir.join(file.name), OpenMode::Read)?
-                    .stat()?
-                    .len;
+            if let Some((base, FileKind::Log)) = FileKind::parse(&file.name) {
+                let file = self.fs.open(&dir.join(file.name), OpenMode::Read)?;
+                segments.insert(base, file.stat()?.len);
             }
         }
-        let epochs = epochs::read(&Home::new(Arc::clone(&self.fs), dir.clone()));
+        let home = Home::new(Arc::clone(&self.fs), dir.clone());
+        let checkpoint = epochs::read(&home).map_err(io::Error::other)?;
+        let mut last_epoch = checkpoint.latest().map(|it| it.epoch);
+        // The checkpoint can lag behind the batches, unless the log was closed in order.
+        if !was_clean || former.is_some() || last_epoch.is_none() {
+            last_epoch = last_epoch.max(last_epoch_in(&home, &segments)?);
+        }
         Ok(Some(StoredLog {
             key: LogKey { log, partition },
             topic: names::unparked(topic).to_owned(),
-            bytes,
-            last_epoch: epochs
-                .map_err(io::Error::other)?
-                .latest()
-                .map(|it| it.epoch),
+            bytes: segments.values().sum(),
+            last_epoch,
             is_stray: former.is_some(),
             is_parked: names::unparked(topic) != topic,
             dir,
@@ -144,6 +148,22 @@ impl StoppedDir {
             .and_then(|()| self.fs.sync_dir(&self.path))
             .map_err(at(&stray.dir))
     }
+}
+
+/// The highest leader epoch in the last segment that begins with a batch. `segments` has the size for each base offset.
+fn last_epoch_in(home: &Home, segments: &BTreeMap<Offset, u64>) -> io::Result<Option<LeaderEpoch>> {
+    for (base, size) in segments.iter().rev() {
+        let file = home
+            .fs
+            .open(&home.path(*base, FileKind::Log), OpenMode::Read)?;
+        let mut scan = HeaderScan::new(&*file, 0, *size);
+        // A torn or unreadable end must not prevent a recovery. The node checks the epochs again when it opens the log.
+        let headers = std::iter::from_fn(|| scan.next().ok()?);
+        if let Some(epoch) = headers.filter_map(|(_, it)| it.leader_epoch()).max() {
+            return Ok(Some(epoch));
+        }
+    }
+    Ok(None)
 }
 
 fn at(path: &Path) -> impl FnOnce(io::Error) -> StartError {

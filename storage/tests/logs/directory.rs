@@ -10,7 +10,9 @@ use ottla_storage::journal::LogKey;
 use ottla_storage::log::{
     FlushConfig, LeaderAppend, LogConfig, PrepareError, RetentionConfig, WriteError,
 };
-use ottla_storage::log_dir::{IdentityError, LogDir, LogDirOptions, StartError, StopError, Tuning};
+use ottla_storage::log_dir::{
+    IdentityError, LogDir, LogDirOptions, StartError, StopError, StoppedDir, Tuning,
+};
 use ottla_storage::producer_state::{AppendOrigin, TxnContext};
 use ottla_storage::validate::Policy;
 use ottla_storage::{DirectoryEvent, DirectoryId, LogEvent, LogEvents, LogId, OpenError};
@@ -230,6 +232,21 @@ fn a_scan_that_met_a_full_disk_is_done_again() {
     };
     assert_eq!(bench.events.of(key(0)), [recovered]);
     assert!(bench.create(key(0), &config).is_ok());
+}
+
+/// A recovery of the quorum read only the checkpoint, and chose a lower epoch than the log had. The replica then went offline.
+#[test]
+fn a_stopped_directory_knows_an_epoch_that_only_the_batches_have() {
+    let disk = SimDisk::new();
+    let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+    let mut log = bench.create(key(0), &small_config()).unwrap();
+    append_many(&mut log, 30);
+    bench.settle();
+    append_values(&mut log, epoch(500), &["late"]);
+    disk.kill();
+    drop((log, bench));
+    let stopped = StoppedDir::open(Arc::new(disk.mount()), Path::new(DATA), 1).unwrap();
+    assert_eq!(stopped.logs().unwrap()[0].last_epoch, Some(epoch(500)));
 }
 
 /// Nothing scanned such a log before the next start, so a topic that was deleted and restored lacked a replica.
