@@ -200,6 +200,9 @@ mod tests {
     #[test]
     fn a_longer_timeout_gives_a_node_more_time_to_answer() {
         let seconds = |timeout| answer_time(Duration::from_secs(timeout)).as_secs();
-        assert_eq!([1, 60, 120, 600, 3600].map(seconds), [1, 3, 6, 30, 30]);
+        assert_eq!(
+            [1, 10, 60, 120, 600, 3600].map(seconds),
+            [1, 3, 3, 6, 30, 30]
+        );
     }
 }
