@@ -8,10 +8,9 @@ use std::sync::Arc;
 use super::identity::Identity;
 use super::start::{StartError, fault, lock};
 use super::{names, remove};
-use crate::clean_shutdown;
 use crate::fs::{File, Fs, OpenMode};
 use crate::ids::{LeaderEpoch, LogId, Offset};
-use crate::journal::LogKey;
+use crate::journal::{self, LogKey, LogState};
 use crate::meta_properties::{MetaProperties, guard};
 use crate::recovery::{OpenError, epochs, read_metadata};
 use crate::segment::scan::HeaderScan;
@@ -35,7 +34,7 @@ pub struct StoredLog {
     pub topic: String,
     /// The size of its segments.
     pub bytes: u64,
-    /// The last leader epoch in its checkpoint or its batches.
+    /// The last leader epoch in its checkpoint, its batches or the journal.
     pub last_epoch: Option<LeaderEpoch>,
     /// Whether it was set aside.
     pub is_stray: bool,
@@ -85,15 +84,28 @@ impl StoppedDir {
     pub fn logs(&self) -> Result<Vec<StoredLog>, StartError> {
         let mut logs = Vec::new();
         let entries = self.fs.list(&self.path).map_err(at(&self.path))?;
-        let was_clean = entries.iter().any(|it| it.name == clean_shutdown::FILE);
+        let states = self.journal_states()?;
         for entry in entries.iter().filter(|entry| entry.is_dir) {
-            let log = self.read_log(&entry.name, was_clean);
+            let log = self.read_log(&entry.name, &states);
             logs.extend(log.map_err(at(&self.path.join(&entry.name)))?);
         }
         Ok(logs)
     }
 
-    fn read_log(&self, name: &str, was_clean: bool) -> io::Result<Option<StoredLog>> {
+    fn journal_states(&self) -> Result<BTreeMap<LogKey, LogState>, StartError> {
+        let path = self.path.join(journal::FILE_NAME);
+        match self.fs.open(&path, OpenMode::Read) {
+            Ok(file) => Ok(journal::replay(&*file, &path, None)?.logs),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeMap::new()),
+            Err(error) => Err(at(&path)(error)),
+        }
+    }
+
+    fn read_log(
+        &self,
+        name: &str,
+        states: &BTreeMap<LogKey, LogState>,
+    ) -> io::Result<Option<StoredLog>> {
         let former = names::before_stray(name);
         let Some((topic, partition)) = names::parse_log_dir_name(former.unwrap_or(name)) else {
             return Ok(None);
@@ -113,13 +125,22 @@ impl StoppedDir {
         }
         let home = Home::new(Arc::clone(&self.fs), dir.clone());
         let checkpoint = epochs::read(&home).map_err(io::Error::other)?;
-        let mut last_epoch = checkpoint.latest().map(|it| it.epoch);
-        // The checkpoint can lag behind the batches, unless the log was closed in order.
-        if !was_clean || former.is_some() || last_epoch.is_none() {
-            last_epoch = last_epoch.max(last_epoch_in(&home, &segments)?);
+        let key = LogKey { log, partition };
+        // The checkpoint can lag behind. The journal knows the epochs of the synced batches, and an epoch that has no batch yet.
+        let state = states
+            .get(&key)
+            .filter(|it| former.is_none() && it.last_epoch.is_some());
+        let mut last_epoch = checkpoint
+            .latest()
+            .map(|it| it.epoch)
+            .max(state.and_then(|it| it.last_epoch));
+        let end = segments.last_key_value();
+        if state.is_none_or(|it| it.is_dirty || end != Some((&it.active_base, &it.active_size))) {
+            let from = state.map_or(Offset::ZERO, |it| it.recovery_point);
+            last_epoch = last_epoch.max(last_epoch_in(&home, &segments, from)?);
         }
         Ok(Some(StoredLog {
-            key: LogKey { log, partition },
+            key,
             topic: names::unparked(topic).to_owned(),
             bytes: segments.values().sum(),
             last_epoch,
@@ -150,8 +171,12 @@ impl StoppedDir {
     }
 }
 
-/// The highest leader epoch in the last segment that begins with a batch. `segments` has the size for each base offset.
-fn last_epoch_in(home: &Home, segments: &BTreeMap<Offset, u64>) -> io::Result<Option<LeaderEpoch>> {
+/// The highest leader epoch in the last segment that has a batch at or after `from`. `segments` has the size for each base offset.
+fn last_epoch_in(
+    home: &Home,
+    segments: &BTreeMap<Offset, u64>,
+    from: Offset,
+) -> io::Result<Option<LeaderEpoch>> {
     for (base, size) in segments.iter().rev() {
         let file = home
             .fs
@@ -159,8 +184,10 @@ fn last_epoch_in(home: &Home, segments: &BTreeMap<Offset, u64>) -> io::Result<Op
         let mut scan = HeaderScan::new(&*file, 0, *size);
         // A torn or unreadable end must not prevent a recovery. The node checks the epochs again when it opens the log.
         let headers = std::iter::from_fn(|| scan.next().ok()?);
-        if let Some(epoch) = headers.filter_map(|(_, it)| it.leader_epoch()).max() {
-            return Ok(Some(epoch));
+        let later = headers.filter(|(_, it)| it.last_offset() >= from);
+        let epoch = later.filter_map(|(_, it)| it.leader_epoch()).max();
+        if epoch.is_some() || *base <= from {
+            return Ok(epoch);
         }
     }
     Ok(None)

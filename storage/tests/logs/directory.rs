@@ -11,7 +11,7 @@ use ottla_storage::log::{
     FlushConfig, LeaderAppend, LogConfig, PrepareError, RetentionConfig, WriteError,
 };
 use ottla_storage::log_dir::{
-    IdentityError, LogDir, LogDirOptions, StartError, StopError, StoppedDir, Tuning,
+    IdentityError, LogDir, LogDirOptions, StartError, StopError, StoppedDir, StoredLog, Tuning,
 };
 use ottla_storage::producer_state::{AppendOrigin, TxnContext};
 use ottla_storage::validate::Policy;
@@ -245,8 +245,45 @@ fn a_stopped_directory_knows_an_epoch_that_only_the_batches_have() {
     append_values(&mut log, epoch(500), &["late"]);
     disk.kill();
     drop((log, bench));
+    assert_eq!(stopped_log(&disk).last_epoch, Some(epoch(500)));
+}
+
+#[test]
+fn a_stopped_directory_knows_an_epoch_that_only_the_journal_has() {
+    let disk = SimDisk::new();
+    let crowd = |it: &mut LogDirOptions| it.tuning.crowded_from = 0;
+    let bench = start_with(Arc::new(disk.mount()), Path::new(DATA), crowd).unwrap();
+    let mut log = bench.create(key(0), &small_config()).unwrap();
+    append_values(&mut log, epoch(1), &["early"]);
+    bench.settle();
+    log.assign_epoch(epoch(500));
+    bench.close(log);
+    drop(bench);
+    assert_eq!(stopped_log(&disk).last_epoch, Some(epoch(500)));
+}
+
+/// The checksum of a batch does not cover its epoch, and a recovery could not choose a higher epoch than the damaged one.
+#[test]
+fn a_stopped_directory_ignores_the_damaged_epoch_of_a_synced_batch() {
+    let disk = SimDisk::new();
+    let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+    let mut log = bench.create(key(0), &small_config()).unwrap();
+    append_values(&mut log, epoch(1), &["synced"]);
+    bench.close(log);
+    let mut log = bench.create(key(0), &small_config()).unwrap();
+    append_values(&mut log, epoch(2), &["late"]);
+    disk.kill();
+    drop((log, bench));
+    let segment = stopped_log(&disk).dir.join("00000000000000000000.log");
+    let mut bytes = disk.read(&segment).unwrap();
+    bytes[12..16].copy_from_slice(&i32::MAX.to_be_bytes());
+    disk.plant(&segment, bytes);
+    assert_eq!(stopped_log(&disk).last_epoch, Some(epoch(2)));
+}
+
+fn stopped_log(disk: &SimDisk) -> StoredLog {
     let stopped = StoppedDir::open(Arc::new(disk.mount()), Path::new(DATA), 1).unwrap();
-    assert_eq!(stopped.logs().unwrap()[0].last_epoch, Some(epoch(500)));
+    stopped.logs().unwrap().remove(0)
 }
 
 /// Nothing scanned such a log before the next start, so a topic that was deleted and restored lacked a replica.
