@@ -1,10 +1,12 @@
 //! Finds out where this cluster's logs and those of a promoted copy part.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use ottla_client::{At, Client, ClientError, Isolation, Topics};
 
 use super::source::Offsets;
+use super::verify::epoch_at;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
@@ -27,12 +29,13 @@ pub(super) async fn offsets(
 }
 
 /// Lowers each of the `shared` ends to where the leader epochs of the two logs differ, as a follower does. `epochs` has the last epoch
-/// that each pair may share.
+/// that each pair may share. Returns the partitions for which the other log no longer lists an epoch that this one knows.
 pub(super) async fn compare_epochs(
     (own, other): (&mut Client, &mut Client),
     mut epochs: Epochs,
     shared: &mut Offsets,
-) -> Result<(), ClientError> {
+) -> Result<Vec<(String, i32)>, ClientError> {
+    let mut undecided = Vec::new();
     while !epochs.is_empty() {
         let there = epoch_ends(other, &epochs).await?;
         let here = epoch_ends(
@@ -44,16 +47,42 @@ pub(super) async fn compare_epochs(
         )
         .await?;
         epochs.retain(|key, asked| {
-            let Some(((there, here), end)) =
-                there.get(key).zip(here.get(key)).zip(shared.get_mut(key))
-            else {
+            let Some((there, end)) = there.get(key).zip(shared.get_mut(key)) else {
                 return false;
             };
-            *end = there.1.min(here.1).min(*end);
+            // A log that has lost all earlier epochs answers with the asked one, which this cluster may never have reached.
+            *end = there.1.min(*end);
+            let Some(here) = here.get(key) else {
+                undecided.push(key.clone());
+                return false;
+            };
+            *end = here.1.min(*end);
             here.0 < there.0.min(std::mem::replace(asked, here.0))
         });
     }
-    Ok(())
+    Ok(undecided)
+}
+
+/// The first of these offsets whose batch has different leader epochs in the two logs, or the end of the range. A tiered log lists
+/// only the epochs of its local part, so the earlier ones have to be read from its batches.
+pub(super) async fn compare_batches(
+    (own, other): (&mut Client, &mut Client),
+    key: &(String, i32),
+    mut open: Range<i64>,
+) -> Result<i64, ClientError> {
+    // Logs that agree at an offset also agree before it, so the usual case needs one probe.
+    let mut probe = open.end - 1;
+    while !open.is_empty() {
+        let (here, there) =
+            tokio::try_join!(epoch_at(own, key, probe), epoch_at(other, key, probe))?;
+        if here.zip(there).is_some_and(|(here, there)| here != there) {
+            open.end = probe;
+        } else {
+            open.start = probe + 1;
+        }
+        probe = open.start.midpoint(open.end);
+    }
+    Ok(open.end)
 }
 
 /// The last epoch that each log has up to the given one, and its end. A log that cannot tell is left out.

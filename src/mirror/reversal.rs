@@ -223,13 +223,21 @@ impl Plan {
                 self.shared_ends.insert(key, end);
             }
         }
-        fork::compare_epochs(
+        let undecided = fork::compare_epochs(
             (&mut client, &mut sync.source.client),
             epochs,
             &mut self.shared_ends,
         )
         .await
         .context("cannot compare the leader epochs of the two clusters")?;
+        for key in undecided {
+            let common =
+                at(&starts, &key).max(at(&source_starts, &key))..at(&self.shared_ends, &key);
+            let end = fork::compare_batches((&mut client, &mut sync.source.client), &key, common)
+                .await
+                .context("cannot compare the records in tiered storage; repair the store, or delete the local topic to copy it again")?;
+            self.shared_ends.insert(key, end);
+        }
         let later = |one: &Offsets, other| {
             one.iter()
                 .filter(|(key, start)| **start > at(other, key))

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use ottla_client::mirror::{Compared, Holder, Receipt};
 use ottla_client::{At, Client, ClientError, Isolation, Topics};
+use ottla_storage::LeaderEpoch;
 use ottla_storage::batch::{Batches, EndTxnMarker};
 use siphasher::sip::SipHasher13;
 use tokio::time::Instant;
@@ -97,8 +98,8 @@ pub(super) async fn records(
     loop {
         let from = compared.next;
         let (here, there) = tokio::join!(
-            fetch(&mut own, &key, from),
-            fetch(&mut source.client, &key, from)
+            fetch(&mut own, &key, from, Isolation::ReadCommitted),
+            fetch(&mut source.client, &key, from, Isolation::ReadCommitted)
         );
         let Some((here, there)) = here.context(HERE)?.zip(there.map_err(explained)?) else {
             // Retention has passed the offset, or one log ends before the other starts.
@@ -235,11 +236,28 @@ impl Fetched {
     }
 }
 
+/// The leader epoch of the batch that holds an offset, or `None` if the offset is outside the log.
+pub(super) async fn epoch_at(
+    client: &mut Client,
+    key: &(String, i32),
+    offset: i64,
+) -> Result<Option<LeaderEpoch>, ClientError> {
+    let fetched = fetch(client, key, offset, Isolation::ReadUncommitted).await?;
+    Ok(fetched.and_then(|it| {
+        Batches::new(&it.bytes)
+            .next()?
+            .ok()?
+            .header()
+            .leader_epoch()
+    }))
+}
+
 /// `None` if the offset is outside the log.
 async fn fetch(
     client: &mut Client,
     (topic, partition): &(String, i32),
     from: i64,
+    isolation: Isolation,
 ) -> Result<Option<Fetched>, ClientError> {
     let refused = |code| ClientError::Partition {
         topic: topic.clone(),
@@ -267,7 +285,7 @@ async fn fetch(
                 }];
                 let request = FetchRequest {
                     max_bytes: FETCH_BYTES,
-                    isolation_level: Isolation::ReadCommitted.code(),
+                    isolation_level: isolation.code(),
                     topics: vec![FetchTopic {
                         topic: topic.into(),
                         topic_id: known.id,

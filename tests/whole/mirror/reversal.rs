@@ -158,6 +158,29 @@ fn a_reversal_lists_all_records_from_where_the_logs_really_part() {
 }
 
 #[test]
+fn a_reversal_keeps_a_partition_that_the_promoted_cluster_has_lost_and_filled_again() {
+    let east = source();
+    let mut west = mirror_of(&east);
+    west.run("mirror promote m --force --yes", "");
+    west.stop(1);
+    std::fs::remove_dir_all(west.data(1).join("t-0")).unwrap();
+    for file in ["partition-journal", ".kafka_cleanshutdown"] {
+        std::fs::remove_file(west.data(1).join(file)).unwrap();
+    }
+    west.start_all();
+    west.run("produce t", "x\ny\nz\n");
+
+    let receipt = east.json(&create(&west, "--reverse --yes"));
+    assert_eq!(
+        topic(&receipt, "t")["set_aside"],
+        json!([{"partition": 0, "start": 0, "end": 2}])
+    );
+    await_records(&east, "x\ny\nz\n");
+    east.run("topic restore t --as old", "");
+    assert_eq!(records(&east, "old"), "a\nb\n");
+}
+
+#[test]
 fn a_transaction_whose_marker_stayed_behind_is_named_by_both_commands() {
     let east = source();
     let west = mirror_of(&east);

@@ -95,6 +95,36 @@ fn a_reversal_cuts_a_tiered_log_at_the_end_of_its_uploads() {
     await_records(&east, "a\nb\nc\nd\n");
 }
 
+/// X6: the promoted log no longer listed the epoch in which the two logs part, so they kept different records at one offset.
+#[test]
+fn a_reversal_finds_a_fork_that_the_promoted_cluster_has_uploaded() {
+    let mut east = source();
+    east.stop(1);
+    copy_directory(&east.data(1), &east.path("snapshot"));
+    east.start_all();
+    east.run("produce t", "west\nwest\n");
+    let west = node(&SETTINGS);
+    west.run(&create(&east, ""), "");
+    await_partition(&west, "end_offset", 4);
+    west.run("mirror promote m --force --yes", "");
+    west.run("produce t", "c\n");
+    west.run(TIER, "");
+    until_local_start(&west, 1, 5);
+    east.kill(1);
+    east.wipe(1);
+    copy_directory(&east.path("snapshot"), &east.data(1));
+    east.start_all();
+    east.listen("PLAINTEXT", &SETTINGS);
+    east.run("produce t", "east\neast\n");
+
+    let receipt = east.json(&create(&west, "--reverse --yes"));
+    assert_eq!(
+        receipt["topics"][0]["set_aside"][0]["start"], 2,
+        "{receipt}"
+    );
+    await_records(&east, "a\nb\nwest\nwest\nc\n");
+}
+
 /// T4: an upload that a reversal has overtaken is never recorded, but its objects stay in the store.
 #[test]
 fn a_recovery_adopts_no_upload_that_a_reversal_has_taken_back() {
