@@ -207,9 +207,15 @@ impl Agent {
     fn publish(&self) {
         let status = has_store(&self.broker).then(|| status::of_broker(self));
         let found = status.iter().flat_map(|it| problems::entries(self, it));
-        self.reporter
-            .borrow_mut()
-            .replace(found.collect(), unchecked(sweeps::is_check_due(self)));
+        // Without a prefix and without a known reason for that, the first look at the store is still under way.
+        let is_connecting = status.is_some()
+            && self.broker.config.remote.url.is_some()
+            && self.connection().is_err()
+            && self.problems.of(problems::Subject::Store).is_none();
+        self.reporter.borrow_mut().replace(
+            found.collect(),
+            unchecked(is_connecting || sweeps::is_check_due(self)),
+        );
         self.status.store(status.map(Arc::new));
         self.broker
             .remote

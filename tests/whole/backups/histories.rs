@@ -131,6 +131,13 @@ fn a_cluster_without_metadata_finds_its_tier_or_asks_for_it() {
         fs::remove_dir_all(lab.data(1).join("raft")).unwrap();
         recover(&mut lab);
         if end == 3 {
+            let health = lab.until_health(|it| {
+                it["not_checked"] == serde_json::json!([]) && it["missing"] == serde_json::json!([])
+            });
+            assert!(
+                health.to_string().contains("ottla remote attach"),
+                "{health}"
+            );
             until_status_says(&lab, "ottla remote attach");
             lab.try_run("remote attach other", "")
                 .assert_failed(&["neither"]);
