@@ -9,6 +9,7 @@ pub mod checkpoint;
 mod checksums;
 pub mod clean_shutdown;
 pub mod compact;
+mod crc;
 mod cursor;
 mod directory;
 pub mod epoch_cache;

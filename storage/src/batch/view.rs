@@ -96,7 +96,7 @@ impl<'a> BatchView<'a> {
 
 /// The CRC of a whole batch's bytes, from the attributes on.
 pub(super) fn crc_of(batch: &[u8]) -> u32 {
-    crc32c::crc32c(batch.get(CRC_START..).unwrap_or_default())
+    crc_fast::crc32_iscsi(batch.get(CRC_START..).unwrap_or_default())
 }
 
 /// The batches that lie one after another in a buffer. The first error ends the walk.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 
 use super::entry::{AppendedBatch, ProducerEntry, RememberedBatch};
+use crate::crc::Crc32c;
 use crate::cursor::Cursor;
 use crate::ids::{Offset, ProducerEpoch, ProducerId, Sequence};
 use crate::time::WallMillis;
@@ -84,7 +85,7 @@ pub(super) fn encode(entries: &BTreeMap<ProducerId, ProducerEntry>) -> Vec<u8> {
         out.extend(entry.coordinator_epoch.to_be_bytes());
         out.extend(Offset::to_wire(entry.txn_first_offset).to_be_bytes());
     }
-    let crc = crc32c::crc32c(out.get(CRC_END..).unwrap_or_default());
+    let crc = crc_fast::crc32_iscsi(out.get(CRC_END..).unwrap_or_default());
     if let Some(slot) = out.get_mut(CRC_END - 4..CRC_END) {
         slot.copy_from_slice(&crc.to_be_bytes());
     }
@@ -109,7 +110,8 @@ pub(super) fn read(
         return Err(SnapshotError::Version { version }.into());
     }
     let claimed = c.u32().ok_or(not_whole)?;
-    let mut computed = crc32c::crc32c(c.rest());
+    let mut computed = Crc32c::new();
+    computed.update(c.rest());
     let count = c.i32().and_then(|count| usize::try_from(count).ok());
     let count = count.ok_or(not_whole)?;
     if (HEAD_SIZE + count * ENTRY_SIZE) as u64 != size {
@@ -120,7 +122,7 @@ pub(super) fn read(
     for first in (0..count).step_by(CHUNK_COUNT) {
         chunk.truncate(ENTRY_SIZE * (count - first));
         source.read_exact(&mut chunk)?;
-        computed = crc32c::crc32c_append(computed, &chunk);
+        computed.update(&chunk);
         let mut c = Cursor::new(&chunk);
         for index in first..count.min(first + CHUNK_COUNT) {
             match read_entry(&mut c) {
@@ -129,6 +131,7 @@ pub(super) fn read(
             }
         }
     }
+    let computed = computed.value();
     if claimed != computed {
         return Err(SnapshotError::Crc { claimed, computed }.into());
     }

@@ -127,7 +127,7 @@ fn check_ends(view: &LogView) -> Result<(), ReadError> {
                     segment.anchor(end),
                     16 << 10,
                 );
-                while reader.next()?.is_some() {}
+                while reader.skip()? {}
                 Ok(())
             })
         } else {

@@ -130,15 +130,17 @@ impl<'a> CheckedReader<'a> {
     pub(crate) fn next(&mut self) -> Result<Option<BatchView<'_>>, ScanError> {
         let position = self.batches.position();
         let batch = self.batches.next()?;
-        let is_right = match &batch {
-            Some(batch) => self.order.pass(position, batch.header()),
-            None => self.order.is_complete(),
-        };
-        if is_right {
-            Ok(batch)
-        } else {
-            Err(ScanError::Corrupt { position })
-        }
+        self.order
+            .check(position, batch.as_ref().map(BatchView::header))?;
+        Ok(batch)
+    }
+
+    /// Makes the same checks as [`Self::next`] without keeping the batch. Returns false at the segment's end.
+    pub(crate) fn skip(&mut self) -> Result<bool, ScanError> {
+        let position = self.batches.position();
+        let header = self.batches.skip()?;
+        self.order.check(position, header.as_ref())?;
+        Ok(header.is_some())
     }
 
     /// Confirms the base offset of the batch that was read last. Nothing else confirms it if a gap precedes it.
@@ -159,6 +161,16 @@ impl<'a> CheckedReader<'a> {
 }
 
 impl Order<'_> {
+    fn check(&mut self, position: u64, header: Option<&BatchHeader>) -> Result<(), ScanError> {
+        let is_right = match header {
+            Some(header) => self.pass(position, header),
+            None => self.is_complete(),
+        };
+        is_right
+            .then_some(())
+            .ok_or(ScanError::Corrupt { position })
+    }
+
     fn pass(&mut self, position: u64, header: &BatchHeader) -> bool {
         let (base, last) = (header.base_offset(), header.last_offset());
         let is_in_place = match self.next {

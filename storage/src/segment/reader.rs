@@ -2,7 +2,8 @@
 //!
 //! Every batch is checked (S4): what a round writes again was read whole.
 
-use crate::batch::{BatchError, BatchHeader, BatchView, CRC_START, HEADER_SIZE};
+use crate::batch::{BatchHeader, BatchView, CRC_START, HEADER_SIZE};
+use crate::crc::Crc32c;
 use crate::fs::{File, read_from_disk};
 use crate::segment::scan::ScanError;
 
@@ -88,14 +89,53 @@ impl<'a> BatchReader<'a> {
             Some(size) => size,
             None => self.read_more()?.ok_or(ScanError::Corrupt { position })?,
         };
-        let begin = self.start;
-        self.start += size;
-        self.position += size as u64;
-        let bytes = self.buffer.get(begin..self.start).unwrap_or_default();
-        match BatchView::parse(bytes) {
+        match BatchView::parse(self.advance(size)) {
             Ok(batch) if batch.is_crc_valid() => Ok(Some(batch)),
             _ => Err(corrupt),
         }
+    }
+
+    /// Checks the next batch like [`Self::next`], but piece by piece, so that the buffer never grows. Returns its header.
+    pub(crate) fn skip(&mut self) -> Result<Option<BatchHeader>, ScanError> {
+        if self.is_at_end() || self.whole_size().is_some() {
+            return Ok(self.next()?.map(|batch| *batch.header()));
+        }
+        if self.end - self.start < HEADER_SIZE {
+            self.refill()?;
+        }
+        let (position, header) = (self.position, self.peek()?);
+        let is_valid = header.size() as u64 <= self.size - position
+            && self.pass(header.size())? == Some(header.crc());
+        if is_valid {
+            Ok(Some(header))
+        } else {
+            Err(ScanError::Corrupt { position })
+        }
+    }
+
+    /// Moves past a batch whose header is in the buffer. Returns its CRC, or `None` if the file ends before it does.
+    fn pass(&mut self, size: usize) -> Result<Option<u32>, ScanError> {
+        let (mut crc, mut left) = (Crc32c::new(), size - CRC_START);
+        self.advance(CRC_START);
+        while left > 0 {
+            if self.start == self.end {
+                self.refill()?;
+            }
+            let piece = self.advance(left.min(self.end - self.start));
+            if piece.is_empty() {
+                return Ok(None);
+            }
+            crc.update(piece);
+            left -= piece.len();
+        }
+        Ok(Some(crc.value()))
+    }
+
+    fn advance(&mut self, count: usize) -> &[u8] {
+        let begin = self.start;
+        self.start += count;
+        self.position += count as u64;
+        self.buffer.get(begin..self.start).unwrap_or_default()
     }
 
     /// The size of the next batch if all of it is in the buffer.
@@ -107,47 +147,26 @@ impl<'a> BatchReader<'a> {
 
     /// Fills the buffer from the next batch on; the batch's size, or `None` if there is no whole one.
     fn read_more(&mut self) -> Result<Option<usize>, ScanError> {
-        let left = self.size - self.position;
-        self.fill(
-            self.capacity
-                .min(usize::try_from(left).unwrap_or(usize::MAX)),
-        )?;
+        self.refill()?;
         if let Some(size) = self.whole_size() {
             return Ok(Some(size));
         }
-        let unread = self.buffer.get(self.start..self.end).unwrap_or_default();
-        // A length from damaged bytes must not make us allocate more than the file holds.
-        let needed = match BatchHeader::decode(unread) {
-            Ok(header) if header.size() as u64 <= left && self.is_plausible(&header)? => {
-                header.size()
-            }
-            Ok(_) | Err(BatchError::Truncated { .. } | _) => return Ok(None),
-        };
+        let (position, needed) = (self.position, self.peek()?.size());
+        // A length from damaged bytes must not make us allocate up to a whole segment.
+        if needed as u64 > self.size - position {
+            return Ok(None);
+        }
+        if needed > UNCHECKED_BYTES_MAX {
+            self.skip()?;
+            self.seek(position);
+        }
         self.fill(needed)?;
         Ok(self.whole_size())
     }
 
-    /// Checks the CRC of a very large batch piece by piece, so that a damaged length does not allocate up to a whole segment.
-    fn is_plausible(&self, header: &BatchHeader) -> Result<bool, ScanError> {
-        if header.size() <= UNCHECKED_BYTES_MAX {
-            return Ok(true);
-        }
-        let mut chunk = vec![0; 1 << 20];
-        let (mut position, end) = (
-            self.position + CRC_START as u64,
-            self.position + header.size() as u64,
-        );
-        let mut crc = 0;
-        while position < end {
-            chunk.truncate(usize::try_from(end - position).unwrap_or(usize::MAX));
-            let count = self.read_at(&mut chunk, position)?;
-            if count < chunk.len() {
-                return Ok(false);
-            }
-            crc = crc32c::crc32c_append(crc, &chunk);
-            position += count as u64;
-        }
-        Ok(crc == header.crc())
+    fn refill(&mut self) -> Result<(), ScanError> {
+        let left = usize::try_from(self.size - self.position).unwrap_or(usize::MAX);
+        self.fill(self.capacity.min(left))
     }
 
     fn read_at(&self, buffer: &mut [u8], position: u64) -> Result<usize, ScanError> {
@@ -205,9 +224,14 @@ mod tests {
         file.set_len(0).unwrap();
         write_all_at(&*file, bytes, 0).unwrap();
         let mut reader = BatchReader::new(&*file, bytes.len() as u64, 0);
-        let mut found = Vec::new();
-        while let Some(batch) = reader.next()? {
-            found.push(batch.header().base_offset().get());
+        let (mut skipper, mut found) =
+            (BatchReader::new(&*file, bytes.len() as u64, 0), Vec::new());
+        loop {
+            let read = reader.next().map(|it| it.map(|batch| *batch.header()));
+            assert_eq!(format!("{:?}", skipper.skip()), format!("{read:?}"));
+            assert!(skipper.buffer.len() <= 4096);
+            let Some(header) = read? else { break };
+            found.push(header.base_offset().get());
         }
         assert!(reader.take_bytes_read() >= bytes.len() as u64);
         Ok(found)
@@ -223,7 +247,7 @@ mod tests {
             .flat_map(|(base, size)| batch(base, size))
             .collect();
         assert_eq!(bases(&path, &bytes).unwrap(), [0, 1, 2, 3, 4, 5, 6, 7]);
-        for at in [3, 9, 16, 40, 200, bytes.len() - 1] {
+        for at in [3, 9, 16, 40, 200, 9000, 90_000, bytes.len() - 1] {
             let mut damaged = bytes.clone();
             damaged[at] ^= 0x40;
             // The base offset and the epoch are not under the CRC.

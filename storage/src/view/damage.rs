@@ -142,7 +142,7 @@ fn read_from_disk(
     if bypass_cache(&*file) {
         reader.batches().set_direct();
     }
-    while reader.next()?.is_some() {
+    while reader.skip()? {
         let place = reader.place();
         if place.offset() > through && place.position() - anchor.position() >= bytes_max {
             break;

@@ -80,7 +80,7 @@ fn verify(
     let mut has_met_start = false;
     while reader.place().position() < end {
         has_met_start |= reader.place().position() == start;
-        if reader.next()?.is_none() {
+        if !reader.skip()? {
             break;
         }
     }
