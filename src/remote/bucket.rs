@@ -127,8 +127,8 @@ impl Bucket {
     /// Downloads an object that a record names.
     pub async fn get(&self, directory: Directory, kind: Kind, object: &ObjectRef) -> Result<Bytes> {
         let name = directory.name(kind, object);
-        let check = |bytes: &[u8]| {
-            (name.holding(bytes) == *object)
+        let check = |bytes: &[u8], checksum| {
+            (bytes.len() as u64 == object.size && checksum == object.checksum)
                 .then_some(())
                 .ok_or_else(|| Error::Damaged(name.to_string()))
         };
@@ -137,7 +137,7 @@ impl Bucket {
 
     /// Downloads a manifest or a backup that a listing has shown.
     pub(crate) async fn get_listed(&self, name: &Name) -> Result<Bytes> {
-        self.download(name, None, &|bytes| frame::unwrap(name, bytes).map(drop))
+        self.download(name, None, &|bytes, _| frame::unwrap(name, bytes).map(drop))
             .await
     }
 
@@ -153,11 +153,12 @@ impl Bucket {
         Ok(names)
     }
 
+    /// `check` gets the bytes and their CRC-32.
     async fn download(
         &self,
         name: &Name,
         size: Option<u64>,
-        check: &dyn Fn(&[u8]) -> Result<()>,
+        check: &dyn Fn(&[u8], u32) -> Result<()>,
     ) -> Result<Bytes> {
         let origin = self
             .origin
@@ -172,7 +173,10 @@ impl Bucket {
                 Buffers::default().take()
             };
             let (mut whole, parts) = (None, &mut buffer.bytes);
+            let mut checksum = crc32fast::Hasher::new();
             let mut take = |part: Bytes| {
+                // The part is still in the processor's cache, which the whole object would not be.
+                checksum.update(&part);
                 // A file comes in one piece, which needs no copy.
                 if parts.is_empty() && Some(part.len() as u64) == size {
                     return whole.replace(part).is_none();
@@ -185,7 +189,7 @@ impl Bucket {
             };
             let read = store.get(&name.to_string(), &mut take).await;
             let bytes = whole.unwrap_or_else(|| Bytes::from_owner(buffer));
-            match read.and_then(|()| check(&bytes)) {
+            match read.and_then(|()| check(&bytes, checksum.finalize())) {
                 Ok(()) => return Ok(bytes),
                 Err(error) => attempts.failed(store, self.counted(error)).await?,
             }
