@@ -1028,7 +1028,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "How many partitions of a directory are recovered at once after an unclean stop.",
+        doc: "How many large partitions, or groups of small ones, a directory recovers at once after an unclean stop.",
     },
     ConfigKey {
         name: "num.replica.fetchers",

@@ -20,7 +20,7 @@ const BYTES_MAX: u64 = 16 << 20;
 /// The most threads that work on a group, including the I/O thread.
 const THREADS_MAX: usize = 8;
 /// A [`LogJob`] makes at least three syncs, so two of them are worth the start of a thread.
-const JOBS_PER_THREAD: usize = 2;
+pub(crate) const JOBS_PER_THREAD: usize = 2;
 
 /// What a group asks of the disk.
 #[derive(Debug, Default)]

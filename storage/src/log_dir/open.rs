@@ -1,4 +1,4 @@
-//! Making and opening logs, on the I/O thread.
+//! Making and opening logs, on the I/O thread and in its groups.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -15,6 +15,12 @@ use crate::log::{Found, LogShared, Opened, PartitionLog, aside};
 use crate::partition_metadata;
 use crate::recovery::{self, OpenError, Site};
 
+/// The bytes that opening a large log counts as in its group. Flushes wait for the whole group.
+const WEIGHT_MAX: u64 = 2 << 20;
+
+/// What the journal and the files of a closed log say.
+type Loaded = (Site, LogState, Found);
+
 impl LogDir {
     /// Opens a log; `done` is called on the I/O thread.
     pub fn open(&self, key: LogKey, config: Config, done: OpenDone) {
@@ -27,25 +33,38 @@ impl LogDir {
     /// Opens a log, making it first if there is none. The topic's id is on stable storage before this is done. The log's
     /// subdirectory is named after `topic`; a closed log that has this name makes way.
     pub fn create(&self, key: LogKey, topic: &str, config: Config, done: OpenDone) {
-        let catalog = Arc::clone(&self.catalog);
-        let topic: Arc<str> = Arc::from(topic);
+        let (catalog, topic) = (Arc::clone(&self.catalog), Arc::<str>::from(topic));
         let (answer, name) = (Answer::new(done), Arc::clone(&topic));
-        let rest = answer.job(move |directory| create(directory, &catalog, key, &name, &config));
-        if self.directory.journal.state(key).is_some() {
-            return self.submit(Posted::Alone(rest), &answer);
+        let state = self.directory.journal.state(key);
+        if state.as_ref().is_some_and(|state| state.topic != topic) {
+            let job = answer.job(move |directory| create(directory, &catalog, key, &name, &config));
+            return self.submit(Posted::Alone(job), &answer);
         }
-        let (name, on_failure) = (Arc::clone(&topic), answer.clone());
+        let rest = answer.clone();
         let work = move |directory: &Arc<Directory>| -> Job {
-            let Err(error) = make_if_free(directory, key, &name) else {
-                return rest;
-            };
-            draw_consequence(directory, &error);
-            Box::new(move |_| on_failure.give(Err(error)))
+            match load_in_group(directory, &catalog, key, &name, &config) {
+                Ok(Some(loaded)) => {
+                    rest.job(move |directory| hand_out(directory, &catalog, loaded))
+                }
+                Ok(None) => {
+                    rest.job(move |directory| create(directory, &catalog, key, &name, &config))
+                }
+                Err(error) => {
+                    draw_consequence(directory, &error);
+                    Box::new(move |_| rest.give(Err(error)))
+                }
+            }
         };
         let job = LogJob {
             key,
             topic,
-            unsynced_bytes: 0,
+            unsynced_bytes: state.map_or(0, |it| {
+                if it.active_base > it.log_start {
+                    WEIGHT_MAX
+                } else {
+                    it.active_size.min(WEIGHT_MAX)
+                }
+            }),
             work: Box::new(work),
         };
         self.submit(Posted::OfLog(job), &answer);
@@ -122,7 +141,26 @@ fn create(
     open(directory, catalog, key, config)
 }
 
-/// Makes a new log if nothing has its name. That concerns no other log, so it may run in a group; [`create`] handles all other cases.
+/// Loads a log that has this name already, or can be made with it. That concerns no other log, so it may run in a group. Returns `None`
+/// in all other cases, which [`create`] handles.
+fn load_in_group(
+    directory: &Arc<Directory>,
+    catalog: &Catalog,
+    key: LogKey,
+    topic: &Arc<str>,
+    config: &Config,
+) -> Result<Option<Loaded>, OpenError> {
+    make_if_free(directory, key, topic)?;
+    let has_name = directory
+        .journal
+        .state(key)
+        .is_some_and(|state| state.topic == *topic);
+    (has_name && !directory.is_offline())
+        .then(|| load_if_closed(directory, catalog, key, config))
+        .transpose()
+}
+
+/// Makes a new log if nothing has its name.
 fn make_if_free(
     directory: &Arc<Directory>,
     key: LogKey,
@@ -194,6 +232,30 @@ fn open(
     key: LogKey,
     config: &Config,
 ) -> Result<PartitionLog, OpenError> {
+    hand_out(
+        directory,
+        catalog,
+        load_if_closed(directory, catalog, key, config)?,
+    )
+}
+
+fn hand_out(
+    directory: &Arc<Directory>,
+    catalog: &Catalog,
+    loaded: Loaded,
+) -> Result<PartitionLog, OpenError> {
+    let key = loaded.0.key;
+    let log = assemble(directory, loaded)?;
+    catalog.set(key, LogStatus::Open);
+    Ok(log)
+}
+
+fn load_if_closed(
+    directory: &Arc<Directory>,
+    catalog: &Catalog,
+    key: LogKey,
+    config: &Config,
+) -> Result<Loaded, OpenError> {
     directory.journal.state(key).ok_or(OpenError::Unknown)?;
     if catalog.is_leaving(key) {
         return Err(OpenError::Leaving);
@@ -204,13 +266,11 @@ fn open(
         LogStatus::Unrecovered => return Err(OpenError::Unrecovered),
         LogStatus::Offline(source) => return Err(OpenError::LogOffline { source }),
     }
-    let log = open_closed(directory, catalog, key, config).inspect_err(|error| {
+    load(directory, catalog, key, config).inspect_err(|error| {
         if is_about_the_log(error) {
             tracing::error!(%key, %error, "the log is offline");
         }
-    })?;
-    catalog.set(key, LogStatus::Open);
-    Ok(log)
+    })
 }
 
 /// Whether another try can not help.
@@ -232,7 +292,7 @@ fn load(
     catalog: &Catalog,
     key: LogKey,
     config: &Config,
-) -> Result<(Site, LogState, Found), OpenError> {
+) -> Result<Loaded, OpenError> {
     let mut state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
     let name = names::log_dir_name(&state.topic, key.partition);
     let mut tried = BTreeSet::new();
@@ -262,7 +322,15 @@ pub(super) fn open_closed(
     key: LogKey,
     config: &Config,
 ) -> Result<PartitionLog, OpenError> {
-    let (site, state, mut found) = load(directory, catalog, key, config)?;
+    assemble(directory, load(directory, catalog, key, config)?)
+}
+
+/// This changes files that all logs share, so only the I/O thread may call it.
+fn assemble(
+    directory: &Arc<Directory>,
+    (site, state, mut found): Loaded,
+) -> Result<PartitionLog, OpenError> {
+    let (key, config) = (site.key, &site.config);
     // As long as records are missing, a damaged file may be the last trace of them.
     if found.view().holes().next().is_none() {
         aside::expire(directory, &site.home, std::mem::take(&mut found.set_aside));

@@ -10,19 +10,41 @@ use std::thread;
 
 use super::{Catalog, Config, LogDir, LogStatus, names, open};
 use crate::directory::events::LogEvent;
+use crate::directory::group::{JOBS_PER_THREAD, Load, Threads};
 use crate::directory::{Directory, Fault, RETRY_AFTER};
+use crate::fs::OpenMode;
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
 use crate::recovery::{self, OpenError, Recovered, Site};
+use crate::segment::FileKind;
 
 /// The logs that are still to be scanned.
 type Pending = Mutex<VecDeque<LogKey>>;
 
-fn next(pending: &Pending) -> Option<LogKey> {
-    pending
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .pop_front()
+/// Takes one large log, or a group of small ones, whose scans mostly wait for syncs.
+fn next_group(directory: &Directory, pending: &Pending) -> Option<Vec<LogKey>> {
+    let (mut pending, mut load) = (
+        pending.lock().unwrap_or_else(PoisonError::into_inner),
+        Load::default(),
+    );
+    let next = || pending.pop_front_if(|key| load.admit(active_size(directory, *key).unwrap_or(0)));
+    Some(std::iter::from_fn(next).collect::<Vec<_>>()).filter(|group| !group.is_empty())
+}
+
+/// The size of the last segment that the journal knows, as an estimate of what a scan reads and syncs.
+fn active_size(directory: &Directory, key: LogKey) -> Option<u64> {
+    let state = directory.journal.state(key)?;
+    let dir = directory
+        .path
+        .join(names::log_dir_name(&state.topic, key.partition));
+    let file = directory
+        .fs
+        .open(
+            &dir.join(FileKind::Log.name(state.active_base)),
+            OpenMode::Read,
+        )
+        .ok()?;
+    Some(file.stat().ok()?.len)
 }
 
 impl LogDir {
@@ -39,14 +61,20 @@ impl LogDir {
         tracing::info!(path = %self.directory.path.display(), logs = keys.len(), "scanning after an unclean stop");
         let pending: Arc<Pending> = Arc::new(Mutex::new(keys.into()));
         if self.tuning.threads == 0 {
-            work_off(&self.directory, &self.catalog, &pending, config);
+            work_off(
+                &self.directory,
+                &self.catalog,
+                &pending,
+                config,
+                Threads::Caller,
+            );
         }
         let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
         for _ in 0..self.tuning.threads {
             let (directory, catalog) = (Arc::clone(&self.directory), Arc::clone(&self.catalog));
             let (pending, config) = (Arc::clone(&pending), Arc::clone(config));
             let name = "log-dir-recovery".to_owned();
-            let work = move || work_off(&directory, &catalog, &pending, &config);
+            let work = move || work_off(&directory, &catalog, &pending, &config, Threads::OnDemand);
             threads.push(thread::Builder::new().name(name).spawn(work)?);
         }
         Ok(())
@@ -58,12 +86,17 @@ fn work_off(
     catalog: &Arc<Catalog>,
     pending: &Pending,
     config: &Config,
+    threads: Threads,
 ) {
-    while let Some(key) = next(pending) {
-        if directory.is_offline() || directory.queue.is_closed() {
-            return;
-        }
-        scan(directory, catalog, key, config);
+    let goes_on = || !directory.is_offline() && !directory.queue.is_closed();
+    while goes_on()
+        && let Some(group) = next_group(directory, pending)
+    {
+        threads.map(group, JOBS_PER_THREAD, |key| {
+            if goes_on() {
+                scan(directory, catalog, key, config);
+            }
+        });
     }
 }
 
