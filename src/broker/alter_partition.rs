@@ -28,8 +28,9 @@ use tokio::time::timeout;
 use super::Broker;
 use super::controller_channel::ControllerChannel;
 
-/// Before what was not answered is sent again.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// The pause before a retry, and after a request that was not full. Every node has to store and apply each request, so the thousands of
+/// proposals after a restart must not go a few at a time.
+const PAUSE: Duration = Duration::from_millis(50);
 /// How long one request looks for the controller and waits for it.
 const CALL_WITHIN: Duration = Duration::from_secs(5);
 /// Partitions in one request: the controller decides each, and the next request waits for it.
@@ -56,8 +57,9 @@ pub async fn run(
             keep(&mut waiting, proposal);
         }
         let batch = next_batch(&broker, &mut waiting);
-        if !batch.is_empty() && !send(&broker, &channel, &mut waiting, batch).await {
-            tokio::time::sleep(RETRY_PAUSE).await;
+        let count = batch.len();
+        if count > 0 && (!send(&broker, &channel, &mut waiting, batch).await || count < BATCH_MAX) {
+            tokio::time::sleep(PAUSE).await;
         }
     }
 }
