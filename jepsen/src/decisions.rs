@@ -45,7 +45,7 @@ pub(crate) fn check(
                         old,
                         new,
                         |id| is_active(&image, id),
-                        |id| after.ailment(id).is_some(),
+                        |id| before.ailment(id).is_some() || after.ailment(id).is_some(),
                     )
                 })
                 .and_then(|()| check_elr(old, new, minimum(&image, *topic), keeps_its_data))
