@@ -456,3 +456,25 @@ fn only_a_full_backup_uploads_old_records_again() {
         assert_eq!(chunks(&lab).len(), count);
     }
 }
+
+#[test]
+fn a_search_waits_for_the_store_and_is_incomplete_without_it() {
+    let lab = Lab::with(&SETTINGS);
+    create(&lab, &[1], &ALL_REMOTE);
+    lab.run("produce t", "needle\n");
+    until_local_start(&lab, 1, 1);
+    let (path, aside) = (chunks(&lab).remove(0), lab.path("aside"));
+    fs::rename(&path, &aside).unwrap();
+    for direction in ["", "-o start"] {
+        let found = lab.json(&format!("find t --within 1s {direction}"));
+        assert!(
+            found["timed_out"] == true && found["has_more"] == true,
+            "{found}"
+        );
+    }
+    fs::rename(aside, path).unwrap();
+    assert_eq!(
+        lab.json("find t --within 60s")["records"][0]["value"],
+        "needle"
+    );
+}

@@ -29,6 +29,8 @@ use crate::value::{duration, rfc3339};
 use crate::{Reporting, say};
 
 const FETCH_BYTES: i32 = 1 << 20;
+/// How long a fetch waits for records that the broker has to download. Kafka gives its object store the same time.
+const FETCH_WAIT_MS: i32 = 500;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -284,7 +286,11 @@ impl Search<'_> {
                 visit,
             )?;
             let next = next_position(&records, position);
-            position = if next > position { next } else { range.to };
+            if next == position {
+                // The records exist, but the broker has not got them yet. The other partitions have their turn first.
+                break;
+            }
+            position = next;
         }
         self.results.add(partition, range, position);
         Ok(())
@@ -314,6 +320,8 @@ impl Search<'_> {
                 ..FetchPartition::default()
             }];
             let request = FetchRequest {
+                min_bytes: 1,
+                max_wait_ms: FETCH_WAIT_MS,
                 max_bytes: FETCH_BYTES,
                 isolation_level: isolation.code(),
                 topics: vec![FetchTopic {
