@@ -86,7 +86,11 @@ impl Filter {
                 .into_iter()
                 .chain(headers)
                 .flatten()
-                .any(|bytes| text.is_match(bytes))
+                .any(|bytes| {
+                    text.is_match(bytes)
+                        || (bytes.contains(&b'\\')
+                            && json_in(bytes).is_some_and(|json| has_string(&json, text)))
+                })
         };
         let has_key = |key: &Vec<u8>| record.key == Some(key.as_slice());
         (self.keys.is_empty() || self.keys.iter().any(has_key))
@@ -95,17 +99,53 @@ impl Filter {
     }
 
     fn has_fields(&self, value: &[u8]) -> bool {
-        let json =
-            (value.len() <= JSON_BYTES_MAX).then(|| serde_json::from_slice::<Value>(value).ok());
-        json.flatten().is_some_and(|json| {
+        json_in(value).is_some_and(|json| {
             self.fields.iter().all(|(wanted, parsed)| {
                 // `7` is the number and the string.
                 let is_equal = |found: &Value| {
-                    found.as_str() == Some(&wanted.value) || Some(found) == parsed.as_ref()
+                    found.as_str() == Some(&wanted.value)
+                        || parsed.as_ref().is_some_and(|it| is_same(found, it))
                 };
                 field(&json, &wanted.key).is_some_and(is_equal)
             })
         })
+    }
+}
+
+/// Parses JSON, which may follow a byte-order mark or the five bytes of a schema registry's header.
+fn json_in(bytes: &[u8]) -> Option<Value> {
+    let ([0, _, _, _, _, text @ ..] | [0xef, 0xbb, 0xbf, text @ ..] | text) = bytes;
+    (text.len() <= JSON_BYTES_MAX).then(|| serde_json::from_slice(text).ok())?
+}
+
+/// Whether any string or name contains the text once its escapes are resolved.
+fn has_string(json: &Value, text: &Regex) -> bool {
+    match json {
+        Value::String(string) => text.is_match(string.as_bytes()),
+        Value::Array(items) => items.iter().any(|it| has_string(it, text)),
+        Value::Object(fields) => fields
+            .iter()
+            .any(|(name, it)| text.is_match(name.as_bytes()) || has_string(it, text)),
+        _ => false,
+    }
+}
+
+/// Compares numbers by value. Two integers are compared exactly, because a float cannot tell large ids apart.
+fn is_same(one: &Value, other: &Value) -> bool {
+    match (one, other) {
+        (Value::Number(one), Value::Number(other)) if one.is_f64() || other.is_f64() => {
+            one.as_f64() == other.as_f64()
+        }
+        (Value::Array(one), Value::Array(other)) => {
+            one.len() == other.len() && one.iter().zip(other).all(|(a, b)| is_same(a, b))
+        }
+        (Value::Object(one), Value::Object(other)) => {
+            one.len() == other.len()
+                && one
+                    .iter()
+                    .all(|(name, a)| other.get(name).is_some_and(|b| is_same(a, b)))
+        }
+        _ => one == other,
     }
 }
 
@@ -165,6 +205,36 @@ mod tests {
                 Filter::new(&flags).unwrap().matches(&record),
                 matches,
                 "{flags:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn json_is_searched_by_its_value_and_not_by_its_spelling() {
+        for (value, condition, matches) in [
+            ("\0\0\0\0\x05{\"id\":7}", "id=7", true),
+            ("\u{feff}{\"id\":7}", "id=7", true),
+            (r#"{"names":["M\u00fcller"]}"#, "m\u{fc}ller", true),
+            (r#"{"a\/b":1}"#, "a/b", true),
+            (r#"{"total":150.0}"#, "total=150", true),
+            (r#"{"all":[{"n":150}]}"#, r#"all=[{"n":1.5e2}]"#, true),
+            (r#"{"total":150.5}"#, "total=150", false),
+            (r#"{"id":9007199254740993}"#, "id=9007199254740992", false),
+        ] {
+            let field = condition.parse().ok();
+            let flags = Flags {
+                text: field.is_none().then(|| condition.to_owned()),
+                field: Vec::from_iter(field),
+                ..Flags::default()
+            };
+            let record = Shown {
+                value: Some(value.as_bytes()),
+                ..crate::consume::format::tests::record()
+            };
+            assert_eq!(
+                Filter::new(&flags).unwrap().matches(&record),
+                matches,
+                "{condition} in {value}"
             );
         }
     }
