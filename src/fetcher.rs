@@ -2,21 +2,26 @@
 //!
 //! - A follower is a Kafka consumer of its leader with a few fields more: its fetch offset acknowledges all below (R4).
 //! - A partition always belongs to the same one of `num.replica.fetchers` threads.
-//! - A thread has one task and one connection for each leader, one fetch in flight on it: the answer is appended before the next
-//!   fetch says so. A partition that is new or ready meanwhile does not wait for a parked fetch: a second, empty one ends the wait.
+//! - A thread has one task and one connection for each leader, with a window of fetches in flight (decision 0013). Replicas outside
+//!   the ISR have a second task and connection, so that no producer waits behind their copies.
 //! - It decides nothing about a log: it asks from where the partition's view says, and brings back what the leader said.
 
 mod answer;
 mod exchange;
 mod leader;
 mod partitions;
+mod pipeline;
 mod session;
 mod tiered;
+mod window;
 
+pub(crate) use answer::records_of;
 pub use answer::said;
 pub use partitions::{Limit, Partitions};
+pub use pipeline::{Accepted, Pipeline, Step};
 pub(crate) use session::Session;
 pub use session::{Ask, Position, Purpose};
+pub use window::Window;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -47,6 +52,7 @@ struct Settings {
     problems: Problems,
     wait_max: Duration,
     request_timeout: Duration,
+    lag_max: Duration,
     bytes_min: i32,
     response_bytes_max: i32,
     partition_bytes_max: i32,
@@ -106,6 +112,7 @@ impl Fetchers {
             problems: problems.clone(),
             wait_max: replica.fetch_wait_max,
             request_timeout: replica.request_timeout,
+            lag_max: replica.lag_max,
             bytes_min: wire(replica.fetch_size_min),
             response_bytes_max: wire(replica.fetch_response_size_max),
             partition_bytes_max: wire(replica.fetch_size_max),
@@ -148,13 +155,16 @@ async fn deal(
     mut orders: mpsc::UnboundedReceiver<FetchOrder>,
     others: &[FetchOrders],
 ) {
-    let mut leaders: HashMap<BrokerId, FetchOrders> = HashMap::new();
-    let mut followed: HashMap<ReplicaKey, BrokerId> = HashMap::new();
+    let mut leaders: HashMap<(BrokerId, bool), FetchOrders> = HashMap::new();
+    let mut followed: HashMap<ReplicaKey, (BrokerId, bool)> = HashMap::new();
     while let Some(order) = orders.recv().await {
         let (key, leader) = match &order {
             FetchOrder::Follow {
-                replica, leader, ..
-            } => (replica.key(), Some(*leader)),
+                replica,
+                leader,
+                is_in_sync,
+                ..
+            } => (replica.key(), Some((*leader, *is_in_sync))),
             FetchOrder::Stop(key) => (*key, None),
         };
         if let Some(other) = others.get(thread_of(key, others.len() + 1)) {

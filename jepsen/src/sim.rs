@@ -72,11 +72,29 @@ mod tests {
     /// R12. The follower joined the ISR between moving its start back and reporting the hole.
     #[test]
     fn a_follower_that_copies_records_again_joins_the_isr_only_with_them() {
-        for seed in [1037, 1344, 1432, 1509] {
+        for seed in [203, 1041, 1251, 1605] {
             let outcome = <Plan as Simulated>::draw(seed, 300).play(false);
             assert_eq!(outcome.violation, None);
             assert!(outcome.counts.of("deleted records copied again") > 0);
         }
+    }
+
+    #[test]
+    fn r13_answers_in_flight_count_for_nothing_and_end_with_their_epoch() {
+        for seed in [1, 305] {
+            let outcome = <Plan as Simulated>::draw(seed, 300).play(false);
+            assert_eq!(outcome.violation, None);
+            assert!(outcome.counts.of("answer sent ahead of an acknowledgement") > 0);
+        }
+    }
+
+    /// One entry completes a move without a sidelined broker, and then registers that broker's next process.
+    #[test]
+    fn a_move_is_judged_by_the_brokers_that_were_sidelined_when_it_was_decided() {
+        assert_eq!(
+            <Plan as Simulated>::draw(8298, 300).play(false).violation,
+            None
+        );
     }
 
     #[test]

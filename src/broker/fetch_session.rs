@@ -4,7 +4,8 @@
 //!   wraps from the highest to 1, never to 0.
 //! - Naming a session in a full request closes it.
 //! - A session is its principal's: to others it does not exist. Its answers would name its topics.
-//! - One fetch of a session waits at a time, and none of a session that is gone: each holds all of its partitions.
+//! - One fetch of a session waits for records at a time, and none of a session that is gone: each holds all of its partitions.
+//!   A follower's further fetches wait in line behind it.
 //! - A session's partitions rotate: those that returned data go to the tail, so a small byte limit
 //!   starves none.
 //! - Sessions are bounded in number and in the memory that they take; to create none is always legal. One that grows
@@ -15,16 +16,20 @@
 //! Time and the candidates for session ids come in with the call.
 
 mod last_fetch;
+mod line;
 mod partitions;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use ottla_metadata::TopicId;
 use ottla_storage::time::MonoMillis;
 
 pub(crate) use last_fetch::{LastFetch, Room};
+pub use line::Grant;
+use line::Line;
 pub use partitions::{Offsets, Partitions, Place, Viewpoint};
 
 /// How long a session must be idle, or old, before another may take its place.
@@ -76,6 +81,33 @@ pub struct PartitionAsk {
     pub current_leader_epoch: i32,
     pub last_fetched_epoch: i32,
     pub log_start_offset: i64,
+    /// The follower's number for a run of answers that continue each other, or 0. A new number begins again at the fetch offset.
+    pub stream_id: i32,
+    /// How far that stream has been sent. The session sets this, never a request.
+    pub sent: Option<Sent>,
+}
+
+/// The fetch offset and the last epoch that a follower will have once it has appended everything that was sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sent {
+    pub(crate) end: i64,
+    pub(crate) last_epoch: i32,
+}
+
+impl PartitionAsk {
+    /// What the reader would ask after the answers that are on their way. The log is read by this, but it acknowledges nothing.
+    pub(crate) fn continued(&self) -> Self {
+        self.sent.map_or(*self, |sent| Self {
+            fetch_offset: sent.end,
+            last_fetched_epoch: sent.last_epoch,
+            ..*self
+        })
+    }
+
+    /// The offset from which the next answer is read.
+    pub fn read_offset(&self) -> i64 {
+        self.continued().fetch_offset
+    }
 }
 
 /// The session part of a fetch request.
@@ -89,6 +121,8 @@ pub struct SessionAsk {
     pub owner: Option<Arc<str>>,
     pub partitions: Vec<(PartitionKey, PartitionAsk)>,
     pub forgotten: Vec<PartitionKey>,
+    /// The window of a follower that may have several fetches in flight.
+    pub grant: Option<Grant>,
 }
 
 impl SessionAsk {
@@ -109,6 +143,9 @@ pub struct PartitionAnswer {
     pub(crate) must_be_named: bool,
     /// Whether the reader has everything that it may read.
     pub(crate) is_at_end: bool,
+    pub(crate) is_diverging: bool,
+    /// Where the records end, if they belong to a stream.
+    pub(crate) sent: Option<Sent>,
 }
 
 /// Why an incremental request is refused; the answer names no partitions.
@@ -127,8 +164,7 @@ pub enum SessionError {
 pub struct Session {
     /// The partitions.
     pub partitions: Partitions,
-    /// Counts the fetches that were admitted. Only the latest may go on.
-    visit_count: u64,
+    line: Line,
     is_closed: bool,
 }
 
@@ -136,6 +172,16 @@ impl Session {
     /// Whether it was closed or evicted. Its last fetch is answered, but does not wait.
     pub fn is_closed(&self) -> bool {
         self.is_closed
+    }
+
+    /// Whether the fetch whose turn it is may wait for records.
+    pub fn may_wait(&self) -> bool {
+        !self.is_closed() && !self.line.is_crowded()
+    }
+
+    /// Ends the turn of a fetch whose answer has this many bytes of records.
+    pub fn end_turn(&mut self, bytes: u64) {
+        self.line.advance(bytes);
     }
 }
 
@@ -156,14 +202,27 @@ impl Visit {
     fn replacing(session: Arc<Mutex<Session>>, ask: &SessionAsk) -> (Self, usize) {
         let mut locked = lock(&session);
         locked.partitions.replace(&ask.partitions);
-        let (number, size) = (locked.visit_count, locked.partitions.size());
+        let (number, size) = (locked.line.latest(), locked.partitions.size());
         drop(locked);
         (Self { session, number }, size)
     }
 
     /// The session, unless a later fetch has taken this one's place.
     pub fn open(&self) -> Option<MutexGuard<'_, Session>> {
-        Some(lock(&self.session)).filter(|session| session.visit_count == self.number)
+        Some(lock(&self.session)).filter(|session| session.line.contains(self.number))
+    }
+
+    /// Whether the earlier fetches are answered, and the follower's window has room.
+    pub(crate) fn has_turn(&self) -> bool {
+        lock(&self.session).line.is_turn_of(self.number)
+    }
+
+    /// Is ready with `true` when this fetch may read, and with `false` if it has to be refused.
+    pub fn poll_turn(&self, waker: &Waker) -> Poll<bool> {
+        let session = &mut *lock(&self.session);
+        session
+            .line
+            .poll_turn(self.number, session.is_closed, waker)
     }
 }
 
@@ -287,8 +346,7 @@ impl SessionCache {
         self.size = self.size - slot.size + partitions.size();
         (slot.partition_count, slot.size) = (partitions.count(), partitions.size());
         (slot.next_epoch, slot.last_used) = (epoch_after(ask.session_epoch), now);
-        session.visit_count += 1;
-        let number = session.visit_count;
+        let number = session.line.join(ask.grant);
         drop(session);
         if slot.partition_count == 0 {
             self.close(ask.session_id);
@@ -357,6 +415,7 @@ impl SessionCache {
             self.size -= slot.size;
             let mut session = lock(&slot.session);
             session.is_closed = true;
+            session.line.wake_all();
             session.partitions.end_wait();
         }
     }

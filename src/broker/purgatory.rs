@@ -72,6 +72,14 @@ impl Purgatory {
         self.is_closed.load(Ordering::Acquire)
     }
 
+    /// Waits until the node is stopping.
+    pub(crate) async fn closed(&self) {
+        let closing = self.closing.notified();
+        if !self.is_closed() {
+            closing.await;
+        }
+    }
+
     /// Takes a place, if there is one.
     pub(crate) fn park(self: &Arc<Self>) -> Option<Place> {
         let closing = Box::pin(self.closing.clone().notified_owned());

@@ -20,7 +20,7 @@ pub fn said(frame: &Bytes, data: &PartitionData<'_>) -> Answer {
     }
 }
 
-pub(super) fn records_of<'d>(data: &'d PartitionData<'_>) -> &'d [u8] {
+pub(crate) fn records_of<'d>(data: &'d PartitionData<'_>) -> &'d [u8] {
     let records = data.records.as_ref().and_then(Records::as_slice);
     records.unwrap_or_default()
 }

@@ -1,23 +1,23 @@
 //! The requests of a follower, and the connection that they go over.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use ottla_storage::{LeaderEpoch, Offset};
 
 use super::Settings;
 use super::session::{Ask, Position, Purpose};
+use super::window::FETCH_COUNT_MAX;
+use crate::broker::fetch_session::Grant;
 use crate::metadata::{BrokerEpoch, BrokerId};
-use crate::net::peer::{PeerConnection, PeerError, PeerLimits};
+use crate::net::peer::{Awaited, PeerConnection, PeerError, PeerLimits};
 use crate::replica::{Replica, ReplicaKey};
 use crate::wire::Uuid;
 use crate::wire::api::ApiKey;
 use crate::wire::frame;
 use crate::wire::header::{RequestHeader, decode_response_header};
 use crate::wire::messages::fetch::{
-    FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState,
+    FetchGrant, FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState,
 };
 use crate::wire::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
@@ -47,40 +47,46 @@ pub(super) enum ExchangeError {
 pub(super) async fn connect(
     settings: &Settings,
     leader: BrokerId,
-) -> Result<Arc<PeerConnection>, ExchangeError> {
+) -> Result<PeerConnection, ExchangeError> {
     let image = settings.metadata.image();
     let registration = image.brokers().find(leader);
     let endpoint = registration.and_then(|broker| broker.endpoint(&settings.listener));
     let no_address = || ExchangeError::Address(leader, settings.listener.clone());
     let endpoint = endpoint.ok_or_else(no_address)?;
     let limits = PeerLimits {
-        // A fetch, and the one that hurries it.
-        in_flight_count: 2,
+        // A full window, and as many fetches again that bring new positions.
+        in_flight_count: 2 * FETCH_COUNT_MAX as usize,
         response_bytes: settings.frame_bytes_max,
         connect: Duration::from_secs(1),
         unacknowledged: Some(settings.request_timeout),
     };
     let address = (endpoint.host.as_str(), endpoint.port);
-    Ok(Arc::new(
-        PeerConnection::open(address, limits, &settings.security).await?,
-    ))
+    Ok(PeerConnection::open(address, limits, &settings.security).await?)
 }
 
-/// Fetches; the answer begins with its header.
+/// Sends a fetch. The answer begins with its header.
 pub(super) async fn fetch(
     settings: &Settings,
     connection: &PeerConnection,
     broker_epoch: BrokerEpoch,
-    ask: &Ask,
-) -> Result<Bytes, ExchangeError> {
-    let request = fetch_request(settings, broker_epoch, ask);
+    (ask, grant): (&Ask, Grant),
+) -> Result<Awaited, ExchangeError> {
+    let request = FetchRequest {
+        grant: FetchGrant {
+            fetch_count: grant.fetch_count.cast_signed(),
+            bytes: grant.bytes.cast_signed(),
+            in_flight: grant.in_flight.cast_signed(),
+        },
+        ..fetch_request(settings, broker_epoch, ask)
+    };
     let version = ApiKey::Fetch.served().max;
     let encode = |correlation_id| {
         let header = header(ApiKey::Fetch, correlation_id);
         frame::encode_request(&header, |writer| request.encode(writer, version))
     };
-    let within = settings.wait_max.saturating_add(settings.request_timeout);
-    Ok(connection.call(encode, within).await?)
+    Ok(connection
+        .begin_call(encode, settings.request_timeout)
+        .await?)
 }
 
 /// Both ends are ottla: the newest version that this one serves.
@@ -128,6 +134,7 @@ fn fetch_request<'a>(
                 last_fetched_epoch: LeaderEpoch::to_wire(position.last_epoch),
                 log_start_offset: position.log_start.get(),
                 partition_max_bytes: settings.partition_bytes_max,
+                stream_id: position.stream_id,
                 ..FetchPartition::default()
             });
         }

@@ -1,23 +1,28 @@
 //! The task that fetches from one leader.
 
+use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_storage::pace::Backoff;
 use ottla_storage::time::MonoMillis;
 use tokio::sync::mpsc;
+use tokio::time::Sleep;
 
 use super::Settings;
-use super::answer::said;
+use super::answer::{records_of, said};
 use super::exchange::{self, ExchangeError};
 use super::partitions::{Limit, Partitions};
-use super::session::Ask;
+use super::pipeline::{Accepted, Pipeline, Step};
 use super::tiered;
+use super::window::Gauge;
 use crate::clock;
-use crate::metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionIndex, TopicId};
-use crate::net::peer::PeerConnection;
+use crate::metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId};
+use crate::net::peer::{Awaited, PeerConnection, PeerError};
 use crate::replica::ReplicaKey;
 use crate::replica::following::{Answer, FetchOrder};
 use crate::telemetry::problems::{Code, Problem, Reporter};
@@ -36,11 +41,17 @@ struct Leader {
     orders: mpsc::UnboundedReceiver<FetchOrder>,
     /// Nobody gives orders any more.
     is_ended: bool,
-    /// Every partition was taken away since the last fetch was sent. The leader may be gone then, and its next process must not
+    /// Every partition was taken away since the connection was opened. The leader may be gone then, and its next process must not
     /// wait for this connection to time out.
     is_deserted: bool,
+    /// How long an answer may take before the connection is given up.
+    patience: Duration,
     partitions: Partitions,
-    connection: Option<Arc<PeerConnection>>,
+    gauge: Gauge,
+    /// The timer stays set when its deadline moves on, because that happens with every answer.
+    timer: Option<(MonoMillis, Pin<Box<Sleep>>)>,
+    /// A second connection for the rare other requests, which would otherwise wait behind the fetches.
+    aside: Option<PeerConnection>,
     backoff: Backoff,
     reporter: Reporter,
 }
@@ -48,10 +59,17 @@ struct Leader {
 /// Runs until nobody gives orders any more.
 pub(super) async fn run(
     settings: Arc<Settings>,
-    id: BrokerId,
+    (id, is_in_sync): (BrokerId, bool),
     orders: mpsc::UnboundedReceiver<FetchOrder>,
 ) {
+    // A replica that has left the ISR and caught up again must not return to the silent connection that made it leave.
+    let timeout = if is_in_sync {
+        settings.request_timeout.min(settings.lag_max)
+    } else {
+        settings.request_timeout
+    };
     let mut leader = Leader {
+        patience: settings.wait_max.saturating_add(timeout),
         reporter: settings.problems.reporter(),
         settings,
         id,
@@ -59,11 +77,16 @@ pub(super) async fn run(
         is_ended: false,
         is_deserted: false,
         partitions: Partitions::default(),
-        connection: None,
+        gauge: Gauge::default(),
+        timer: None,
+        aside: None,
         backoff: BACKOFF,
     };
     while !leader.is_ended {
-        if let Err(error) = leader.round().await {
+        let outcome = leader.round().await;
+        leader.aside = None;
+        leader.partitions.reset();
+        if let Err(error) = outcome {
             leader.failed(&error).await;
         }
     }
@@ -80,6 +103,7 @@ impl Settings {
 }
 
 impl Leader {
+    /// Waits until there is something to fetch, or uses one connection until it ends.
     async fn round(&mut self) -> Result<(), ExchangeError> {
         self.look();
         if !self.partitions.is_ready() {
@@ -87,18 +111,13 @@ impl Leader {
             self.wait_for_change(self.partitions.next_look()).await;
             return Ok(());
         }
-        let Some(broker_epoch) = (self.settings.broker_epoch)() else {
+        if (self.settings.broker_epoch)().is_none() {
             self.rest(UNREGISTERED).await;
             return Ok(());
-        };
-        let open = self.connection.as_ref().filter(|open| !open.is_broken());
-        let Some(connection) = open.cloned() else {
-            self.disconnect();
-            self.connection = Some(exchange::connect(&self.settings, self.id).await?);
-            // Connecting takes time, in which the partitions may have changed.
-            return Ok(());
-        };
-        self.fetch(&connection, broker_epoch).await
+        }
+        self.is_deserted = self.is_ended;
+        let connection = exchange::connect(&self.settings, self.id).await?;
+        self.fetch(&connection).await
     }
 
     /// Takes the orders that are there, and looks at the partitions that have changed.
@@ -126,19 +145,26 @@ impl Leader {
         }
     }
 
-    /// Waits until a partition changes, an order comes, or time is up.
+    /// Waits until a partition changes, an order comes, or time is up. It may return earlier.
     async fn wait_for_change(&mut self, until: Option<MonoMillis>) {
-        let is_up = async {
-            match until {
-                Some(until) => tokio::time::sleep(until.since(clock::mono())).await,
-                None => std::future::pending().await,
-            }
-        };
+        if let Some(until) = until
+            && self.timer.as_ref().is_none_or(|(at, _)| until < *at)
+        {
+            self.timer = Some((
+                until,
+                Box::pin(tokio::time::sleep(until.since(clock::mono()))),
+            ));
+        }
+        let is_up = poll_fn(|task| {
+            self.timer
+                .as_mut()
+                .map_or(Poll::Pending, |(_, sleep)| sleep.as_mut().poll(task))
+        });
         tokio::select! {
             biased;
             order = self.orders.recv() => self.take(order),
             () = poll_fn(|task| self.partitions.poll_news(task.waker())) => {}
-            () = is_up => {}
+            () = is_up => self.timer = None,
         }
     }
 
@@ -149,54 +175,71 @@ impl Leader {
         }
     }
 
-    /// Sends one fetch and takes in its answer. If there is something new to ask meanwhile, the leader is hurried.
-    async fn fetch(
-        &mut self,
-        connection: &PeerConnection,
-        broker_epoch: BrokerEpoch,
-    ) -> Result<(), ExchangeError> {
-        let (settings, ask) = (self.settings.clone(), self.partitions.ask());
-        let answer = exchange::fetch(&settings, connection, broker_epoch, &ask);
-        tokio::pin!(answer);
-        self.is_deserted = false;
-        let is_outdated = |partitions: &Partitions| ask.may_wait() && partitions.has_new_position();
-        if let Some(frame) = self.await_unless(&mut answer, is_outdated).await {
-            return self.answered(connection, &ask, frame?, false).await;
-        }
-        // A leader that keeps no session loses nothing with the connection.
-        if let Some(hurry) = self.partitions.hurry() {
-            let hurried = exchange::fetch(&settings, connection, broker_epoch, &hurry);
-            let both = async { tokio::try_join!(biased; answer, hurried) };
-            if let Some(frames) = self.await_unless(both, |_| false).await {
-                let (first, second) = frames?;
-                self.answered(connection, &ask, first, true).await?;
-                return self.answered(connection, &hurry, second, false).await;
+    /// Sends fetches and takes in their answers, until the connection is of no more use.
+    async fn fetch(&mut self, connection: &PeerConnection) -> Result<(), ExchangeError> {
+        let (settings, patience) = (self.settings.clone(), self.patience);
+        let (mut pipeline, mut heard_at) = (Pipeline::default(), clock::mono());
+        let mut out: VecDeque<(Duration, Awaited)> = VecDeque::new();
+        loop {
+            self.look();
+            if self.is_deserted {
+                return Ok(());
             }
+            if !pipeline.expects_answer() {
+                heard_at = clock::mono();
+            }
+            match pipeline.step(&mut self.partitions, self.gauge.window()) {
+                Step::Wait => {}
+                Step::Disconnect => return Ok(()),
+                Step::Send(ask, grant) => {
+                    let Some(epoch) = (settings.broker_epoch)().filter(|_| !connection.is_broken())
+                    else {
+                        return Ok(());
+                    };
+                    let sent_at = clock::uptime();
+                    let sending = exchange::fetch(&settings, connection, epoch, (&ask, grant));
+                    let awaited = self.unless_deserted(sending).await.transpose()?;
+                    out.extend(awaited.map(|it| (sent_at, it)));
+                    continue;
+                }
+            }
+            let next_look = self.partitions.next_look();
+            let Some((sent_at, awaited)) = out.front_mut() else {
+                self.wait_for_change(next_look).await;
+                continue;
+            };
+            let deadline = pipeline
+                .expects_answer()
+                .then(|| heard_at.saturating_add(patience));
+            let frame = tokio::select! {
+                biased;
+                frame = awaited => frame?,
+                () = self.wait_for_change(deadline.into_iter().chain(next_look).min()) => {
+                    if deadline.is_some_and(|it| clock::mono() >= it) {
+                        return Err(PeerError::Timeout { after: patience }.into());
+                    }
+                    continue;
+                }
+            };
+            if !self.answered(&mut pipeline, *sent_at, frame).await? {
+                return Ok(());
+            }
+            out.pop_front();
+            heard_at = clock::mono();
         }
-        self.disconnect();
-        Ok(())
     }
 
-    /// Waits for the leader, and takes orders and news meanwhile. Gives up if the leader is deserted, or `is_outdated` says so.
-    async fn await_unless<T>(
-        &mut self,
-        answer: impl Future<Output = T>,
-        is_outdated: impl Fn(&Partitions) -> bool,
-    ) -> Option<T> {
-        tokio::pin!(answer);
-        while !self.is_deserted && !is_outdated(&self.partitions) {
+    /// Takes orders while `work` runs, and gives it up if the leader is deserted.
+    async fn unless_deserted<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::pin!(work);
+        while !self.is_deserted {
             tokio::select! {
                 biased;
-                answer = &mut answer => return Some(answer),
-                () = self.wait_for_change(self.partitions.next_look()) => self.look(),
+                outcome = &mut work => return Some(outcome),
+                order = self.orders.recv() => self.take(order),
             }
         }
         None
-    }
-
-    fn disconnect(&mut self) {
-        self.connection = None;
-        self.partitions.reset();
     }
 
     async fn failed(&mut self, error: &ExchangeError) {
@@ -207,30 +250,34 @@ impl Leader {
         );
         let problem = Problem::new(Code::LeaderUnreachable, message);
         self.reporter.raise(problem.affecting("broker", [self.id]));
-        self.disconnect();
         let pause = self.backoff.fail();
         self.rest(pause).await;
     }
 
-    /// Takes in the answer to `ask`. A fetch that `was_hurried` is refused if it was still waiting, and the next answer tells all.
+    /// Takes in the answer to the oldest fetch. Returns whether the connection is still of use.
     async fn answered(
         &mut self,
-        connection: &PeerConnection,
-        ask: &Ask,
+        pipeline: &mut Pipeline,
+        sent_at: Duration,
         frame: Bytes,
-        was_hurried: bool,
-    ) -> Result<(), ExchangeError> {
+    ) -> Result<bool, ExchangeError> {
+        let arrived_at = clock::uptime();
         self.backoff.reset();
         self.reporter.clear();
         let mut reader = exchange::fetch_body(&frame)?;
         let response = FetchResponse::decode(&mut reader, ApiKey::Fetch.served().max)?;
         if response.error_code.is_error() {
-            if !was_hurried {
-                self.refused(response.error_code).await;
-            }
-            return Ok(());
+            self.refused(response.error_code).await;
+            return Ok(pipeline.refused(&mut self.partitions));
         }
-        self.partitions.begin_answer(ask, response.session_id);
+        let held = u64::try_from(response.held_micros).map(Duration::from_micros);
+        let mut named = response.responses.iter().flat_map(|it| &it.partitions);
+        let accepted = Accepted {
+            session_id: response.session_id,
+            takes_grants: held.is_ok(),
+            has_records: named.any(|data| !records_of(data).is_empty()),
+        };
+        pipeline.accepted(&mut self.partitions, accepted);
         let image = self.settings.metadata.image();
         for topic in &response.responses {
             let Some(id) = TopicId::from_wire(*topic.topic_id.as_bytes()) else {
@@ -244,18 +291,26 @@ impl Leader {
                     topic: id,
                     partition,
                 };
-                let answer = self.understand(connection, &frame, key, data).await?;
+                let answer = self.understand(&frame, key, data).await?;
                 let (now, limit) = (clock::mono(), self.settings.limit(&image));
                 self.partitions.hear(now, limit, (key, data), answer);
             }
         }
         self.partitions.end_answer();
-        Ok(())
+        // A full fetch says more about the number of partitions than about the link.
+        if let Ok(held) = held
+            && pipeline.is_settled()
+        {
+            let trip = arrived_at.saturating_sub(sent_at).saturating_sub(held);
+            self.gauge.note(arrived_at, trip, frame.len());
+            self.gauge
+                .note_work(clock::uptime().saturating_sub(arrived_at));
+        }
+        Ok(true)
     }
 
     /// The leader has lost the session, or does not know this broker's registration yet.
     async fn refused(&mut self, code: ErrorCode) {
-        self.partitions.reset();
         let is_lost = matches!(
             code,
             ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch
@@ -268,27 +323,35 @@ impl Leader {
 
     /// What one partition's answer means to its replica, if anything.
     async fn understand(
-        &self,
-        connection: &PeerConnection,
+        &mut self,
         frame: &Bytes,
         key: ReplicaKey,
         data: &PartitionData<'_>,
     ) -> Result<Option<Answer>, ExchangeError> {
-        let (replica, asked) = (self.partitions.replica(key), self.partitions.asked(key));
+        let (replica, asked) = (
+            self.partitions.replica(key),
+            self.partitions.answered(key, data),
+        );
         let Some((replica, asked)) = replica.zip(asked) else {
             return Ok(None);
         };
-        if let Some(start) = tiered::shortcut(&self.settings, key, asked) {
-            return tiered::skip_to(&self.settings, connection, replica, asked, start).await;
-        }
-        if !data.error_code.is_error() {
+        let shortcut = tiered::shortcut(&self.settings, key, asked);
+        if shortcut.is_none() && !data.error_code.is_error() {
             return Ok(Some(said(frame, data)));
         }
         let is_moved = data.error_code == ErrorCode::OffsetMovedToTieredStorage;
-        if !is_moved && data.error_code != ErrorCode::OffsetOutOfRange {
+        if shortcut.is_none() && !is_moved && data.error_code != ErrorCode::OffsetOutOfRange {
             let code = data.error_code;
             tracing::debug!(topic = %replica.topic(), partition = %key.partition, ?code, "not fetched");
             return Ok(None);
+        }
+        let connection = match self.aside.take().filter(|it| !it.is_broken()) {
+            Some(open) => open,
+            None => exchange::connect(&self.settings, self.id).await?,
+        };
+        let connection = &*self.aside.insert(connection);
+        if let Some(start) = shortcut {
+            return tiered::skip_to(&self.settings, connection, replica, asked, start).await;
         }
         let bounds = exchange::bounds(&self.settings, connection, replica, key, asked).await?;
         if let Some((start, _)) = bounds

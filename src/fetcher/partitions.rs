@@ -2,10 +2,10 @@
 //!
 //! - Only a partition that has changed, has got an answer, or whose pause is over is looked at. An idle one costs nothing.
 //! - A partition that got records and did not move, or an error, is left alone for a while, longer each time.
-//! - One whose log is being opened, truncated or flushed leaves the session until it is ready, because the leader would send it the
-//!   same records again.
-//! - The next fetch waits for the flushes that an answer has caused, and acknowledges them together. It does not wait while
-//!   partitions that need no flush get records too.
+//! - A partition's answers form a *stream*, in which each continues the previous one. If the log does anything but append them, the
+//!   stream ends. Its remaining answers are discarded, and a new stream begins at the log's end (R13).
+//! - One whose log is being opened or truncated leaves the session until it is ready. One that is being flushed goes on appending and
+//!   acknowledges what is flushed, unless the leader would then send it the same records again.
 //!
 //! Time comes in with each call, and nothing here does I/O, so the simulator runs this code as it is.
 
@@ -15,12 +15,12 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_storage::LeaderEpoch;
 use ottla_storage::pace::Backoff;
 use ottla_storage::time::MonoMillis;
+use ottla_storage::{LeaderEpoch, Offset};
 
 use super::answer::{end_after, records_of, state_of};
-use super::session::{Ask, Position, Purpose, Session};
+use super::session::{Ask, Position, Purpose, Session, epoch_after};
 use crate::metadata::{BrokerId, ImageVersion, MetadataImage};
 use crate::replica::following::{Answer, FromLeader, LeaderState};
 use crate::replica::news::News;
@@ -32,10 +32,10 @@ use crate::wire::messages::fetch::PartitionData;
 /// The pauses of a partition that cannot be fetched. The first is short, because a leader may be a moment behind the metadata.
 /// The longest is the default of `replica.fetch.backoff.ms`.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
-/// How long the other partitions wait for a disk that is slow to flush.
-const FLUSH_WAIT_MAX: Duration = Duration::from_millis(100);
-/// How long after records that needed no flush the fetches do not wait for flushes.
-const PROMPT_FOR: Duration = Duration::from_secs(1);
+
+/// A stream ends when it has brought this much during one flush. Each flush could otherwise take longer than the last, and other logs
+/// wait for it.
+const UNFLUSHED_BYTES_MAX: usize = 16 << 20;
 
 /// What holds back the copies of replicas that are not in sync.
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +61,7 @@ impl Limit<'_> {
 struct Followed {
     replica: Arc<Replica>,
     leader_epoch: LeaderEpoch,
+    stream: Option<Stream>,
     is_paused: bool,
     /// When it is looked at again, whether or not it has changed.
     timer: Option<MonoMillis>,
@@ -70,12 +71,42 @@ struct Followed {
     _watching: Watching,
 }
 
+/// The end of a log, and its last epoch.
+type End = (Offset, Option<LeaderEpoch>);
+
+#[derive(Clone, Copy, Debug)]
+struct Stream {
+    id: i32,
+    /// Where the stream's answers have brought the log.
+    end: End,
+    /// How far the log may be acknowledged, and the bytes that were appended since that last moved.
+    acknowledged: Offset,
+    unflushed_bytes: usize,
+}
+
+impl Stream {
+    /// The stream of a log that now stands here, unless it has to end.
+    fn at(self, end: End, acknowledged: Offset) -> Option<Self> {
+        let unflushed_bytes = if acknowledged == self.acknowledged {
+            self.unflushed_bytes
+        } else {
+            0
+        };
+        (end == self.end && unflushed_bytes < UNFLUSHED_BYTES_MAX).then_some(Self {
+            acknowledged,
+            unflushed_bytes,
+            ..self
+        })
+    }
+}
+
 /// Where a partition stands.
 enum Standing {
-    At(Position),
+    /// Its log takes records at this end. The position, which has no stream yet, is lower while a flush is under way.
+    At(End, Position),
     /// Its log is not open.
     Closed,
-    /// Its log is being made, truncated, moved or flushed.
+    /// Its log is being made, truncated or moved.
     Busy,
     /// It does not follow this leader in this epoch.
     Elsewhere,
@@ -85,16 +116,22 @@ impl Followed {
     fn standing(&self) -> Standing {
         match &**self.replica.view() {
             View::Followed(view) if view.leader_epoch == self.leader_epoch => {
-                if !view.is_fetchable {
-                    return Standing::Busy;
-                }
-                let (offset, last_epoch) = view.goes_on_at();
-                Standing::At(Position {
-                    leader_epoch: view.leader_epoch,
-                    offset,
-                    last_epoch,
-                    log_start: view.reported_start,
-                })
+                let end = view.goes_on_at();
+                let (offset, last_epoch) = match view.flushing_from {
+                    Some(flushed) => (flushed, view.log.epoch_at(flushed.saturating_sub(1))),
+                    None if view.is_fetchable => end,
+                    None => return Standing::Busy,
+                };
+                Standing::At(
+                    end,
+                    Position {
+                        stream_id: 0,
+                        leader_epoch: view.leader_epoch,
+                        offset,
+                        last_epoch,
+                        log_start: view.reported_start,
+                    },
+                )
             }
             View::Closed => Standing::Closed,
             View::Followed(_) | View::Led(_) | View::Refused(_) => Standing::Elsewhere,
@@ -109,11 +146,9 @@ pub struct Partitions {
     news: Arc<News<ReplicaKey>>,
     session: Session,
     timers: BTreeSet<(MonoMillis, ReplicaKey)>,
-    /// The partitions that are flushing the records of the last answer, and until when the next fetch waits for them.
-    flushing: BTreeSet<ReplicaKey>,
-    flush_deadline: MonoMillis,
-    /// Until when fetches do not wait for flushes.
-    prompt_until: MonoMillis,
+    last_stream_id: i32,
+    /// Whether the leader sends ahead of the acknowledgements in this session.
+    is_pipelined: bool,
     /// The partitions that the throttle is for, and the metadata by which all were last searched for them.
     throttled: BTreeSet<ReplicaKey>,
     throttled_by: Option<ImageVersion>,
@@ -133,9 +168,8 @@ impl Default for Partitions {
             news: Arc::new(News::new(usize::MAX)),
             session: Session::default(),
             timers: BTreeSet::new(),
-            flushing: BTreeSet::new(),
-            flush_deadline: MonoMillis::ZERO,
-            prompt_until: MonoMillis::ZERO,
+            last_stream_id: 0,
+            is_pipelined: false,
             throttled: BTreeSet::new(),
             throttled_by: None,
             unaligned: BTreeMap::new(),
@@ -159,6 +193,7 @@ impl Partitions {
         let followed = Followed {
             replica,
             leader_epoch,
+            stream: None,
             is_paused: false,
             timer: None,
             backoff: BACKOFF,
@@ -173,7 +208,6 @@ impl Partitions {
     pub fn stop(&mut self, key: ReplicaKey) {
         self.set_timer(key, None);
         self.all.remove(&key);
-        self.flushing.remove(&key);
         self.throttled.remove(&key);
         self.unaligned.remove(&key);
         self.session.want(key, None);
@@ -196,12 +230,9 @@ impl Partitions {
         while let Some(&(_, key)) = self.timers.first().filter(|(at, _)| *at <= now) {
             self.timers.pop_first();
             if let Some(followed) = self.all.get_mut(&key) {
-                (followed.timer, followed.is_paused) = (None, false);
+                (followed.timer, followed.is_paused, followed.stream) = (None, false, None);
             }
             due.insert(key);
-        }
-        if now >= self.flush_deadline || now < self.prompt_until {
-            self.flushing.clear();
         }
         for key in due {
             self.look_at(now, key);
@@ -210,7 +241,7 @@ impl Partitions {
     }
 
     fn look_at(&mut self, now: MonoMillis, key: ReplicaKey) {
-        let Some(followed) = self.all.get(&key).filter(|it| !it.is_paused) else {
+        let Some(followed) = self.all.get_mut(&key).filter(|it| !it.is_paused) else {
             return;
         };
         let mut standing = followed.standing();
@@ -218,25 +249,55 @@ impl Partitions {
             followed.replica.ask_open();
             standing = followed.standing();
         }
-        if !matches!(standing, Standing::Busy) {
-            self.flushing.remove(&key);
-        }
-        match standing {
-            Standing::At(position) => {
-                self.set_timer(key, None);
-                self.session.want(key, Some(position));
-            }
-            Standing::Closed => {
+        let stream = followed.stream.take();
+        let Standing::At(end, position) = standing else {
+            if matches!(standing, Standing::Closed) {
                 // A log that could not be opened publishes nothing, so it is asked for again.
                 self.set_timer(key, Some(now.saturating_add(OPEN_PAUSE)));
-                self.session.want(key, None);
             }
-            Standing::Busy | Standing::Elsewhere => self.session.want(key, None),
+            return self.session.want(key, None);
+        };
+        let is_flushing = position.offset < end.0;
+        let stream = match stream.and_then(|it| it.at(end, position.offset)) {
+            Some(stream) if self.is_pipelined || !is_flushing => stream,
+            _ if is_flushing => return self.session.want(key, None),
+            _ => {
+                if self.is_pipelined {
+                    // The answers on their way say nothing about the new stream by leaving it out.
+                    self.unaligned.remove(&key);
+                }
+                self.last_stream_id = epoch_after(self.last_stream_id);
+                Stream {
+                    id: self.last_stream_id,
+                    end,
+                    acknowledged: position.offset,
+                    unflushed_bytes: 0,
+                }
+            }
+        };
+        followed.stream = Some(stream);
+        self.set_timer(key, None);
+        if !is_flushing
+            || self
+                .session
+                .asked(key)
+                .is_some_and(|it| it.offset < position.offset)
+        {
+            self.session.want(
+                key,
+                Some(Position {
+                    stream_id: stream.id,
+                    ..position
+                }),
+            );
         }
     }
 
     /// Pauses the copies that the throttle is for, while nothing may pass.
     fn hold_back(&mut self, now: MonoMillis, limit: Limit<'_>) {
+        if !limit.throttle.is_set() {
+            (self.throttled, self.throttled_by) = (BTreeSet::new(), None);
+        }
         let Some(wait) = limit.throttle.closed_for(now) else {
             return;
         };
@@ -260,7 +321,6 @@ impl Partitions {
             followed.is_paused = true;
         }
         self.set_timer(key, Some(until));
-        self.flushing.remove(&key);
         self.session.want(key, None);
     }
 
@@ -276,20 +336,30 @@ impl Partitions {
 
     /// When [`Partitions::look`] has something to do although no partition changes.
     pub fn next_look(&self) -> Option<MonoMillis> {
-        let flushes = (!self.flushing.is_empty()).then_some(self.flush_deadline);
-        let timer = self.timers.first().map(|(at, _)| *at);
-        flushes.into_iter().chain(timer).min()
+        self.timers.first().map(|(at, _)| *at)
     }
 
-    /// Is ready once [`Partitions::look`] has enough changes to look at: one, or one for each flush that is waited for.
+    /// Is ready once [`Partitions::look`] has a change to look at.
     pub fn poll_news(&self, waker: &Waker) -> Poll<()> {
-        let wanted = self.flushing.len().max(1) as u64;
-        self.news.poll_weight(wanted, waker)
+        self.news.poll_weight(1, waker)
     }
 
-    /// Whether a fetch is to be sent now.
+    /// Whether there is any partition to fetch now.
     pub fn is_ready(&self) -> bool {
-        self.flushing.is_empty() && !self.session.is_empty()
+        !self.session.is_empty()
+    }
+
+    /// Whether a throttle may pause a partition, which would waste whatever is in flight for it.
+    pub(super) fn is_throttled(&self) -> bool {
+        !self.throttled.is_empty()
+    }
+
+    pub(super) fn is_pipelined(&self) -> bool {
+        self.is_pipelined
+    }
+
+    pub(super) fn set_pipelined(&mut self, is_pipelined: bool) {
+        self.is_pipelined = is_pipelined;
     }
 
     /// The next fetch.
@@ -316,6 +386,7 @@ impl Partitions {
     /// The next fetch is a full one.
     pub fn reset(&mut self) {
         self.session.reset();
+        self.is_pipelined = false;
     }
 
     /// Begins to take in an answer without an error. Call [`Partitions::hear`] for each of its partitions, and then
@@ -326,11 +397,29 @@ impl Partitions {
         self.omitted.append(&mut self.unaligned);
     }
 
-    /// From where the leader was asked for a partition, unless this broker has been ordered otherwise since.
+    /// The position for which the leader's next answer is expected, unless the stream that it was asked for has ended.
     pub fn asked(&self, key: ReplicaKey) -> Option<Position> {
-        let leader_epoch = self.all.get(&key)?.leader_epoch;
-        let asked = self.session.asked(key);
-        asked.filter(|asked| asked.leader_epoch == leader_epoch)
+        let (stream, asked) = self.all.get(&key)?.stream.zip(self.session.asked(key))?;
+        let (offset, last_epoch) = if self.is_pipelined {
+            stream.end
+        } else {
+            (asked.offset, asked.last_epoch)
+        };
+        (asked.stream_id == stream.id).then_some(Position {
+            offset,
+            last_epoch,
+            ..asked
+        })
+    }
+
+    /// The position that `data` answers, unless it is left over from an earlier stream. Older releases name no stream.
+    pub(super) fn answered(&self, key: ReplicaKey, data: &PartitionData<'_>) -> Option<Position> {
+        let asked = self.asked(key)?;
+        if data.stream.id == 0 {
+            return self.session.asked(key);
+        }
+        let offset = Offset::from_wire(data.stream.offset)?;
+        (data.stream.id == asked.stream_id).then_some(Position { offset, ..asked })
     }
 
     /// Brings one partition's answer to its replica. `answer` is what `data` means, or `None` if it is an error to wait out.
@@ -342,7 +431,7 @@ impl Partitions {
         answer: Option<Answer>,
     ) {
         self.omitted.remove(&key);
-        let (Some(asked), Some(followed)) = (self.asked(key), self.all.get_mut(&key)) else {
+        let (asked, Some(followed)) = (self.answered(key, data), self.all.get_mut(&key)) else {
             return;
         };
         let records = records_of(data);
@@ -350,15 +439,32 @@ impl Partitions {
             limit.throttle.passed(now, records.len() as u64);
             self.throttled.insert(key);
         }
+        let is_current =
+            |asked: &Position| followed.stream.is_some_and(|it| it.end.0 == asked.offset);
+        let Some((asked, stream)) = asked.filter(is_current).zip(followed.stream) else {
+            if asked.is_some() {
+                followed.stream = None;
+            }
+            let is_same_epoch = self
+                .session
+                .asked(key)
+                .is_some_and(|it| it.leader_epoch == followed.leader_epoch);
+            if !self.is_pipelined && is_same_epoch && !data.error_code.is_error() {
+                self.unaligned.insert(key, state_of(data));
+            }
+            return self.look_at(now, key);
+        };
+        followed.stream = None;
+        let expected = end_after(asked.offset, records);
         // Its leader may be about to let it in, and producers wait for it from then on.
         followed.has_caught_up = limit.throttle.is_set()
             && !data.error_code.is_error()
             && ((self.is_hurried && followed.has_caught_up)
-                || end_after(asked.offset, records).get() >= data.high_watermark);
+                || expected.get() >= data.high_watermark);
         let Some(answer) = answer else {
             return self.back_off(now, key);
         };
-        let must_move = !(records.is_empty() && matches!(answer, Answer::Records { .. }));
+        let continues = matches!(answer, Answer::Records { .. });
         followed.replica.leader_said(FromLeader {
             leader_epoch: asked.leader_epoch,
             offset: asked.offset,
@@ -367,19 +473,18 @@ impl Partitions {
         if !data.error_code.is_error() && !followed.replica.is_aligned_in(asked.leader_epoch) {
             self.unaligned.insert(key, state_of(data));
         }
-        let is_where_it_was = matches!(followed.standing(), Standing::At(at)
-            if (at.offset, at.last_epoch) == (asked.offset, asked.last_epoch));
-        if must_move && is_where_it_was {
-            return self.back_off(now, key);
+        match followed.standing() {
+            Standing::At(end, _) if continues && end.0 == expected => {
+                followed.stream = Some(Stream {
+                    end,
+                    unflushed_bytes: stream.unflushed_bytes + records.len(),
+                    ..stream
+                });
+            }
+            Standing::At(end, _) if end == stream.end => return self.back_off(now, key),
+            _ => {}
         }
         followed.backoff.reset();
-        let has_grown = !records.is_empty() && !followed.is_paused;
-        if has_grown && followed.replica.flushes_on_ack() {
-            self.flushing.insert(key);
-            self.flush_deadline = now.saturating_add(FLUSH_WAIT_MAX);
-        } else if has_grown {
-            self.prompt_until = now.saturating_add(PROMPT_FOR);
-        }
         self.look_at(now, key);
     }
 
@@ -411,5 +516,26 @@ impl Partitions {
                 self.unaligned.insert(key, state);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stream_that_outruns_the_disk_ends() {
+        let end = (Offset::from(9_u32), None);
+        let stream = Stream {
+            id: 1,
+            end,
+            acknowledged: Offset::ZERO,
+            unflushed_bytes: UNFLUSHED_BYTES_MAX,
+        };
+        assert!(stream.at(end, Offset::ZERO).is_none());
+        assert_eq!(
+            stream.at(end, Offset::from(5_u32)).unwrap().unflushed_bytes,
+            0
+        );
     }
 }

@@ -14,12 +14,14 @@ use crate::replica::ReplicaKey;
 pub struct Position {
     /// The epoch under which the leader is asked: another one refuses the fetch.
     pub leader_epoch: LeaderEpoch,
-    /// The end of the follower's log.
+    /// The end of the follower's log, or of its flushed part with `flush.on.ack`.
     pub offset: Offset,
     /// The last leader epoch that the follower's log knows.
     pub last_epoch: Option<LeaderEpoch>,
     /// Where the follower's log starts.
     pub log_start: Offset,
+    /// The run of answers that this position acknowledges, or 0. With a new number, the leader begins again at `offset`.
+    pub stream_id: i32,
 }
 
 /// What the next fetch says.
@@ -157,7 +159,7 @@ impl Session {
     }
 }
 
-fn epoch_after(epoch: i32) -> i32 {
+pub(super) fn epoch_after(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }
 
@@ -179,6 +181,7 @@ mod tests {
             offset: Offset::from(offset),
             last_epoch: None,
             log_start: Offset::ZERO,
+            stream_id: 0,
         }
     }
 

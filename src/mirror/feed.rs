@@ -213,6 +213,7 @@ impl Task {
             offset: log.end,
             last_epoch: log.last_epoch,
             log_start: Offset::ZERO,
+            stream_id: 0,
         })
     }
 

@@ -9,8 +9,10 @@
 mod secure;
 
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -125,6 +127,22 @@ struct Pending {
     _slot: OwnedSemaphorePermit,
 }
 
+/// The answer to a request that was sent, without its size. Waiting for it has no time limit.
+#[derive(Debug)]
+pub struct Awaited(oneshot::Receiver<Result<Bytes, PeerError>>);
+
+impl Future for Awaited {
+    type Output = Result<Bytes, PeerError>;
+
+    fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Self::Output> {
+        // A dropped sender means that the reader ended without a word for us.
+        let closed = |_| Err(PeerError::Closed(io::ErrorKind::ConnectionReset.into()));
+        Pin::new(&mut self.0)
+            .poll(task)
+            .map(|answer| answer.unwrap_or_else(closed))
+    }
+}
+
 impl PeerConnection {
     /// Connects to `host:port`, and secures the connection. Must be called within a runtime, which reads the answers.
     ///
@@ -232,13 +250,20 @@ impl PeerConnection {
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
         within: Duration,
     ) -> Result<Bytes, PeerError> {
-        self.timed(within, async {
-            let answer = self.send(encode).await?;
-            // A dropped sender means that the reader ended without a word for us.
-            let closed = || PeerError::Closed(io::ErrorKind::ConnectionReset.into());
-            answer.await.unwrap_or_else(|_| Err(closed()))
-        })
-        .await
+        self.timed(within, async { self.send(encode).await?.await })
+            .await
+    }
+
+    /// Sends a request within the given time, and leaves the wait for its answer to the caller.
+    ///
+    /// # Errors
+    /// [`PeerError`].
+    pub async fn begin_call(
+        &self,
+        encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
+        within: Duration,
+    ) -> Result<Awaited, PeerError> {
+        self.timed(within, self.send(encode)).await
     }
 
     /// Sends a frame that gets no answer.
@@ -273,7 +298,7 @@ impl PeerConnection {
     async fn send(
         &self,
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
-    ) -> Result<oneshot::Receiver<Result<Bytes, PeerError>>, PeerError> {
+    ) -> Result<Awaited, PeerError> {
         let not_connected = |()| PeerError::Closed(io::ErrorKind::NotConnected.into());
         let slot = Arc::clone(&self.slots).acquire_owned().await;
         let slot = slot.map_err(|_| not_connected(()))?;
@@ -290,7 +315,7 @@ impl PeerConnection {
         let queued = writer.pending.send(pending).await;
         queued.map_err(|_| not_connected(()))?;
         self.write(&mut writer, &frame).await?;
-        Ok(answered)
+        Ok(Awaited(answered))
     }
 
     async fn write(&self, writer: &mut Writer, frame: &Segments) -> Result<(), PeerError> {
@@ -338,6 +363,7 @@ async fn read_answers(
         }
         let outcome = read_answer(&mut reader, &mut buffer, size_max, pending.correlation_id).await;
         let failed = outcome.is_err();
+        let is_long = outcome.as_ref().is_ok_and(|frame| frame.len() > SMALL);
         if failed {
             is_broken.store(true, Ordering::Release);
         }
@@ -345,6 +371,10 @@ async fn read_answers(
         let _ = pending.answer.send(outcome);
         if failed {
             return;
+        }
+        if is_long && !waiting.is_empty() {
+            // The next answer can use the same buffer if the caller finishes with this one first.
+            tokio::task::yield_now().await;
         }
     }
 }

@@ -10,7 +10,7 @@
 //!   and are taken even while the writer accepts no requests; each is the answer to one piece of
 //!   work in flight, which is what bounds them. Requests are bounded by count and bytes.
 //! - A thread that must not be kept may work for a bounded time; what it leaves, it hands to somebody who will do it.
-//! - Nothing here waits, so the lock is never held across an await.
+//! - The lock is never held across an await. Only a fetcher waits for it, because it must see what became of a leader's answer.
 //!
 //! This file imports nothing of the crate: the loom tests compile it by itself.
 
@@ -183,10 +183,24 @@ impl<E, W: Writer<E>> Combining<E, W> {
         self.work(false, 1)
     }
 
+    /// Like [`Self::run_completions`], but waits for the lock, so that the completions are done when it returns.
+    #[cfg(not(loom))]
+    #[must_use]
+    pub(crate) fn finish_completions(&self) -> bool {
+        self.work_with(lock(&self.writer.0), false, 1)
+    }
+
     fn work(&self, requests_too: bool, turn_count: usize) -> bool {
-        let Some(mut locked) = self.writer.try_lock() else {
-            return false;
-        };
+        let locked = self.writer.try_lock();
+        locked.is_some_and(|locked| self.work_with(locked, requests_too, turn_count))
+    }
+
+    fn work_with(
+        &self,
+        mut locked: impl std::ops::DerefMut<Target = Locked<E, W>>,
+        requests_too: bool,
+        turn_count: usize,
+    ) -> bool {
         let Locked { writer, events } = &mut *locked;
         for _ in 0..turn_count {
             let waiting = self.take_turn(requests_too && writer.accepts_requests(), events);
@@ -228,7 +242,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("a turn panicked")
 }
 
-/// A lock that is only ever tried.
+/// The writer's lock, which submitters only try.
 #[cfg(not(loom))]
 #[derive(Debug)]
 struct TryLock<T>(Mutex<T>);

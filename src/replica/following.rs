@@ -25,6 +25,8 @@ pub enum FetchOrder {
         leader: BrokerId,
         /// The leader's epoch; it refuses a fetch that names another one.
         leader_epoch: LeaderEpoch,
+        /// Whether this replica is in the ISR, so that producers wait for it.
+        is_in_sync: bool,
     },
     /// Follow nobody: this broker leads, nobody does, or the partition is gone.
     Stop(ReplicaKey),

@@ -308,9 +308,12 @@ impl Replica {
         self.lock.run();
     }
 
-    /// The leader has answered a fetch for this follower.
+    /// The leader has answered a fetch for this follower. The view shows the outcome when this returns.
     pub fn leader_said(&self, answer: FromLeader) {
-        self.post(Event::FromLeader(Box::new(answer)));
+        self.lock.complete(Event::FromLeader(Box::new(answer)));
+        if self.lock.finish_completions() {
+            self.hand_over();
+        }
     }
 
     /// The controller has answered. The quorum's thread says so, and has no time for the consequences.

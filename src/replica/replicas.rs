@@ -369,6 +369,7 @@ impl Replicas {
                 replica,
                 leader,
                 leader_epoch: partition.leader_epoch,
+                is_in_sync: partition.isr.contains(&self.me),
             },
             None => FetchOrder::Stop(key),
         });

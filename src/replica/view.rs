@@ -42,6 +42,8 @@ pub struct Followed {
     pub high_watermark: Offset,
     /// Whether this log's end may be told to the leader: it is not being truncated, and it is flushed where it must be.
     pub is_fetchable: bool,
+    /// How far the log is flushed, if it takes further records and only a flush keeps it from being fetchable.
+    pub flushing_from: Option<Offset>,
     /// The log start that the leader is told. It stays behind records that are being copied again, so that the ISR waits for them (R12).
     pub reported_start: Offset,
     /// The log.

@@ -333,6 +333,23 @@ impl LogView {
         Ok(aborted.overlapping(offset, end))
     }
 
+    /// The offset after the last batch of `range`, which was found in this view. An empty range has none.
+    ///
+    /// # Errors
+    /// A damaged segment.
+    pub fn offset_after(&self, range: &FileRange) -> Result<Option<Offset>, ReadError> {
+        let at = range.segment.as_ref().map(|it| self.segment_at(it.base()));
+        let Some((at, segment)) = at.and_then(|at| Some((at, self.visible(at)?))) else {
+            return Ok(None);
+        };
+        let end = range.position + range.len;
+        if end == segment.size {
+            return Ok(Some(self.end_of(at)));
+        }
+        let after = segment.end_before(end);
+        after.map(Some).map_err(|source| segment.fault(source))
+    }
+
     /// Shows `visit` the batch headers in `range`, which was found in this view, until it returns false.
     ///
     /// # Errors

@@ -78,6 +78,7 @@ const PURE: &[&str] = &[
     "src/coordinator/transaction.rs",
     "src/coordinator/transaction/",
     "src/fetcher/session.rs",
+    "src/fetcher/window.rs",
     "src/quorum/bootstrap.rs",
     "src/quorum/hello.rs",
     "raft/src/majority.rs",

@@ -411,6 +411,8 @@ impl World<'_> {
         let from = log_content::raw(led.high_watermark()).saturating_sub(back);
         let from = from.max(log_content::raw(led.log.log_start()));
         let ask = PartitionAsk {
+            stream_id: 0,
+            sent: None,
             fetch_offset: log_content::offset(from).get(),
             max_bytes: 1 << 20,
             current_leader_epoch: -1,

@@ -6,16 +6,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Wake, Waker};
 
 use bytes::Bytes;
-use ottla::broker::fetch_session::{PartitionAsk, PartitionKey, SessionAsk, TopicKey};
+use ottla::broker::fetch_session::{Grant, PartitionAsk, PartitionKey, SessionAsk, TopicKey};
 use ottla::broker::handler::fetch::read::{PartitionRead, Reader, progress_of, read_led};
 use ottla::broker::handler::fetch::{Follower, standing};
-use ottla::fetcher::{Ask, Position, said};
+use ottla::fetcher::{Accepted, Ask, Position, said};
 use ottla::metadata::{ImageVersion, MetadataImage};
 use ottla::replica::following::Answer;
 use ottla::replica::view::View;
 use ottla::replica::{Replica, ReplicaKey};
 use ottla::wire::error_code::ErrorCode;
-use ottla::wire::messages::fetch::{EpochEndOffset, PartitionData};
+use ottla::wire::messages::fetch::{EpochEndOffset, PartitionData, StreamPosition};
 use ottla::wire::records::Records;
 use ottla_storage::{LeaderEpoch, Offset};
 
@@ -53,6 +53,8 @@ pub(super) struct Request {
     pub(super) number: u64,
     pub(super) follower: Follower,
     pub(super) ask: Ask,
+    /// `None` if one of the two nodes stands for an older release.
+    pub(super) grant: Option<Grant>,
     /// For the checks only: every partition of the session, named or not.
     pub(super) all: BTreeMap<ReplicaKey, Position>,
 }
@@ -64,13 +66,18 @@ impl Request {
             partition: key.partition.get(),
         };
         let named = self.ask.named.iter();
+        let ask = |from: &Position| PartitionAsk {
+            stream_id: self.grant.map_or(0, |_| from.stream_id),
+            ..ask_from(from)
+        };
         SessionAsk {
+            grant: self.grant,
             session_id: self.ask.session_id,
             session_epoch: self.ask.session_epoch,
             uses_topic_ids: true,
             is_follower: true,
             owner: None,
-            partitions: named.map(|(at, from)| (key(at), ask_from(from))).collect(),
+            partitions: named.map(|(at, from)| (key(at), ask(from))).collect(),
             forgotten: self.ask.forgotten.iter().map(key).collect(),
         }
     }
@@ -83,13 +90,15 @@ pub(super) fn ask_from(position: &Position) -> PartitionAsk {
         current_leader_epoch: position.leader_epoch.get(),
         last_fetched_epoch: LeaderEpoch::to_wire(position.last_epoch),
         log_start_offset: position.log_start.get(),
+        stream_id: 0,
+        sent: None,
     }
 }
 
 /// A leader's response, if it did not refuse the session.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Response {
-    pub(super) session_id: i32,
+    pub(super) accepted: Accepted,
     pub(super) named: Vec<(ReplicaKey, Fetched)>,
     /// For the checks only: the high watermarks of the partitions that it leaves out.
     pub(super) omitted: Vec<(ReplicaKey, i64)>,
@@ -101,6 +110,10 @@ pub(super) struct Fetched {
     pub(super) data: PartitionData<'static>,
     /// Where the leader's log starts and ends, if the fetch was out of range. A node asks for these separately.
     pub(super) bounds: Option<(Offset, Offset)>,
+    /// For the counts only: it has records that follow others which were not acknowledged yet.
+    pub(super) is_ahead: bool,
+    /// For the checks only: the leader epoch in which it was read.
+    pub(super) leader_epoch: i32,
 }
 
 impl Fetched {
@@ -200,9 +213,18 @@ impl Target {
             log_start_offset: read.log_start_offset,
             diverging_epoch: read.diverging_epoch.clone(),
             records: Some(Records::Shared(Bytes::from(records))),
+            stream: StreamPosition {
+                id: self.ask.stream_id,
+                offset: self.ask.read_offset(),
+            },
             ..PartitionData::default()
         };
-        Fetched { data, bounds }
+        Fetched {
+            data,
+            bounds,
+            leader_epoch: self.ask.current_leader_epoch,
+            is_ahead: self.ask.sent.is_some() && bytes_of(read) > 0,
+        }
     }
 }
 

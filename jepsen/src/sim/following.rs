@@ -3,20 +3,22 @@
 //! The rule "wake-up" compares that with a look at every partition: the session holds no position that is out of date, and an answer
 //! leaves out no partition whose high watermark has moved.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use ottla::broker::fetch_session::Grant;
 use ottla::broker::handler::fetch::Follower;
-use ottla::fetcher::{Ask, Limit, Partitions, Position, Purpose};
+use ottla::fetcher::{Ask, Limit, Partitions, Pipeline, Position, Purpose, Step, Window};
 use ottla::metadata::BrokerId;
-use ottla::replica::ReplicaKey;
 use ottla::replica::following::FetchOrder;
 use ottla::replica::view::View;
+use ottla::replica::{Replica, ReplicaKey};
 use ottla_storage::time::MonoMillis;
+use ottla_storage::{LeaderEpoch, Offset};
 
 use super::check::{Violation, broken};
 use super::count::Counts;
-use super::fetch::{Alarm, Request, Response};
+use super::fetch::{Alarm, Fetched, Request, Response};
 use super::leading::FETCH_WAIT;
 use super::network::{Body, Message};
 use super::node::{Process, broker, position};
@@ -24,11 +26,14 @@ use super::world::{Event, World};
 
 const FETCH_TIMEOUT: u64 = 100;
 
+/// A leader, and whether the replicas that are fetched over this connection are in sync.
+pub(super) type Lane = (BrokerId, bool);
+
 /// What a process keeps for fetching from its leaders.
 #[derive(Debug, Default)]
 pub(super) struct Following {
-    leader_of: BTreeMap<ReplicaKey, BrokerId>,
-    links: BTreeMap<BrokerId, Link>,
+    leader_of: BTreeMap<ReplicaKey, Lane>,
+    links: BTreeMap<Lane, Link>,
 }
 
 /// The task that fetches from one leader.
@@ -38,17 +43,23 @@ struct Link {
     alarm: Arc<Alarm>,
     /// The moment for which a look is scheduled.
     timer: Option<MonoMillis>,
-    /// The fetches that are out: one, or that and the one which hurries it.
-    out: Vec<Out>,
+    pipeline: Pipeline,
+    out: VecDeque<Out>,
+    /// The fetch whose answer is due, and the number of its timeout.
+    due: Option<(u64, u64)>,
     /// For the checks: what the requests have asked, and what the answers have told.
     asked: BTreeMap<ReplicaKey, Position>,
     told: BTreeMap<ReplicaKey, Told>,
+    replicas: BTreeMap<ReplicaKey, Arc<Replica>>,
 }
+
+/// A rule, the partition at which an answer has broken it, and how.
+type Breach = (&'static str, ReplicaKey, &'static str);
 
 #[derive(Debug)]
 struct Out {
     number: u64,
-    ask: Ask,
+    is_incremental: bool,
     is_answered: bool,
     /// `None` if the leader has refused the session.
     response: Option<Box<Response>>,
@@ -65,31 +76,38 @@ impl Following {
     pub(super) fn take(&mut self, now: MonoMillis, order: FetchOrder) {
         let (key, leader) = match &order {
             FetchOrder::Follow {
-                replica, leader, ..
-            } => (replica.key(), Some(*leader)),
+                replica,
+                leader,
+                is_in_sync,
+                ..
+            } => (replica.key(), Some((*leader, *is_in_sync))),
             FetchOrder::Stop(key) => (*key, None),
         };
         let before = self.leader_of.remove(&key);
         let before = before.filter(|before| Some(*before) != leader);
         if let Some(link) = before.and_then(|before| self.links.get_mut(&before)) {
             link.partitions.stop(key);
+            link.replicas.remove(&key);
             link.alarm.ring();
         }
         if let FetchOrder::Follow {
             replica,
             leader,
             leader_epoch,
+            is_in_sync,
         } = order
         {
+            let leader = (leader, is_in_sync);
             self.leader_of.insert(key, leader);
             let link = self.links.entry(leader).or_default();
+            link.replicas.insert(key, replica.clone());
             link.partitions.follow(now, replica, leader_epoch);
             link.alarm.ring();
         }
     }
 
     /// The leaders whose tasks were woken.
-    pub(super) fn woken(&self) -> Vec<BrokerId> {
+    pub(super) fn woken(&self) -> Vec<Lane> {
         let woken = self.links.iter().filter(|(_, link)| link.alarm.has_rung());
         woken.map(|(leader, _)| *leader).collect()
     }
@@ -98,89 +116,156 @@ impl Following {
 impl Link {
     fn disconnect(&mut self) {
         self.out.clear();
+        self.pipeline = Pipeline::default();
         self.partitions.reset();
     }
 
     /// The fetch that the node's task would send now.
-    fn next(&mut self, counts: &mut Counts) -> Option<Ask> {
-        if let [out] = &self.out[..] {
-            let is_outdated = out.ask.may_wait() && self.partitions.has_new_position();
-            if let Some(hurry) = self.partitions.hurry().filter(|_| is_outdated) {
-                counts.add("fetch hurried");
-                return Some(hurry);
-            }
-            if is_outdated || self.partitions.is_empty() {
+    fn next(&mut self, window: Window, counts: &mut Counts) -> Option<(Ask, Grant)> {
+        if self.partitions.is_empty() {
+            self.disconnect();
+        }
+        let (ask, grant) = match self.pipeline.step(&mut self.partitions, window) {
+            Step::Send(ask, grant) => (ask, grant),
+            Step::Wait => return None,
+            Step::Disconnect => {
                 self.disconnect();
+                return self.next(window, counts);
             }
+        };
+        if ask.purpose == Purpose::Hurry {
+            counts.add("fetch hurried");
         }
-        if !self.out.is_empty() || !self.partitions.is_ready() {
-            return None;
-        }
-        let ask = self.partitions.ask();
         if ask.session_epoch == 0 {
             self.asked.clear();
         }
         self.asked.extend(ask.named.iter().copied());
         self.asked.retain(|key, _| !ask.forgotten.contains(key));
-        Some(ask)
+        Some((ask, grant))
     }
 
     /// A partition of the session that stands elsewhere by now.
     fn outdated(&self, process: &Process) -> Option<ReplicaKey> {
         let is_there = |key: &ReplicaKey, asked: &Position| {
             let view = process.replica(*key).map(|replica| replica.view_owned());
-            matches!(view.as_deref(), Some(View::Followed(view)) if view.is_fetchable
-                && view.leader_epoch == asked.leader_epoch
-                && view.goes_on_at() == (asked.offset, asked.last_epoch)
-                && view.reported_start == asked.log_start)
+            matches!(view.as_deref(), Some(View::Followed(view)) if view.leader_epoch == asked.leader_epoch
+                && (view.flushing_from == Some(asked.offset)
+                    || (view.is_fetchable
+                        && view.goes_on_at() == (asked.offset, asked.last_epoch)
+                        && view.reported_start == asked.log_start)))
         };
         let outdated = self.asked.iter().find(|(key, asked)| !is_there(key, asked));
         outdated.map(|(key, _)| *key)
     }
 
-    /// Takes in a response, and returns a partition that it should have named.
+    /// The epoch in which a replica follows, and the end of its log.
+    fn standing(&self, key: ReplicaKey) -> Option<(LeaderEpoch, Offset)> {
+        match &**self.replicas.get(&key)?.view() {
+            View::Followed(view) => Some((view.leader_epoch, view.log.log_end())),
+            _ => None,
+        }
+    }
+
+    fn count_stream(&self, key: ReplicaKey, fetched: &Fetched, counts: &mut Counts) {
+        if fetched.is_ahead {
+            counts.add("answer sent ahead of an acknowledgement");
+        }
+        let (id, expected) = (fetched.data.stream.id, self.partitions.asked(key));
+        if id != 0 && expected.is_none_or(|it| it.stream_id != id) {
+            counts.add("answer of an ended stream");
+        }
+    }
+
+    /// Takes in the answers that have arrived, in the order of their fetches.
+    fn hear_all(
+        &mut self,
+        moment: (MonoMillis, Limit<'_>),
+        counts: &mut Counts,
+    ) -> Result<(), Breach> {
+        while let Some(out) = self.out.pop_front_if(|out| out.is_answered) {
+            if let Some(response) = &out.response {
+                self.hear(moment, (&out, response), counts)?;
+                continue;
+            }
+            if !self.pipeline.refused(&mut self.partitions) {
+                self.disconnect();
+            }
+            if self.out.is_empty() {
+                counts.add("fetch session lost");
+            }
+        }
+        Ok(())
+    }
+
     fn hear(
         &mut self,
         (now, limit): (MonoMillis, Limit<'_>),
-        (ask, response): (&Ask, &Response),
+        (out, response): (&Out, &Response),
         counts: &mut Counts,
-    ) -> Option<ReplicaKey> {
-        if response.session_id == 0 {
+    ) -> Result<(), Breach> {
+        if response.accepted.session_id == 0 {
             counts.add("fetch without a session");
         }
-        self.partitions.begin_answer(ask, response.session_id);
+        self.pipeline
+            .accepted(&mut self.partitions, response.accepted);
         for (key, fetched) in &response.named {
             let asked = self.asked.get(key).map(|asked| asked.offset);
             if fetched.bounds.is_some_and(|(start, _)| Some(start) > asked) {
                 counts.add("log begun anew behind its leader");
             }
+            self.count_stream(*key, fetched, counts);
             let told = Told {
                 high_watermark: fetched.data.high_watermark,
                 is_resting: false,
             };
             let before = self.told.insert(*key, told);
-            if ask.session_epoch != 0 && before.is_some_and(|before| before.is_resting) {
+            if out.is_incremental && before.is_some_and(|before| before.is_resting) {
                 counts.add("resting partition woken");
             }
             let partition = (*key, &fetched.data);
+            let later = self
+                .standing(*key)
+                .filter(|(epoch, _)| epoch.get() > fetched.leader_epoch);
             self.partitions
                 .hear(now, limit, partition, fetched.answer());
+            if later.is_some() {
+                counts.add("answer of an earlier leader epoch");
+                if self.standing(*key) > later {
+                    return Err((
+                        "R13",
+                        *key,
+                        "the follower has appended an answer of an earlier leader epoch",
+                    ));
+                }
+            }
         }
         self.partitions.end_answer();
         for (key, high_watermark) in &response.omitted {
             match self.told.get_mut(key) {
                 Some(told) if told.high_watermark == *high_watermark => told.is_resting = true,
-                _ => return Some(*key),
+                _ => {
+                    let text =
+                        "the leader's answer left it out although its high watermark has moved";
+                    return Err(("wake-up", *key, text));
+                }
             }
             counts.add("resting partition left out of a fetch");
         }
-        None
+        Ok(())
     }
 }
 
 impl World<'_> {
     /// The task of one leader runs until it waits again.
-    pub(super) fn fetch(&mut self, node: usize, leader: BrokerId) -> Result<(), Violation> {
+    pub(super) fn fetch(&mut self, node: usize, leader: Lane) -> Result<(), Violation> {
+        let shape = &self.plan.shape;
+        let has_grants = ![node, position(leader.0)]
+            .into_iter()
+            .any(|it| Some(it) == shape.without_grants);
+        let window = Window {
+            fetch_count: 1 + u32::try_from(self.rng.below(shape.fetch_count_max)).unwrap_or(0),
+            bytes: if self.rng.chance(20) { 100 } else { 1 << 20 },
+        };
         let (now, me, number) = (self.mono(), broker(node), self.number());
         let rate = self.plan.shape.throttle.filter(|_| !self.is_healed);
         let Some(machine) = self.nodes.get_mut(node) else {
@@ -199,38 +284,23 @@ impl World<'_> {
             image,
             me,
         };
-        if link.out.iter().all(|out| out.is_answered) {
-            let count = link.out.len();
-            for (at, out) in std::mem::take(&mut link.out).into_iter().enumerate() {
-                if let Some(response) = &out.response {
-                    if let Some(key) =
-                        link.hear((now, limit), (&out.ask, response), &mut self.counts)
-                    {
-                        let text =
-                            "the leader's answer left it out although its high watermark has moved";
-                        return Err(broken("wake-up", node, key, text));
-                    }
-                } else if at + 1 == count {
-                    self.counts.add("fetch session lost");
-                    link.partitions.reset();
-                }
-            }
-        }
+        link.hear_all((now, limit), &mut self.counts)
+            .map_err(|(rule, key, text)| broken(rule, node, key, text))?;
         let was_ready = link.partitions.is_ready();
         link.partitions.look(now, limit);
         if was_ready && !link.partitions.is_ready() && throttle.closed_for(now).is_some() {
             self.counts.add("fetch held back by a throttle");
         }
-        let ask = link.next(&mut self.counts);
-        if link.partitions.poll_news(&link.alarm.waker()).is_ready() {
+        let ask = link.next(window, &mut self.counts);
+        if ask.is_some() || link.partitions.poll_news(&link.alarm.waker()).is_ready() {
             link.alarm.ring();
         }
         let next_look = link.partitions.next_look();
         let timer = next_look.filter(|at| link.timer.replace(*at) != Some(*at));
-        let request = ask.map(|ask| {
-            link.out.push(Out {
+        let request = ask.map(|(ask, grant)| {
+            link.out.push_back(Out {
                 number,
-                ask: ask.clone(),
+                is_incremental: ask.session_epoch != 0,
                 is_answered: false,
                 response: None,
             });
@@ -240,9 +310,19 @@ impl World<'_> {
                 number,
                 follower: Follower { id: me, epoch },
                 ask,
+                grant: has_grants.then_some(grant),
                 all: link.asked.clone(),
             }
         });
+        let front = link
+            .out
+            .front()
+            .filter(|_| link.pipeline.expects_answer())
+            .map(|out| out.number);
+        let is_other_due = front != link.due.map(|(fetch, _)| fetch);
+        if is_other_due {
+            link.due = front.map(|fetch| (fetch, number));
+        }
         let is_new = |request: &Request| request.ask.purpose != Purpose::Hurry;
         let link = process.following.links.get(&leader);
         let link = link.filter(|_| request.as_ref().is_some_and(is_new));
@@ -253,47 +333,43 @@ impl World<'_> {
         if let Some(at) = timer {
             self.schedule(at.as_millis(), Some((node, boot)), Event::Fetch(leader));
         }
-        if let Some(request) = request {
+        if is_other_due {
             let timeout = FETCH_TIMEOUT + FETCH_WAIT;
             self.schedule_on(node, timeout, Event::FetchTimedOut(leader, number));
+        }
+        if let Some(request) = request {
             self.send(&Message {
                 from: node,
-                to: position(leader),
+                to: position(leader.0),
                 body: Body::Fetch(Box::new(request)),
             });
         }
         Ok(())
     }
 
-    /// The link whose fetch has this number, and that fetch, if it is still waited for.
-    fn awaiting(
-        &mut self,
-        node: usize,
-        leader: BrokerId,
-        number: u64,
-    ) -> Option<(&mut Link, usize)> {
-        let link = self.process(node)?.following.links.get_mut(&leader)?;
-        let is_it = |out: &Out| out.number == number && !out.is_answered;
-        let at = link.out.iter().position(is_it)?;
-        Some((link, at))
-    }
-
-    pub(super) fn fetched(
-        &mut self,
-        (node, leader): (usize, BrokerId),
-        number: u64,
-        response: Option<Box<Response>>,
-    ) {
-        if let Some((link, at)) = self.awaiting(node, leader, number)
-            && let Some(out) = link.out.get_mut(at)
+    pub(super) fn fetched(&mut self, node: usize, number: u64, response: Option<Box<Response>>) {
+        for link in self
+            .process(node)
+            .into_iter()
+            .flat_map(|it| it.following.links.values_mut())
         {
-            (out.is_answered, out.response) = (true, response);
-            link.alarm.ring();
+            if let Some(out) = link
+                .out
+                .iter_mut()
+                .find(|out| out.number == number && !out.is_answered)
+            {
+                (out.is_answered, out.response) = (true, response);
+                return link.alarm.ring();
+            }
         }
     }
 
-    pub(super) fn fetch_timed_out(&mut self, node: usize, leader: BrokerId, number: u64) {
-        if let Some((link, _)) = self.awaiting(node, leader, number) {
+    pub(super) fn fetch_timed_out(&mut self, node: usize, leader: Lane, number: u64) {
+        if let Some(link) = self
+            .process(node)
+            .and_then(|it| it.following.links.get_mut(&leader))
+            && link.due.is_some_and(|(_, timeout)| timeout == number)
+        {
             link.disconnect();
             link.alarm.ring();
         }

@@ -7,7 +7,6 @@ use super::call::{Asked, Caller, Outcome};
 use super::check::Violation;
 
 use super::network::{Body, Message};
-use super::node::broker;
 use super::world::{Due, Event, World};
 
 impl World<'_> {
@@ -130,7 +129,7 @@ impl World<'_> {
                     .get(message.to)
                     .is_some_and(|node| node.boot == boot);
                 if is_same {
-                    self.fetched((message.to, broker(message.from)), number, response);
+                    self.fetched(message.to, number, response);
                 }
             }
         }

@@ -5,18 +5,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::task::Poll;
 
 use ottla::broker::fetch_session::{
     Admission, PartitionAsk, PartitionKey, Place, SessionCache, TopicKey, Viewpoint, Visit,
 };
 use ottla::broker::handler::fetch::read::PartitionRead;
-use ottla::fetcher::Purpose;
+use ottla::fetcher::{Accepted, Position, Purpose};
 use ottla::metadata::PartitionIndex;
 use ottla::replica::ReplicaKey;
+use ottla::replica::following::Answer;
 use ottla::replica::view::View;
+use ottla_storage::batch::Batches;
 
 use super::check::{Violation, broken};
-use super::fetch::{Alarm, Request, Response, Target, ask_from, bytes_of, is_worth_sending};
+use super::fetch::{
+    Alarm, Fetched, Request, Response, Target, ask_from, bytes_of, is_worth_sending,
+};
 use super::network::{Body, Message};
 use super::node::{Process, position};
 use super::world::{Event, World};
@@ -33,6 +38,51 @@ pub(super) struct Leading {
     parked: BTreeMap<u64, Served>,
     /// The requests that have arrived. A connection delivers each once.
     seen: BTreeSet<u64>,
+    streams: BTreeMap<i32, Streams>,
+}
+
+/// For the checks: where the partitions of a session with grants stand, as its requests and responses show.
+#[derive(Debug)]
+struct Streams {
+    asked: BTreeMap<ReplicaKey, Position>,
+    /// The position after the records that each stream has sent, or `None` if the stream has ended.
+    sent: BTreeMap<i32, Option<Position>>,
+}
+
+impl Streams {
+    fn note(&mut self, key: ReplicaKey, fetched: &Fetched) {
+        let id = fetched.data.stream.id;
+        let Some((Answer::Records { records, .. }, asked)) =
+            fetched.answer().zip(self.asked.get(&key))
+        else {
+            self.sent.insert(id, None);
+            return;
+        };
+        if let Some(last) = Batches::new(&records).map_while(Result::ok).last() {
+            let (offset, last_epoch) = (last.header().next_offset(), last.header().leader_epoch());
+            self.sent.insert(
+                id,
+                Some(Position {
+                    offset,
+                    last_epoch,
+                    ..*asked
+                }),
+            );
+        }
+    }
+
+    fn positions(&self) -> BTreeMap<ReplicaKey, Position> {
+        let position = |asked: &Position| {
+            self.sent
+                .get(&asked.stream_id)
+                .copied()
+                .unwrap_or(Some(*asked))
+        };
+        self.asked
+            .iter()
+            .filter_map(|(key, asked)| Some((*key, position(asked)?)))
+            .collect()
+    }
 }
 
 impl Leading {
@@ -41,6 +91,7 @@ impl Leading {
             sessions: SessionCache::new(session_count),
             parked: BTreeMap::new(),
             seen: BTreeSet::new(),
+            streams: BTreeMap::new(),
         }
     }
 }
@@ -55,6 +106,7 @@ struct Served {
     alarm: Arc<Alarm>,
     /// Whether it was woken and has not looked yet.
     is_woken: bool,
+    has_turn: bool,
 }
 
 impl Served {
@@ -98,8 +150,14 @@ impl Served {
         process: &Process,
         skipped: &BTreeSet<ReplicaKey>,
     ) -> Vec<(ReplicaKey, PartitionRead)> {
-        let all = self.request.all.iter();
-        all.filter(|(key, _)| !skipped.contains(key))
+        let streams = process
+            .leading
+            .streams
+            .get(&self.request.ask.session_id)
+            .filter(|_| self.is_incremental);
+        let all = streams.map_or_else(|| self.request.all.clone(), Streams::positions);
+        all.iter()
+            .filter(|(key, _)| !skipped.contains(key))
             .filter_map(|(key, from)| {
                 // The replicas go by the metadata that they have applied.
                 let (here, follower) = ((process, &*process.seen), self.request.follower);
@@ -130,6 +188,9 @@ impl World<'_> {
                 return Ok(());
             }
         };
+        if is_incremental && let Some(streams) = process.leading.streams.get_mut(&ask.session_id) {
+            streams.asked.clone_from(&request.all);
+        }
         process.replicas.heard_from(request.follower.id);
         if let Some(mut session) = visit.open() {
             session.partitions.begin();
@@ -141,10 +202,27 @@ impl World<'_> {
             targets: Vec::new(),
             alarm: Arc::default(),
             is_woken: false,
+            has_turn: false,
         };
         served.find_targets(process);
         for (_, target) in &served.targets {
             target.note_progress(served.request.follower);
+        }
+        self.take_turn(node, served)
+    }
+
+    /// A fetch reads once the earlier ones of its session are answered and the follower's window has room.
+    fn take_turn(&mut self, node: usize, mut served: Served) -> Result<(), Violation> {
+        match served.visit.poll_turn(&served.alarm.waker()) {
+            Poll::Ready(true) => served.has_turn = true,
+            Poll::Ready(false) => {
+                self.respond(node, &served.request, None);
+                return Ok(());
+            }
+            Poll::Pending => {
+                self.park(node, served);
+                return Ok(());
+            }
         }
         let may_wait = served.request.ask.may_wait();
         if may_wait {
@@ -184,7 +262,7 @@ impl World<'_> {
         let Some(mut served) = process.leading.parked.remove(&number) else {
             return Ok(());
         };
-        if !std::mem::take(&mut served.is_woken) {
+        if !std::mem::take(&mut served.is_woken) && served.has_turn {
             let all = served.read_all(process, &BTreeSet::new());
             // A read that has just failed, or found damage, is no change of the partition.
             if let Some((key, _)) = all.iter().find(|(_, read)| bytes_of(read) > 0) {
@@ -193,8 +271,13 @@ impl World<'_> {
             }
         }
         let session = served.visit.open();
-        if session.is_some_and(|mut session| session.partitions.gather()) {
+        if session.is_some_and(|mut session| session.partitions.gather())
+            || served.request.grant.is_some()
+        {
             served.find_targets(process);
+        }
+        if !served.has_turn {
+            return self.take_turn(node, served);
         }
         self.answer_or_park(node, served, !is_over)
     }
@@ -210,7 +293,7 @@ impl World<'_> {
             self.respond(node, &served.request, None);
             return Ok(());
         };
-        let waits = may_wait && !session.is_closed() && !reads.iter().any(is_worth_sending);
+        let waits = may_wait && session.may_wait() && !reads.iter().any(is_worth_sending);
         if waits
             && session
                 .partitions
@@ -223,10 +306,14 @@ impl World<'_> {
         if !waits {
             return self.answer_fetch(node, &served, &reads);
         }
+        self.park(node, served);
+        Ok(())
+    }
+
+    fn park(&mut self, node: usize, served: Served) {
         if let Some(process) = self.process(node) {
             process.leading.parked.insert(served.request.number, served);
         }
-        Ok(())
     }
 
     fn answer_fetch(
@@ -239,20 +326,41 @@ impl World<'_> {
         let Some(process) = self.process(node) else {
             return Ok(());
         };
-        let mut response = Response {
-            session_id: served.request.ask.session_id,
-            ..Response::default()
-        };
+        let mut session_id = served.request.ask.session_id;
         if !served.is_incremental {
             let candidate = || u32::try_from(ids.next_u64() >> 32).unwrap_or_default();
             let (sessions, ask) = (&mut process.leading.sessions, served.request.session_ask());
-            response.session_id = sessions.create(now, &ask, &served.visit, candidate);
+            session_id = sessions.create(now, &ask, &served.visit, candidate);
         }
+        let bytes = reads.iter().map(bytes_of).sum();
+        let accepted = Accepted {
+            session_id,
+            takes_grants: served.request.grant.is_some(),
+            has_records: bytes > 0,
+        };
+        let mut response = Response {
+            accepted,
+            ..Response::default()
+        };
         if let Some(mut session) = served.visit.open() {
+            session.end_turn(bytes);
             for ((place, target), read) in served.targets.iter().zip(reads) {
                 if session.partitions.learn(*place, &read.answer()) || !served.is_incremental {
                     response.named.push((target.key, target.fetched(read)));
                 }
+            }
+        }
+        if accepted.takes_grants && session_id != 0 {
+            let streams = process
+                .leading
+                .streams
+                .entry(session_id)
+                .or_insert_with(|| Streams {
+                    asked: served.request.all.clone(),
+                    sent: BTreeMap::new(),
+                });
+            for (key, fetched) in &response.named {
+                streams.note(*key, fetched);
             }
         }
         let looked_at = served.targets.iter().map(|(_, target)| target.key);

@@ -1,6 +1,6 @@
 //! What goes from node to node, and what the links do to it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla::controller::PartitionKey;
 use ottla::controller::command::LogReport;
@@ -55,6 +55,8 @@ pub(super) struct Links {
     cut: BTreeSet<(usize, usize)>,
     /// The node, the port, and whether incoming or outgoing calls fail.
     closed: BTreeSet<(usize, Port, bool)>,
+    /// When the latest fetch of each session arrives. A connection keeps the order of its requests.
+    fetch_arrivals: BTreeMap<i32, u64>,
 }
 
 /// What becomes of a message: when it arrives, perhaps twice, perhaps never.
@@ -94,7 +96,13 @@ impl Links {
         self.is_open(a, b) && self.is_open(b, a)
     }
 
-    pub(super) fn fate(&self, now: u64, message: &Message, shape: &Shape, rng: &mut Rng) -> Fate {
+    pub(super) fn fate(
+        &mut self,
+        now: u64,
+        message: &Message,
+        shape: &Shape,
+        rng: &mut Rng,
+    ) -> Fate {
         let mut fate = Fate::default();
         let port = match message.body {
             Body::Ask(_) => Some(Port::Quorum),
@@ -107,6 +115,16 @@ impl Links {
         if rng.chance(shape.delayed) {
             delay += 20 + rng.below(shape.delay_long);
             fate.is_delayed = true;
+        }
+        if let Body::Fetch(request) = &message.body
+            && request.ask.session_epoch != 0
+        {
+            let arrival = self
+                .fetch_arrivals
+                .entry(request.ask.session_id)
+                .or_default();
+            *arrival = (now + delay).max(*arrival + 1);
+            delay = *arrival - now;
         }
         let is_duplicated = rng.chance(shape.duplicated);
         let again = rng.below(200);

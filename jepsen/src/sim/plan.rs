@@ -23,6 +23,9 @@ pub(super) struct Shape {
     /// How many fetch sessions a node keeps, and the bytes of records in a response.
     pub(super) session_slots: &'static str,
     pub(super) response_bytes: u64,
+    /// The largest window of fetches, and a node that knows no windows, as in an older release.
+    pub(super) fetch_count_max: u64,
+    pub(super) without_grants: Option<usize>,
     pub(super) replicas: usize,
     pub(super) min_insync: u32,
     /// What is acknowledged is on stable storage.
@@ -256,6 +259,8 @@ impl Shape {
             has_spare_directories: rng.chance(30),
             has_table: rng.chance(50),
             throttle: rng.chance(20).then(|| 100 + rng.below(4_000)),
+            fetch_count_max: 1 + rng.below(6),
+            without_grants: rng.chance(25).then(|| rng.index(nodes)),
             has_damage: false,
             policy: Policy::Plain,
             misconfigured: None,

@@ -16,6 +16,7 @@ use super::act::PASSING;
 use super::check::{Oracle, Scene, Violation};
 use super::client::{Answer, Ears};
 use super::count::Counts;
+use super::following::Lane;
 use super::network::{Links, Message};
 use super::node::{Node, Process, SimClock};
 use super::plan::{Plan, Shape};
@@ -54,8 +55,8 @@ pub(super) enum Event {
     IsrTimedOut(u64),
     SendIsr,
     /// The task that fetches from this leader runs.
-    Fetch(BrokerId),
-    FetchTimedOut(BrokerId, u64),
+    Fetch(Lane),
+    FetchTimedOut(Lane, u64),
     /// A parked fetch that was woken looks again.
     Reread(u64),
     /// A parked fetch has waited as long as it may.

@@ -78,6 +78,8 @@ enum State {
     Awake,
     /// It has changed since this fetch began, so the next one has to look at it again.
     Stirred,
+    /// Its stream has ended in an error or a divergence. Repeating that would use up the fetches that wait in line.
+    Suspended,
 }
 
 #[derive(Debug)]
@@ -93,6 +95,17 @@ struct Entry {
     watched: Option<(Arc<Replica>, Watching)>,
 }
 
+impl Entry {
+    /// Lets a suspended partition be stirred again, and returns whether it was suspended.
+    fn resume(&mut self) -> bool {
+        let was_suspended = self.state == State::Suspended;
+        if was_suspended {
+            self.state = State::Resting;
+        }
+        was_suspended
+    }
+}
+
 /// One reader's partitions.
 #[derive(Debug)]
 pub struct Partitions {
@@ -104,6 +117,7 @@ pub struct Partitions {
     /// The partitions of the last full request, in its order.
     named: Vec<Place>,
     next_turn: u64,
+    begun_count: u64,
     name_bytes: usize,
     news: Arc<News<Place>>,
     viewpoint: Viewpoint,
@@ -118,6 +132,7 @@ impl Default for Partitions {
             awake: Vec::new(),
             named: Vec::new(),
             next_turn: 0,
+            begun_count: 0,
             name_bytes: 0,
             news: Arc::new(News::new(PATIENCE)),
             viewpoint: Viewpoint::default(),
@@ -146,11 +161,17 @@ impl Partitions {
     }
 
     /// Takes in a partition that an incremental request names. The answer names it too, because the client may have had no use for
-    /// the last one.
+    /// the last one. Within a stream, the request only acknowledges records.
     pub(super) fn set(&mut self, key: &PartitionKey, ask: PartitionAsk) {
         let place = self.place_for(key, ask);
         if let Some(entry) = self.entry(place) {
-            (entry.ask, entry.told) = (ask, Offsets::NONE);
+            let before = std::mem::replace(&mut entry.ask, ask);
+            if ask.stream_id != 0 && ask.stream_id == before.stream_id {
+                entry.ask.sent = before.sent.filter(|sent| sent.end > ask.fetch_offset);
+            } else {
+                entry.told = Offsets::NONE;
+                entry.resume();
+            }
         }
         self.stir(place);
     }
@@ -185,7 +206,8 @@ impl Partitions {
             let Some(entry) = self.entry(place) else {
                 continue;
             };
-            let is_other = std::mem::replace(&mut entry.ask, *ask) != *ask;
+            let was_suspended = entry.resume();
+            let is_other = std::mem::replace(&mut entry.ask, *ask) != *ask || was_suspended;
             // As in Kafka, a partition that is named twice keeps its first position and its last request.
             if is_new || entry.turn < first_turn {
                 entry.turn = turn;
@@ -233,6 +255,9 @@ impl Partitions {
 
     /// Begins a fetch. Load the metadata for [`Partitions::find`] only after this, so that they are no older than the news.
     pub fn begin(&mut self) {
+        // An earlier fetch that waits would miss the news that this one takes.
+        self.end_wait();
+        self.begun_count += 1;
         self.gather();
         for place in &self.awake {
             if let Some(Some(entry)) = self.entries.get_mut(place.0)
@@ -241,6 +266,11 @@ impl Partitions {
                 entry.state = State::Awake;
             }
         }
+    }
+
+    /// How many fetches have begun. What a fetch has found is out of date when this number changes.
+    pub(crate) fn begun_count(&self) -> u64 {
+        self.begun_count
     }
 
     /// Takes in the news. Returns whether the fetch has to [`Partitions::find`] its partitions again, because others have woken.
@@ -317,6 +347,10 @@ impl Partitions {
         if answer.has_records {
             entry.turn = turn;
         }
+        entry.ask.sent = answer.sent.or(entry.ask.sent);
+        if entry.ask.stream_id != 0 && (answer.has_error || answer.is_diverging) {
+            entry.state = State::Suspended;
+        }
         let has_more_to_tell = answer.has_records || answer.has_error || answer.must_be_named;
         if answer.is_at_end && !has_more_to_tell && entry.state == State::Awake {
             entry.state = State::Resting;
@@ -337,7 +371,7 @@ impl Partitions {
     }
 
     fn stir(&mut self, place: Place) {
-        let Some(entry) = self.entry(place) else {
+        let Some(entry) = self.entry(place).filter(|it| it.state != State::Suspended) else {
             return;
         };
         if std::mem::replace(&mut entry.state, State::Stirred) == State::Resting {
@@ -379,7 +413,7 @@ impl Partitions {
         let entries = &self.entries;
         let turn = |place: &Place| {
             let entry = entries.get(place.0)?.as_ref()?;
-            (entry.state != State::Resting).then_some(entry.turn)
+            matches!(entry.state, State::Awake | State::Stirred).then_some(entry.turn)
         };
         self.awake.retain(|place| turn(place).is_some());
         self.awake.sort_unstable_by_key(turn);

@@ -20,6 +20,8 @@ pub(super) fn key(partition: i32) -> PartitionKey {
 
 pub(super) fn partition(fetch_offset: i64) -> PartitionAsk {
     PartitionAsk {
+        stream_id: 0,
+        sent: None,
         fetch_offset,
         max_bytes: 100,
         current_leader_epoch: -1,
@@ -30,6 +32,7 @@ pub(super) fn partition(fetch_offset: i64) -> PartitionAsk {
 
 pub(super) fn ask(session_id: i32, session_epoch: i32, partitions: &[i32]) -> SessionAsk {
     SessionAsk {
+        grant: None,
         session_id,
         session_epoch,
         uses_topic_ids: true,
@@ -42,6 +45,8 @@ pub(super) fn ask(session_id: i32, session_epoch: i32, partitions: &[i32]) -> Se
 
 pub(super) fn quiet() -> PartitionAnswer {
     PartitionAnswer {
+        is_diverging: false,
+        sent: None,
         offsets: offsets(0, 5),
         is_at_end: true,
         has_records: false,

@@ -4,6 +4,7 @@
 //!   stable offset. One view answers for a partition, so the two and the log belong together.
 //! - A follower gets all there is, and its fetch offset is its acknowledgement of what lies below (R4). A fetch of an
 //!   earlier registration, or of a broker that holds no replica, counts for nothing (KIP-903).
+//! - A follower may have several fetches in flight. Each acknowledges when it arrives, and reads when its turn comes (decision 0013).
 //! - Rights are those of each request, not of its session. Who asks as a follower and may not is refused every partition,
 //!   and has none of a follower's privileges in quotas and sessions.
 //! - Records are named as ranges of files and never pass through this process's memory here. The log reads them only to verify
@@ -37,7 +38,8 @@ use ottla_wire::reader::DecodeError;
 use crate::authorize::{Operation, Resource, authorize, has_authorizer};
 use crate::context::{Body, Context};
 use crate::fetch_session::{
-    Admission, PartitionAsk, PartitionKey, SessionAsk, SessionCache, TopicKey, Viewpoint, Visit,
+    Admission, Grant, PartitionAsk, PartitionKey, SessionAsk, SessionCache, TopicKey, Viewpoint,
+    Visit,
 };
 use crate::partitions;
 use crate::reply::Reply;
@@ -60,6 +62,8 @@ struct Fetch {
     max_bytes: u64,
     viewpoint: Viewpoint,
     session: SessionAsk,
+    /// When it arrived, if it has a grant. The follower measures its link with the time that the fetch was held.
+    arrived_at: Option<Duration>,
 }
 
 /// A broker that fetches as a replica.
@@ -91,6 +95,8 @@ struct Admitted {
     resting_count: usize,
     /// The metadata by which the targets were found.
     judged_by: ImageVersion,
+    /// How many fetches of the session had begun by then.
+    begun_count: u64,
     /// The way to tiered records, if the cluster has an object store.
     remote: Option<Arc<crate::remote::Remote>>,
 }
@@ -136,12 +142,15 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
         targets: Vec::new(),
         resting_count: 0,
         judged_by: ImageVersion::default(),
+        begun_count: 0,
         remote: None,
     };
     let is_behind = admitted.begin(&cx);
     if !is_behind || *cx.broker.applied.borrow() >= admitted.judged_by {
         return serve(cx, admitted);
     }
+    // An earlier fetch may be answered during the wait, and let the partitions rest that this one acknowledges.
+    read::note_progress(&admitted);
     Reply::waiting(async move {
         partitions::catch_up(&cx.broker, admitted.judged_by).await;
         admitted.begin(&cx);
@@ -163,9 +172,18 @@ fn sessions(cx: &Context) -> MutexGuard<'_, SessionCache> {
     sessions
 }
 
-/// Reads at once, or when the records have come from the disk.
+/// Takes in a follower's acknowledgements, and reads when it is this fetch's turn.
 fn serve(cx: Context, admitted: Admitted) -> Reply {
     read::note_progress(&admitted);
+    if admitted.fetch.session.grant.is_none() || admitted.visit.has_turn() {
+        take_turn(cx, admitted)
+    } else {
+        Reply::waiting(park::wait_in_line(cx, admitted))
+    }
+}
+
+/// Reads at once, or when the records have come from the disk.
+fn take_turn(cx: Context, mut admitted: Admitted) -> Reply {
     if !cold::is_expected(&cx) {
         let reading = read::locate(&admitted);
         let is_from_disk = cold::distrust_if_from_disk(&reading);
@@ -181,6 +199,9 @@ fn serve(cx: Context, admitted: Admitted) -> Reply {
     }
     Reply::waiting(async move {
         cold::load(&cx, admitted.clone()).await;
+        if admitted.is_overtaken() {
+            admitted.find_targets(&cx);
+        }
         let reading = read::read(&admitted);
         answer_or_park(cx, admitted, reading)
     })
@@ -212,7 +233,15 @@ fn decode(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
     let max_bytes = max_bytes.min(u64::from(cx.broker.config.broker.fetch_size_max));
     let quota = cx.fetch_quota().filter(|_| follower.is_none());
     let max_bytes = quota.map_or(max_bytes, |quota| quota.min(max_bytes));
+    let number = |raw| u32::try_from(raw).unwrap_or(0);
+    let grant = Grant {
+        fetch_count: number(request.grant.fetch_count),
+        bytes: number(request.grant.bytes),
+        in_flight: number(request.grant.in_flight),
+    };
+    let grant = (follower.is_some() && grant.fetch_count > 0).then_some(grant);
     let mut session = SessionAsk {
+        grant,
         session_id: request.session_id,
         session_epoch: request.session_epoch,
         uses_topic_ids: cx.version >= TOPIC_IDS_SINCE,
@@ -238,6 +267,8 @@ fn decode(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
                     current_leader_epoch: partition.current_leader_epoch,
                     last_fetched_epoch: partition.last_fetched_epoch,
                     log_start_offset: partition.log_start_offset,
+                    stream_id: grant.map_or(0, |_| partition.stream_id),
+                    sent: None,
                 },
             ));
         }
@@ -266,6 +297,7 @@ fn decode(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
             origin: Some((cx.connection.listener.clone(), cx.connection.peer.ip())),
         },
         session,
+        arrived_at: grant.map(|_| clock::uptime()),
     })
 }
 

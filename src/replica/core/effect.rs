@@ -73,6 +73,8 @@ pub struct FollowerFetch {
     pub log_start: Offset,
     /// Where the leader's log ended when the fetch was read.
     pub leader_end: Offset,
+    /// Where the records end that the leader has sent beyond `offset`, if there are any. They never count as acknowledged.
+    pub sent_end: Option<Offset>,
 }
 
 /// What a leader answered to this follower's fetch, besides the records.

@@ -59,7 +59,13 @@ impl Progress {
             // It has what there was when it last asked: it keeps up with a log that grows.
             self.caught_up_at = self.caught_up_at.max(Some(at));
         }
-        self.last_fetch = Some((now, fetch.leader_end));
+        // With several answers in flight, a later fetch acknowledges what there was then.
+        let is_on_its_way =
+            |(_, end): &(MonoMillis, Offset)| fetch.offset < *end && fetch.sent_end >= Some(*end);
+        self.last_fetch = self
+            .last_fetch
+            .filter(is_on_its_way)
+            .or(Some((now, fetch.leader_end)));
         self.log_end = Some(fetch.offset);
         self.log_start = fetch.log_start;
         self.broker_epoch = fetch.broker_epoch;
@@ -140,6 +146,7 @@ mod tests {
             offset: Offset::from(offset),
             log_start: Offset::ZERO,
             leader_end: Offset::from(leader_end),
+            sent_end: None,
         }
     }
 
@@ -166,6 +173,29 @@ mod tests {
         progress.fetched(now, &of_before);
         assert_eq!(progress.log_end(), Some(Offset::from(9_u32)));
         assert_eq!(progress.broker_epoch(), BrokerEpoch::from_wire(7));
+    }
+
+    /// R13.
+    #[test]
+    fn answers_in_flight_keep_a_follower_caught_up_only_while_it_acknowledges_them() {
+        let is_caught_up = |acknowledged: fn(u32) -> u32, unsent: u32| {
+            let mut progress = Progress::at_start(MonoMillis::ZERO, true);
+            for end in 30..500 {
+                let sent_end = Some(Offset::from(end - unsent));
+                let fetch = FollowerFetch {
+                    sent_end,
+                    ..fetch(acknowledged(end), end)
+                };
+                progress.fetched(MonoMillis::from_millis(end.into()), &fetch);
+            }
+            progress.is_caught_up(MonoMillis::from_millis(500), Offset::from(500_u32), LAG_MAX)
+        };
+        assert!(is_caught_up(|end| end - 20, 0));
+        assert!(!is_caught_up(|_| 10, 0), "it acknowledges nothing");
+        assert!(
+            !is_caught_up(|end| end - 20, 10),
+            "no answer reaches the end"
+        );
     }
 
     #[test]

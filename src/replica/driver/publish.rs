@@ -32,6 +32,7 @@ impl Driver {
                 leader_epoch: following.leader_epoch,
                 high_watermark,
                 is_fetchable: !is_being_made,
+                flushing_from: None,
                 reported_start: ottla_storage::Offset::ZERO,
                 log: self.directories.unwritten(None),
             }),
@@ -57,6 +58,7 @@ impl Driver {
                     leader_epoch: following.leader_epoch,
                     high_watermark,
                     is_fetchable: log.is_ready() && is_flushed,
+                    flushing_from: (log.is_ready() && !is_flushed).then(|| log.flushed_end()),
                     reported_start: self.damage.reported_start(&log.view()),
                     log: log.view(),
                 })
@@ -76,6 +78,7 @@ impl Driver {
                 leader_epoch: following.leader_epoch,
                 high_watermark,
                 is_fetchable: false,
+                flushing_from: None,
                 reported_start: self.damage.reported_start(log),
                 log: log.clone(),
             }),

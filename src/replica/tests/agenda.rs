@@ -57,6 +57,7 @@ impl World {
     fn fetch_at_end(&self) -> FollowerFetch {
         let led = self.led();
         FollowerFetch {
+            sent_end: None,
             follower: OTHER,
             broker_epoch: None,
             is_eligible: true,

@@ -21,6 +21,7 @@ pub struct FetchRequest<'a> {
     pub topics: Vec<FetchTopic<'a>>,
     pub forgotten_topics_data: Vec<ForgottenTopic<'a>>,
     pub rack_id: Cow<'a, str>,
+    pub grant: FetchGrant,
 }
 
 impl Default for FetchRequest<'_> {
@@ -38,6 +39,7 @@ impl Default for FetchRequest<'_> {
             topics: Vec::new(),
             forgotten_topics_data: Vec::new(),
             rack_id: Cow::Borrowed(""),
+            grant: FetchGrant::default(),
         }
     }
 }
@@ -70,6 +72,7 @@ impl<'a> FetchRequest<'a> {
             match tag {
                 0 => m.cluster_id = r.nullable_string(true)?,
                 1 if v >= 15 => m.replica_state = ReplicaState::decode(r, v)?,
+                31000 if v >= 18 => m.grant = FetchGrant::decode(r, v)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -101,12 +104,16 @@ impl<'a> FetchRequest<'a> {
         }
         let has_cluster_id = v >= 12 && self.cluster_id.is_some();
         let has_replica_state = v >= 15 && self.replica_state != ReplicaState::default();
-        w.tag_count(&[has_cluster_id, has_replica_state]);
+        let has_grant = v >= 18 && self.grant != FetchGrant::default();
+        w.tag_count(&[has_cluster_id, has_replica_state, has_grant]);
         if has_cluster_id {
             w.tag(0, |w| w.nullable_string(true, self.cluster_id.as_deref()));
         }
         if has_replica_state {
             w.tag(1, |w| self.replica_state.encode(w, v));
+        }
+        if has_grant {
+            w.tag(31000, |w| self.grant.encode(w, v));
         }
     }
 }
@@ -185,6 +192,7 @@ pub struct FetchPartition {
     pub partition_max_bytes: i32,
     pub replica_directory_id: Uuid,
     pub high_watermark: i64,
+    pub stream_id: i32,
 }
 
 impl Default for FetchPartition {
@@ -198,6 +206,7 @@ impl Default for FetchPartition {
             partition_max_bytes: 0,
             replica_directory_id: Uuid::nil(),
             high_watermark: i64::MAX,
+            stream_id: 0,
         }
     }
 }
@@ -221,6 +230,7 @@ impl FetchPartition {
             match tag {
                 0 if v >= 17 => m.replica_directory_id = r.uuid()?,
                 1 if v >= 18 => m.high_watermark = r.i64()?,
+                31000 if v >= 18 => m.stream_id = r.i32()?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -243,12 +253,16 @@ impl FetchPartition {
         w.i32(self.partition_max_bytes);
         let has_replica_directory_id = v >= 17 && !self.replica_directory_id.is_nil();
         let has_high_watermark = v >= 18 && self.high_watermark != i64::MAX;
-        w.tag_count(&[has_replica_directory_id, has_high_watermark]);
+        let has_stream_id = v >= 18 && self.stream_id != 0;
+        w.tag_count(&[has_replica_directory_id, has_high_watermark, has_stream_id]);
         if has_replica_directory_id {
             w.tag(0, |w| w.uuid(self.replica_directory_id));
         }
         if has_high_watermark {
             w.tag(1, |w| w.i64(self.high_watermark));
+        }
+        if has_stream_id {
+            w.tag(31000, |w| w.i32(self.stream_id));
         }
     }
 }
@@ -287,12 +301,51 @@ impl<'a> ForgottenTopic<'a> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct FetchGrant {
+    pub fetch_count: i32,
+    pub bytes: i32,
+    pub in_flight: i32,
+}
+
+impl FetchGrant {
+    fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
+        let mut m = Self::default();
+        m.fetch_count = r.i32()?;
+        m.bytes = r.i32()?;
+        m.in_flight = r.i32()?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        w.i32(self.fetch_count);
+        w.i32(self.bytes);
+        w.i32(self.in_flight);
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchResponse<'a> {
     pub throttle_time_ms: i32,
     pub error_code: ErrorCode,
     pub session_id: i32,
     pub responses: Vec<FetchableTopicResponse<'a>>,
     pub node_endpoints: Vec<NodeEndpoint<'a>>,
+    pub held_micros: i64,
+}
+
+impl Default for FetchResponse<'_> {
+    fn default() -> Self {
+        Self {
+            throttle_time_ms: 0,
+            error_code: ErrorCode::None,
+            session_id: 0,
+            responses: Vec::new(),
+            node_endpoints: Vec::new(),
+            held_micros: -1,
+        }
+    }
 }
 
 impl<'a> FetchResponse<'a> {
@@ -310,6 +363,7 @@ impl<'a> FetchResponse<'a> {
         r.tags(|r, tag| {
             match tag {
                 0 if v >= 16 => m.node_endpoints = r.array(|r| NodeEndpoint::decode(r, v))?,
+                31000 if v >= 18 => m.held_micros = r.i64()?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -328,9 +382,13 @@ impl<'a> FetchResponse<'a> {
         }
         w.array(&self.responses, |w, e| e.encode(w, v));
         let has_node_endpoints = v >= 16 && !self.node_endpoints.is_empty();
-        w.tag_count(&[has_node_endpoints]);
+        let has_held_micros = v >= 18 && self.held_micros != -1;
+        w.tag_count(&[has_node_endpoints, has_held_micros]);
         if has_node_endpoints {
             w.tag(0, |w| w.array(&self.node_endpoints, |w, e| e.encode(w, v)));
+        }
+        if has_held_micros {
+            w.tag(31000, |w| w.i64(self.held_micros));
         }
     }
 }
@@ -381,6 +439,7 @@ pub struct PartitionData<'a> {
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     pub preferred_read_replica: i32,
     pub records: Option<Records<'a>>,
+    pub stream: StreamPosition,
 }
 
 impl Default for PartitionData<'_> {
@@ -397,6 +456,7 @@ impl Default for PartitionData<'_> {
             aborted_transactions: Some(Vec::new()),
             preferred_read_replica: -1,
             records: None,
+            stream: StreamPosition::default(),
         }
     }
 }
@@ -421,6 +481,7 @@ impl<'a> PartitionData<'a> {
                 0 => m.diverging_epoch = EpochEndOffset::decode(r, v)?,
                 1 => m.current_leader = LeaderIdAndEpoch::decode(r, v)?,
                 2 => m.snapshot_id = SnapshotId::decode(r, v)?,
+                31000 if v >= 18 => m.stream = StreamPosition::decode(r, v)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -444,7 +505,8 @@ impl<'a> PartitionData<'a> {
         let has_diverging_epoch = v >= 12 && self.diverging_epoch != EpochEndOffset::default();
         let has_current_leader = v >= 12 && self.current_leader != LeaderIdAndEpoch::default();
         let has_snapshot_id = v >= 12 && self.snapshot_id != SnapshotId::default();
-        w.tag_count(&[has_diverging_epoch, has_current_leader, has_snapshot_id]);
+        let has_stream = v >= 18 && self.stream != StreamPosition::default();
+        w.tag_count(&[has_diverging_epoch, has_current_leader, has_snapshot_id, has_stream]);
         if has_diverging_epoch {
             w.tag(0, |w| self.diverging_epoch.encode(w, v));
         }
@@ -453,6 +515,9 @@ impl<'a> PartitionData<'a> {
         }
         if has_snapshot_id {
             w.tag(2, |w| self.snapshot_id.encode(w, v));
+        }
+        if has_stream {
+            w.tag(31000, |w| self.stream.encode(w, v));
         }
     }
 }
@@ -568,6 +633,28 @@ impl AbortedTransaction {
     fn encode(&self, w: &mut Writer, v: i16) {
         w.i64(self.producer_id);
         w.i64(self.first_offset);
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct StreamPosition {
+    pub id: i32,
+    pub offset: i64,
+}
+
+impl StreamPosition {
+    fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
+        let mut m = Self::default();
+        m.id = r.i32()?;
+        m.offset = r.i64()?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        w.i32(self.id);
+        w.i64(self.offset);
         w.no_tags();
     }
 }

@@ -14,7 +14,7 @@ use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::fetch::{
     AbortedTransaction, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
-    PartitionData,
+    PartitionData, StreamPosition,
 };
 use ottla_wire::records::{ExternalRange, Records};
 
@@ -48,12 +48,14 @@ pub(super) fn answer(cx: &Context, admitted: &Admitted, reading: Reading) -> Rep
         count(target, read, viewpoint.follower.is_some());
     }
     let mut parts = Parts::default();
-    let mut add = |key, topic, read| parts.add(cx, (key, topic), read, viewpoint.is_read_committed);
+    let mut add =
+        |key, target, read| parts.add(cx, (key, target), read, viewpoint.is_read_committed);
+    session.end_turn(reading.bytes);
     let partitions = &mut session.partitions;
     if admitted.mode == Mode::Incremental {
         for (target, read) in admitted.targets.iter().zip(reading.partitions) {
             if partitions.learn(target.place, &read.answer()) {
-                add(&target.key, target.topic, read);
+                add(&target.key, Some(target), read);
             }
         }
     } else {
@@ -64,12 +66,19 @@ pub(super) fn answer(cx: &Context, admitted: &Admitted, reading: Reading) -> Rep
         let mut awake = admitted.targets.iter().zip(reading.partitions).peekable();
         for (place, key, told) in partitions.named() {
             match awake.next_if(|(target, _)| target.place == place) {
-                Some((target, read)) => add(key, target.topic, read),
+                Some((target, read)) => add(key, Some(target), read),
                 None => add(key, None, PartitionRead::without_records(told)),
             }
         }
     }
+    let held = admitted
+        .fetch
+        .arrived_at
+        .map(|at| clock::uptime().saturating_sub(at));
     let response = FetchResponse {
+        held_micros: held
+            .and_then(|it| it.as_micros().try_into().ok())
+            .unwrap_or(-1),
         session_id,
         responses: parts.responses,
         node_endpoints: parts.leaders.into_values().collect(),
@@ -91,11 +100,11 @@ struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    /// Names a partition. `id` is its topic's, if that is known.
+    /// Names a partition. One that rests has no target.
     fn add(
         &mut self,
         cx: &Context,
-        (key, id): (&'a PartitionKey, Option<TopicId>),
+        (key, target): (&'a PartitionKey, Option<&Target>),
         read: PartitionRead,
         is_read_committed: bool,
     ) {
@@ -104,6 +113,13 @@ impl<'a> Parts<'a> {
             self.responses.push(topic_response(&key.topic));
         }
         let mut data = partition_data(key.partition, read, &mut self.files, is_read_committed);
+        if let Some(ask) = target.map(|it| &it.ask).filter(|it| it.stream_id != 0) {
+            data.stream = StreamPosition {
+                id: ask.stream_id,
+                offset: ask.read_offset(),
+            };
+        }
+        let id = target.and_then(|it| it.topic);
         if let Some(id) = id.filter(|_| is_about_the_leader(data.error_code)) {
             data.current_leader = current_leader(cx, (id, key.partition), &mut self.leaders);
         }

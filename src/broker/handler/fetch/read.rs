@@ -13,7 +13,7 @@ use ottla_wire::messages::fetch::EpochEndOffset;
 
 use super::{Admitted, Fetch, Follower, Target};
 use crate::ToErrorCode as _;
-use crate::fetch_session::{Offsets, PartitionAnswer, PartitionAsk};
+use crate::fetch_session::{Offsets, PartitionAnswer, PartitionAsk, Sent};
 use crate::partitions::check_epoch;
 
 /// What a partition has for the reader, in the wire's terms (-1: none).
@@ -33,6 +33,8 @@ pub struct PartitionRead {
     must_tell_start: bool,
     /// The reader has everything that it may read.
     is_at_end: bool,
+    /// Where the records end, if they belong to a stream.
+    sent: Option<Sent>,
 }
 
 /// What a partition shows to readers, whether this broker leads it or follows.
@@ -128,6 +130,7 @@ impl Reading {
 impl PartitionRead {
     /// What the reader's session needs to know of it.
     pub fn answer(&self) -> PartitionAnswer {
+        let is_diverging = self.diverging_epoch != EpochEndOffset::default();
         PartitionAnswer {
             offsets: Offsets {
                 high_watermark: self.high_watermark,
@@ -137,9 +140,9 @@ impl PartitionRead {
             is_at_end: self.is_at_end,
             has_records: self.range.as_ref().is_some_and(|range| !range.is_empty()),
             has_error: self.error_code.is_error(),
-            must_be_named: self.diverging_epoch != EpochEndOffset::default()
-                || self.nearby.is_some()
-                || self.must_tell_start,
+            is_diverging,
+            sent: self.sent,
+            must_be_named: is_diverging || self.nearby.is_some() || self.must_tell_start,
         }
     }
 
@@ -171,6 +174,7 @@ impl PartitionRead {
             nearby: None,
             must_tell_start: false,
             is_at_end: false,
+            sent: None,
         }
     }
 }
@@ -238,16 +242,11 @@ fn read_target(
         // The first records of a response come whole, however long their batch is.
         is_one_batch_due: reading.bytes == 0,
     };
+    let ask = target.ask.continued();
     let mut read_tiers = |moment: Moment<'_>| {
         let read = match &admitted.remote {
-            Some(remote) => tiered::read(
-                (remote, replica),
-                &moment,
-                &target.ask,
-                (reader, look),
-                reading,
-            ),
-            None => read_moment(&moment, &target.ask, reader, look),
+            Some(remote) => tiered::read((remote, replica), &moment, &ask, (reader, look), reading),
+            None => read_moment(&moment, &ask, reader, look),
         };
         read.unwrap_or_else(PartitionRead::error)
     };
@@ -265,7 +264,7 @@ fn read_target(
             let is_far_behind = read.range.as_ref().is_some_and(FileRange::has_more);
             let throttle = target.throttle.as_ref().filter(|_| is_far_behind);
             if throttle.is_some_and(|throttle| throttle.closed_for(clock::mono()).is_some()) {
-                read.range = None;
+                (read.range, read.sent) = (None, None);
             }
             read
         }
@@ -286,7 +285,7 @@ fn read_target(
 /// # Errors
 /// The code that the fetch of the partition is answered with.
 pub fn read_led(led: &Led, ask: &PartitionAsk, reader: Reader) -> Result<PartitionRead, ErrorCode> {
-    read_moment(&led.into(), ask, reader, LogView::read)
+    read_moment(&led.into(), &ask.continued(), reader, LogView::read)
 }
 
 fn read_moment(
@@ -326,6 +325,12 @@ fn read_moment(
     let found = look(log, offset, limits).and_then(|range| {
         if reader.is_read_committed && !reader.is_follower {
             read.aborted = log.aborted_in(offset, &range)?;
+        }
+        if ask.stream_id != 0 {
+            read.sent = log.offset_after(&range)?.map(|end| Sent {
+                end: end.get(),
+                last_epoch: LeaderEpoch::to_wire(log.epoch_at(end.saturating_sub(1))),
+            });
         }
         Ok(range)
     });
@@ -395,6 +400,7 @@ pub fn progress_of(
         offset,
         log_start: Offset::from_wire(ask.log_start_offset).unwrap_or_default(),
         leader_end: led.log.log_end(),
+        sent_end: ask.sent.and_then(|sent| Offset::from_wire(sent.end)),
     })
 }
 

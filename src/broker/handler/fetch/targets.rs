@@ -45,6 +45,15 @@ impl Admitted {
         self.find_targets(cx)
     }
 
+    /// Whether a later fetch has changed the session since the targets were found.
+    pub(super) fn is_overtaken(&self) -> bool {
+        self.fetch.session.grant.is_some()
+            && self
+                .visit
+                .open()
+                .is_some_and(|it| it.partitions.begun_count() != self.begun_count)
+    }
+
     /// Finds the replicas of the partitions that are awake. Returns whether this broker is behind what the metadata say.
     pub(super) fn find_targets(&mut self, cx: &Context) -> bool {
         let Some(mut session) = self.visit.open() else {
@@ -122,6 +131,7 @@ impl Admitted {
         };
         let partitions = &mut session.partitions;
         self.targets = partitions.find(viewpoint, find, |target| target.replica.as_ref().ok());
+        self.begun_count = partitions.begun_count();
         self.resting_count = partitions.count() - self.targets.len();
         is_behind
     }

@@ -5,6 +5,7 @@ mod groups;
 mod offsets;
 mod produce;
 mod resting;
+mod window;
 
 use std::path::PathBuf;
 use std::time::Duration;

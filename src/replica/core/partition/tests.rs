@@ -290,6 +290,7 @@ impl World {
     fn fetch_as(&mut self, follower: i32, (start, at): (Offset, Offset), is_eligible: bool) {
         let leader_epoch = self.led().map_or(LeaderEpoch::ZERO, |r| r.leader_epoch);
         self.handle(Event::FollowerFetch(FollowerFetch {
+            sent_end: None,
             follower: BrokerId::from_wire(follower).unwrap(),
             broker_epoch: None,
             is_eligible,

@@ -22,6 +22,8 @@ fn what_an_answer_says_and_the_records_in_it_come_from_one_view() {
         };
         let size = seen.log.size_bytes();
         let ask = PartitionAsk {
+            stream_id: 0,
+            sent: None,
             fetch_offset: 0,
             max_bytes: 1 << 20,
             current_leader_epoch: -1,

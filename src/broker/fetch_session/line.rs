@@ -1,0 +1,160 @@
+//! The fetches of one session that wait for their answers, and the window that limits those answers (decision 0013). Pure.
+//!
+//! A follower's fetches are answered in the order of their arrival, and each answer continues where the previous one ended. A fetch
+//! without a [`Grant`], such as a consumer's, takes the place of all earlier ones.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::task::{Poll, Waker};
+
+/// The most fetches in flight that a follower can claim. This limits the answers that a line remembers.
+const IN_FLIGHT_MAX: u64 = 128;
+
+/// What a follower allows its leader to send ahead of the acknowledgements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Grant {
+    /// How many fetches may wait at the leader. If there are more, the oldest one is answered without waiting for records.
+    pub fetch_count: u32,
+    /// The leader begins no answer while this many bytes of records are on their way.
+    pub bytes: u32,
+    /// How many earlier fetches were still unanswered when the follower sent this one.
+    pub in_flight: u32,
+}
+
+/// Fetches are numbered in the order of their arrival.
+#[derive(Debug, Default)]
+pub(super) struct Line {
+    /// The oldest fetch that may still be answered.
+    front: u64,
+    latest: u64,
+    /// The grant of the latest fetch.
+    grant: Option<Grant>,
+    /// The numbers and sizes of the answers that the follower has not confirmed.
+    unconfirmed: VecDeque<(u64, u64)>,
+    waiting: BTreeMap<u64, Waker>,
+}
+
+impl Line {
+    pub(super) fn latest(&self) -> u64 {
+        self.latest
+    }
+
+    /// Adds a fetch, and returns its number.
+    pub(super) fn join(&mut self, grant: Option<Grant>) -> u64 {
+        self.latest += 1;
+        if self.grant.and(grant).is_none() {
+            self.front = self.latest;
+            self.wake_all();
+        }
+        self.grant = grant;
+        let in_flight = grant.map_or(0, |it| u64::from(it.in_flight).min(IN_FLIGHT_MAX));
+        self.unconfirmed
+            .retain(|(number, _)| number + in_flight >= self.latest);
+        self.wake_front();
+        self.latest
+    }
+
+    pub(super) fn contains(&self, number: u64) -> bool {
+        number >= self.front
+    }
+
+    /// Whether this fetch may read records now.
+    pub(super) fn is_turn_of(&self, number: u64) -> bool {
+        let bytes: u64 = self.unconfirmed.iter().map(|(_, bytes)| bytes).sum();
+        number == self.front
+            && self
+                .grant
+                .is_none_or(|it| bytes < u64::from(it.bytes.max(1)))
+    }
+
+    /// Is ready with `true` when it is the turn of this fetch, and with `false` if that turn will never come.
+    pub(super) fn poll_turn(&mut self, number: u64, is_closed: bool, waker: &Waker) -> Poll<bool> {
+        let is_turn = self.is_turn_of(number);
+        if is_turn || is_closed || !self.contains(number) {
+            return Poll::Ready(is_turn);
+        }
+        self.waiting.insert(number, waker.clone());
+        Poll::Pending
+    }
+
+    /// Whether more fetches wait than the follower wants.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.grant
+            .is_some_and(|it| self.front + u64::from(it.fetch_count) <= self.latest)
+    }
+
+    /// The fetch at the front was answered with this many bytes of records.
+    pub(super) fn advance(&mut self, bytes: u64) {
+        if self.grant.is_some() {
+            self.unconfirmed.push_back((self.front, bytes));
+            self.front += 1;
+            self.wake_front();
+        }
+    }
+
+    fn wake_front(&mut self) {
+        if let Some(waker) = self.waiting.remove(&self.front) {
+            waker.wake();
+        }
+    }
+
+    pub(super) fn wake_all(&mut self) {
+        std::mem::take(&mut self.waiting)
+            .into_values()
+            .for_each(Waker::wake);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn join(line: &mut Line, in_flight: u32) -> u64 {
+        line.join(Some(Grant {
+            fetch_count: 3,
+            bytes: 100,
+            in_flight,
+        }))
+    }
+
+    #[test]
+    fn a_full_window_holds_the_next_answer_until_the_follower_confirms_one() {
+        let mut line = Line::default();
+        let [first, second, third] = [0, 1, 2].map(|in_flight| join(&mut line, in_flight));
+        assert!(line.is_turn_of(first) && !line.is_turn_of(second));
+        line.advance(60);
+        assert!(line.is_turn_of(second));
+        line.advance(60);
+        join(&mut line, 3);
+        assert!(
+            !line.is_turn_of(third),
+            "the follower has taken no answer yet"
+        );
+        join(&mut line, 3);
+        assert!(line.is_turn_of(third));
+    }
+
+    #[test]
+    fn a_fetch_beyond_the_granted_number_ends_the_oldest_wait() {
+        let mut line = Line::default();
+        for in_flight in 0..4 {
+            assert!(!line.is_crowded());
+            join(&mut line, in_flight);
+        }
+        assert!(line.is_crowded());
+        line.advance(0);
+        assert!(!line.is_crowded());
+    }
+
+    #[test]
+    fn a_fetch_without_a_grant_replaces_all_others() {
+        let mut line = Line::default();
+        let [_, second] = [0, 1].map(|in_flight| join(&mut line, in_flight));
+        assert!(line.poll_turn(second, false, Waker::noop()).is_pending());
+        let plain = line.join(None);
+        assert_eq!(
+            line.poll_turn(second, false, Waker::noop()),
+            Poll::Ready(false)
+        );
+        assert!(line.is_turn_of(plain));
+    }
+}

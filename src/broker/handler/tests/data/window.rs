@@ -1,0 +1,94 @@
+//! A follower that has several fetches in flight.
+
+use std::pin::pin;
+
+use ottla_wire::messages::fetch::{FetchGrant, FetchPartition, FetchRequest};
+
+use super::fetch::{is_waiting, named, partition, request};
+use super::*;
+
+/// A follower with a session for partition 0 of "t", which has one record.
+struct Follower {
+    client: Client,
+    ask: FetchRequest<'static>,
+}
+
+impl Follower {
+    async fn new(world: &World, bytes: i32) -> Self {
+        world.create("t", 1).await;
+        world.append().await;
+        let mut ask = request(
+            world,
+            vec![FetchPartition {
+                stream_id: 1,
+                ..partition(0, 1)
+            }],
+        );
+        (ask.replica_state.replica_id, ask.session_epoch) = (1, 0);
+        ask.grant = FetchGrant {
+            fetch_count: 8,
+            bytes,
+            in_flight: 0,
+        };
+        let client = world.client();
+        ask.session_id = decoded::<FetchRequest<'_>>(&client.call(&ask, 18).await, 18).session_id;
+        ask.max_wait_ms = 600_000;
+        Self { client, ask }
+    }
+
+    fn fetch(
+        &mut self,
+        in_flight: i32,
+        (stream_id, offset): (i32, i64),
+    ) -> impl Future<Output = Ended> + use<> {
+        self.ask.session_epoch += 1;
+        self.ask.grant.in_flight = in_flight;
+        self.ask.topics[0].partitions[0] = FetchPartition {
+            stream_id,
+            ..partition(0, offset)
+        };
+        ended(self.client.start(&self.ask, 18))
+    }
+}
+
+/// The stream of an answer, the offset from which it was read, and the number of its batches.
+fn sent(answer: Ended) -> (i32, i64, usize) {
+    let bytes = answer.unwrap().unwrap();
+    let response = decoded::<FetchRequest<'_>>(&bytes, 18);
+    let stream = &response.responses[0].partitions[0].stream;
+    (
+        stream.id,
+        stream.offset,
+        named(&response)[0].1 / batch_of(1, 10).len(),
+    )
+}
+
+#[test]
+fn each_answer_continues_the_last_until_the_follower_begins_a_new_stream() {
+    with_world(&[], |world| async move {
+        let mut follower = Follower::new(&world, 1 << 20).await;
+        let fetches = [0, 1, 2].map(|in_flight| follower.fetch(in_flight, (1, 1)));
+        for (offset, fetch) in (1..).zip(fetches) {
+            let mut fetch = pin!(fetch);
+            is_waiting(&mut fetch).await;
+            world.append().await;
+            assert_eq!(sent(fetch.await), (1, offset, 1));
+        }
+        assert_eq!(sent(follower.fetch(0, (2, 2)).await), (2, 2, 2));
+    });
+}
+
+#[test]
+fn a_follower_that_confirms_nothing_gets_no_more_than_its_window() {
+    with_world(&[], |world| async move {
+        let mut follower = Follower::new(&world, 10).await;
+        let [first, second] = [0, 1].map(|in_flight| follower.fetch(in_flight, (1, 1)));
+        world.append().await;
+        assert_eq!(sent(first.await), (1, 1, 1));
+        world.append().await;
+        let mut second = pin!(second);
+        is_waiting(&mut second).await;
+        let _third = follower.fetch(1, (1, 2));
+        assert_eq!(sent(second.await), (1, 2, 1));
+    });
+}

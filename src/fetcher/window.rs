@@ -1,0 +1,197 @@
+//! Measures the link to a leader, and derives how much may be in flight on it. Pure.
+//!
+//! The window is twice what the link delivers in one round trip. It therefore doubles as long as it limits the rate, and stops growing
+//! when something else does.
+
+use std::time::Duration;
+
+/// The round trip that justifies one more fetch in flight. A shorter link keeps one, so that records share their answers.
+const TRIP_PER_FETCH: Duration = Duration::from_micros(500);
+pub(super) const FETCH_COUNT_MAX: u32 = 32;
+const BYTES_MIN: u32 = 1 << 20;
+const BYTES_MAX: u32 = 32 << 20;
+/// The shortest time over which the fastest exchange is taken for the round trip.
+const PERIOD_MIN: Duration = Duration::from_millis(100);
+/// If all exchanges are slow for this long, the window closes for one period. That tells a longer route from a queue.
+const DOUBT_AFTER: Duration = Duration::from_secs(10);
+
+/// What may be in flight between a follower and one leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Window {
+    /// The number of fetches.
+    pub fetch_count: u32,
+    /// The bytes of records. The last answer may go beyond them.
+    pub bytes: u32,
+}
+
+impl Window {
+    /// The leader sends nothing before the follower has dealt with the previous answer.
+    pub(super) const ONE_ANSWER: Self = Self {
+        fetch_count: 1,
+        bytes: 1,
+    };
+}
+
+/// Moments are durations since any fixed time.
+#[derive(Debug, Default)]
+pub(super) struct Gauge {
+    round_trip: Duration,
+    confirmed_at: Duration,
+    is_probing: bool,
+    period_start: Duration,
+    period_bytes: u128,
+    period_work: Duration,
+    fastest: Option<Duration>,
+    round_start: Duration,
+    round_bytes: u128,
+    bytes: u32,
+}
+
+impl Gauge {
+    pub(super) fn window(&self) -> Window {
+        let further = self.round_trip.as_micros() / TRIP_PER_FETCH.as_micros();
+        Window {
+            fetch_count: u32::try_from(1 + further)
+                .unwrap_or(u32::MAX)
+                .min(FETCH_COUNT_MAX),
+            bytes: if self.is_probing {
+                BYTES_MIN
+            } else {
+                self.bytes.max(BYTES_MIN)
+            },
+        }
+    }
+
+    /// An answer of this size has arrived. `trip` is the time since its fetch was sent, less the time that the leader held it.
+    pub(super) fn note(&mut self, now: Duration, trip: Duration, size: usize) {
+        self.period_bytes += size as u128;
+        self.note_trip(now, trip);
+        self.round_bytes += size as u128;
+        let round = now.saturating_sub(self.round_start);
+        if round > self.round_trip {
+            let wanted = 2 * self.round_bytes * self.round_trip.as_nanos() / round.as_nanos();
+            let wanted = u32::try_from(wanted).unwrap_or(u32::MAX).min(BYTES_MAX);
+            // One slow round must not cost several rounds of growth.
+            self.bytes = wanted.max(self.bytes - self.bytes / 8);
+            (self.round_start, self.round_bytes) = (now, 0);
+        }
+    }
+
+    /// The follower has spent this long on an answer.
+    pub(super) fn note_work(&mut self, took: Duration) {
+        self.period_work += took;
+    }
+
+    fn note_trip(&mut self, now: Duration, trip: Duration) {
+        self.round_trip = self.round_trip.min(trip);
+        let fastest = self.fastest.take().map_or(trip, |it| it.min(trip));
+        if now < self.period_start + PERIOD_MIN.max(self.round_trip * 4) {
+            self.fastest = Some(fastest);
+            return;
+        }
+        // Answers queue on a full link and before a busy follower. The window would grow without end if that counted as distance.
+        let period = now.saturating_sub(self.period_start);
+        let in_flight = self.period_bytes * fastest.as_nanos() / period.as_nanos();
+        let is_link_free =
+            self.window().bytes == BYTES_MIN || in_flight < 2 * u128::from(BYTES_MIN);
+        if std::mem::take(&mut self.period_work) < period / 3 && is_link_free {
+            self.round_trip = fastest;
+        }
+        if fastest <= self.round_trip * 3 / 2 {
+            self.confirmed_at = now;
+        }
+        self.is_probing = now > self.confirmed_at + DOUBT_AFTER;
+        (self.period_start, self.period_bytes) = (now, 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use super::*;
+
+    /// A link to a leader that always has another answer of 1 MiB.
+    #[derive(Default)]
+    struct Link {
+        gauge: Gauge,
+        now: Duration,
+        /// When each fetch was sent, and when its answer arrives.
+        out: VecDeque<(Duration, Duration)>,
+    }
+
+    impl Link {
+        /// Runs for 30 s, and returns the percentage of the link's rate that the second half has used.
+        fn run(&mut self, round_trip_us: u64, mebibytes_per_second: u32) -> u32 {
+            let transfer = Duration::from_secs(1) / mebibytes_per_second;
+            let (half, mut count) = (self.now + Duration::from_secs(15), 0);
+            while self.now < half + Duration::from_secs(15) {
+                let window = self.gauge.window();
+                while self.out.len()
+                    < window.fetch_count.min(window.bytes.div_ceil(1 << 20)) as usize
+                {
+                    let free_at = self.out.back().map_or(self.now, |it| it.1);
+                    let start = free_at.max(self.now + Duration::from_micros(round_trip_us));
+                    self.out.push_back((self.now, start + transfer));
+                }
+                let (sent, arrival) = self.out.pop_front().unwrap();
+                self.now = arrival;
+                self.gauge
+                    .note(arrival, arrival.saturating_sub(sent), 1 << 20);
+                count += u32::from(arrival > half);
+            }
+            count * 100 / 15 / mebibytes_per_second
+        }
+    }
+
+    #[test]
+    fn the_window_fills_a_link_whose_length_changes() {
+        let mut link = Link::default();
+        for round_trip_us in [100, 2_000, 10_000, 30_000, 2_000] {
+            let used = link.run(round_trip_us, 500);
+            assert!(used >= 95, "{used} % at {round_trip_us} microseconds");
+        }
+    }
+
+    #[test]
+    fn a_slow_link_gets_a_small_window_and_no_link_an_unbounded_one() {
+        let mut link = Link::default();
+        link.run(10_000, 10);
+        assert!(link.gauge.window().bytes <= 4 << 20, "{:?}", link.gauge);
+        link.run(200_000, 10_000);
+        assert_eq!(link.gauge.window().bytes, BYTES_MAX);
+    }
+
+    #[test]
+    fn a_link_that_has_become_longer_while_it_was_idle_is_measured_at_once() {
+        let mut link = Link::default();
+        link.run(2_000, 2_000);
+        for seconds in 1..=2 {
+            link.gauge.note(
+                link.now + Duration::from_secs(seconds),
+                Duration::from_millis(30),
+                100,
+            );
+        }
+        assert_eq!(link.gauge.round_trip, Duration::from_millis(30));
+    }
+
+    #[test]
+    fn the_backlog_of_a_busy_follower_is_not_taken_for_distance() {
+        let (mut gauge, work) = (Gauge::default(), Duration::from_millis(1));
+        for count in 0..2000 {
+            gauge.note(work * count, work * gauge.window().fetch_count, 1000);
+            gauge.note_work(work);
+        }
+        assert_eq!(gauge.window().fetch_count, 1);
+    }
+
+    #[test]
+    fn one_quick_exchange_shows_that_one_fetch_is_enough() {
+        let mut gauge = Gauge::default();
+        gauge.note(Duration::from_secs(1), Duration::from_millis(10), 100);
+        assert_eq!(gauge.window().fetch_count, 21);
+        gauge.note(Duration::from_secs(1), Duration::from_micros(200), 100);
+        assert_eq!(gauge.window().fetch_count, 1);
+    }
+}
