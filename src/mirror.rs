@@ -12,6 +12,7 @@ mod complete;
 mod copier;
 mod create;
 mod feed;
+mod fetch_size;
 mod fork;
 mod freeze;
 mod group_settings;

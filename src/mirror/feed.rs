@@ -20,12 +20,13 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::copier::{Copier, refusal};
+use super::fetch_size::FetchSize;
 use super::lane::{Lane, Route};
 use super::progress::WAYS_OUT;
 use super::reread::SourceLog;
 use super::source::{Source, explained};
 use crate::clock;
-use crate::fetcher::{Ask, Position, Session, said};
+use crate::fetcher::{Ask, Position, Session, records_of, said};
 use crate::metadata::{PartitionIndex, TopicId};
 use crate::replica::ReplicaKey;
 use crate::replica::following::Answer;
@@ -36,8 +37,6 @@ use crate::wire::messages::fetch::{
     FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, PartitionData,
 };
 
-const PARTITION_BYTES_MAX: i32 = 4 << 20;
-const RESPONSE_BYTES_MAX: i32 = 8 << 20;
 /// How long the source may hold a fetch. While a partition is about to be ready, the wait starts at the minimum and doubles.
 const WAIT_MIN: Duration = Duration::from_millis(1);
 pub(super) const WAIT_MAX: Duration = Duration::from_millis(500);
@@ -84,15 +83,13 @@ pub(super) async fn run(
     link: Link,
     rate: Option<u64>,
 ) {
-    // Under a throttle, small responses keep the flow even.
-    let share = rate.and_then(|rate| i32::try_from(rate / 4 + 1).ok());
-    let bytes_max = share.map_or(RESPONSE_BYTES_MAX, |share| share.min(RESPONSE_BYTES_MAX));
     let mut task = Task {
         copier,
         feed,
         source,
         link,
-        bytes_max,
+        size: FetchSize::new(rate),
+        behind: BTreeSet::new(),
         session: Session::default(),
         names: Names::default(),
         wait: Backoff::new(WAIT_MIN, WAIT_MAX),
@@ -100,6 +97,7 @@ pub(super) async fn run(
     loop {
         if let Err(error) = task.round().await {
             task.session.reset();
+            task.size.reset();
             for lane in task.copier.lanes() {
                 if task.own(lane.replica.key()).is_some() {
                     lane.wait(error.to_string());
@@ -122,7 +120,9 @@ struct Task {
     feed: Rc<Feed>,
     source: Source,
     link: Link,
-    bytes_max: i32,
+    size: FetchSize,
+    /// The partitions whose log ends before the source's.
+    behind: BTreeSet<ReplicaKey>,
     session: Session,
     names: Names,
     wait: Backoff,
@@ -138,6 +138,11 @@ impl Task {
 
     async fn round(&mut self) -> Result<()> {
         for key in self.feed.changed.take() {
+            if self.own(key).is_some_and(|(lane, _)| lane.is_behind()) {
+                self.behind.insert(key);
+            } else {
+                self.behind.remove(&key);
+            }
             let position = self.prepare(key).await;
             self.session.want(key, position);
         }
@@ -218,7 +223,7 @@ impl Task {
     }
 
     async fn fetch(&mut self, wait: Duration) -> Result<()> {
-        let (ask, sent_at) = (self.session.ask(), clock::wall());
+        let (ask, sent_at, began) = (self.session.ask(), clock::wall(), clock::uptime());
         let request = self.request(&ask, wait);
         let answer = self
             .link
@@ -237,7 +242,7 @@ impl Task {
             code => bail!("the source refused to fetch: {}", Said(code)),
         }
         let mut silent: BTreeSet<_> = ask.named.iter().map(|(key, _)| *key).collect();
-        let (mut out_of_range, mut pause) = (Vec::new(), Duration::ZERO);
+        let (mut out_of_range, mut fed, mut pause) = (Vec::new(), BTreeSet::new(), Duration::ZERO);
         for topic in &response.responses {
             let known = self
                 .names
@@ -253,6 +258,7 @@ impl Task {
                 };
                 let key = ReplicaKey { topic, partition };
                 silent.remove(&key);
+                fed.extend((!records_of(data).is_empty()).then_some(key));
                 self.feed.look_again(key);
                 match (self.own(key), data.error_code) {
                     (None, _) => {}
@@ -289,8 +295,12 @@ impl Task {
         }
         if throttle.is_zero() {
             self.feed.answered_at.set(sent_at);
-            if i32::try_from(answer.frame().len()).is_ok_and(|size| size < self.bytes_max / 16) {
+            self.repeat_starved(&fed, answer.frame().len());
+            if self.size.had_room(answer.frame().len()) {
                 self.feed.had_room_at.set(sent_at);
+            } else {
+                self.resize(answer.frame().len(), clock::uptime().saturating_sub(began))
+                    .await?;
             }
         }
         self.find_starts(&out_of_range).await?;
@@ -298,6 +308,38 @@ impl Task {
         if !pause.is_zero() {
             sleep(pause).await;
         }
+        Ok(())
+    }
+
+    /// Lets the next fetch name the partitions that are behind and got nothing, because the session keeps their old limits otherwise.
+    fn repeat_starved(&mut self, fed: &BTreeSet<ReplicaKey>, size: usize) {
+        let starved: Vec<_> = self
+            .behind
+            .difference(fed)
+            .copied()
+            .filter(|key| self.session.asked(*key).is_some())
+            .collect();
+        if !starved.is_empty() && self.size.note_starved(size) {
+            for key in starved {
+                self.session.want(key, None);
+                self.feed.look_again(key);
+            }
+        }
+    }
+
+    /// Adapts the next fetches to how long this one took.
+    async fn resize(&mut self, size: usize, took: Duration) -> Result<()> {
+        if self.size.needs_round_trip(clock::mono()) {
+            // The source answers a fetch without partitions and without a session at once.
+            let began = clock::uptime();
+            self.link
+                .call(&FetchRequest::default())
+                .await
+                .map_err(explained)?;
+            self.size
+                .set_round_trip(clock::mono(), clock::uptime().saturating_sub(began));
+        }
+        self.size.note(size, took);
         Ok(())
     }
 
@@ -398,7 +440,7 @@ impl Task {
                     current_leader_epoch: position.leader_epoch.get(),
                     fetch_offset: position.offset.get(),
                     last_fetched_epoch: LeaderEpoch::to_wire(position.last_epoch),
-                    partition_max_bytes: PARTITION_BYTES_MAX,
+                    partition_max_bytes: self.size.partition(self.behind.len()),
                     ..FetchPartition::default()
                 });
                 Some(FetchTopic {
@@ -422,7 +464,7 @@ impl Task {
                 0
             },
             min_bytes: 1,
-            max_bytes: self.bytes_max,
+            max_bytes: self.size.response(),
             session_id: ask.session_id,
             session_epoch: ask.session_epoch,
             topics: topics.collect(),

@@ -253,6 +253,11 @@ impl Lane {
         (led.state.leader_epoch == self.leader_epoch.get()).then(|| (led.clone(), log))
     }
 
+    pub(super) fn is_behind(&self) -> bool {
+        self.led()
+            .is_some_and(|(_, log)| self.progress.borrow().source_end() > Some(log.end))
+    }
+
     pub(super) fn awaits_followers(&self, log: &Log) -> bool {
         log.high_watermark < log.end && self.unreplicated_bytes.get() >= UNREPLICATED_BYTES_MAX
     }
@@ -331,8 +336,8 @@ impl Lane {
         if log.high_watermark < log.end && is_overdue(now) {
             return Some("the local replicas have not confirmed the last records: run `ottla cluster health`".to_owned());
         }
-        let is_behind = self.is_watched() && self.progress.borrow().source_end() > Some(log.end);
-        if is_behind
+        if self.is_watched()
+            && self.is_behind()
             && self
                 .route()
                 .is_some_and(|it| is_overdue(it.feed.had_room_at.get()))
