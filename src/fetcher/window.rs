@@ -14,6 +14,8 @@ const BYTES_MAX: u32 = 32 << 20;
 const PERIOD_MIN: Duration = Duration::from_millis(100);
 /// If all exchanges are slow for this long, the window closes for one period. That tells a longer route from a queue.
 const DOUBT_AFTER: Duration = Duration::from_secs(10);
+/// The time that a byte of an answer may take on a busy machine without being a sign of distance.
+const TRANSFER_PER_BYTE: Duration = Duration::from_nanos(4);
 
 /// What may be in flight between a follower and one leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +40,8 @@ pub(super) struct Gauge {
     round_trip: Duration,
     confirmed_at: Duration,
     is_probing: bool,
+    /// The known round trip and the size of its answer explain the duration of some exchange of this period.
+    is_explained: bool,
     period_start: Duration,
     period_bytes: u128,
     period_work: Duration,
@@ -65,6 +69,8 @@ impl Gauge {
     /// An answer of this size has arrived. `trip` is the time since its fetch was sent, less the time that the leader held it.
     pub(super) fn note(&mut self, now: Duration, trip: Duration, size: usize) {
         self.period_bytes += size as u128;
+        let transfer = TRANSFER_PER_BYTE * u32::try_from(size).unwrap_or(u32::MAX);
+        self.is_explained |= !self.round_trip.is_zero() && trip <= self.round_trip + transfer;
         self.note_trip(now, trip);
         self.round_bytes += size as u128;
         let round = now.saturating_sub(self.round_start);
@@ -94,10 +100,11 @@ impl Gauge {
         let in_flight = self.period_bytes * fastest.as_nanos() / period.as_nanos();
         let is_link_free =
             self.window().bytes == BYTES_MIN || in_flight < 2 * u128::from(BYTES_MIN);
-        if std::mem::take(&mut self.period_work) < period / 3 && is_link_free {
+        let is_explained = std::mem::take(&mut self.is_explained);
+        if std::mem::take(&mut self.period_work) < period / 3 && is_link_free && !is_explained {
             self.round_trip = fastest;
         }
-        if fastest <= self.round_trip * 3 / 2 {
+        if is_explained || fastest <= self.round_trip * 3 / 2 {
             self.confirmed_at = now;
         }
         self.is_probing = now > self.confirmed_at + DOUBT_AFTER;
@@ -192,6 +199,17 @@ mod tests {
         gauge.note(Duration::from_secs(1), Duration::from_millis(10), 100);
         assert_eq!(gauge.window().fetch_count, 21);
         gauge.note(Duration::from_secs(1), Duration::from_micros(200), 100);
+        assert_eq!(gauge.window().fetch_count, 1);
+    }
+
+    #[test]
+    fn large_answers_do_not_make_a_short_link_look_long() {
+        let mut gauge = Gauge::default();
+        gauge.note(Duration::from_secs(1), Duration::from_micros(100), 100);
+        let trip = Duration::from_millis(2);
+        for count in 0..1000 {
+            gauge.note(Duration::from_secs(1) + trip * count, trip, 1 << 20);
+        }
         assert_eq!(gauge.window().fetch_count, 1);
     }
 }
