@@ -46,7 +46,6 @@ mod first_users;
 mod http;
 pub(crate) mod identity;
 mod log_sizes;
-mod memory;
 mod names;
 mod old_brokers;
 mod old_secrets;

@@ -359,6 +359,7 @@ mod tests {
     const LONG: Duration = Duration::from_secs(10);
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
     fn a_cut_link_delays_one_direction_until_it_is_healed() {
         let (proxies, mut one, mut two) = connected(process::id());
         assert!(arrives(&mut one, &mut two, LONG));
@@ -370,6 +371,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
     fn clients_are_never_cut_off() {
         let (proxies, mut one, mut two) = connected(u32::MAX);
         proxies.cut(1, 2, &[true, false]);

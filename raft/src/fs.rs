@@ -193,7 +193,7 @@ impl Fs for StdFs {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        std::fs::File::open(dir)?.sync_all()
+        ottla_platform::file::sync_all(&std::fs::File::open(dir)?)
     }
 }
 
@@ -214,7 +214,7 @@ impl File for StdFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.0.sync_data()
+        ottla_platform::file::sync_data(&self.0)
     }
 
     fn map(&self) -> io::Result<Mapping> {

@@ -135,7 +135,7 @@ impl Line {
         let (shared, niceness) = (self.shared.clone(), self.niceness);
         let work = move || {
             if niceness > 0
-                && let Err(error) = rustix::process::nice(niceness)
+                && let Err(error) = ottla_platform::process::lower_thread_priority(niceness)
             {
                 tracing::debug!(%error, "could not give way to other threads");
             }

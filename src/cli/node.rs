@@ -8,9 +8,8 @@ use std::path::PathBuf;
 use anyhow::{Result, bail};
 use ottla_client::HostPort;
 use ottla_config::{NodeConfig, Sources};
-use rustix::process::{
-    Pid, Resource, Rlimit, Signal, getppid, getrlimit, set_parent_process_death_signal, setrlimit,
-};
+use ottla_platform::process;
+use rustix::process::{Resource, getrlimit};
 
 use super::Server;
 use super::value::KeyValue;
@@ -111,6 +110,11 @@ pub(super) fn run(command: Command, server: &Server<'_>) -> Result<()> {
     }
     ottla_telemetry::start()?;
     raise_descriptor_limit();
+    if !ottla_platform::uses_linux_calls() {
+        tracing::info!(
+            "this node uses portable system calls, which are meant for development: in production, use Linux without OTTLA_PORTABLE"
+        );
+    }
     config.report_unused();
     (server.run_node)(config)
 }
@@ -118,22 +122,15 @@ pub(super) fn run(command: Command, server: &Server<'_>) -> Result<()> {
 /// Lets this process have as many descriptors as it may: each connection takes one, and each segment in use.
 /// Shells and service managers start it with 1024, for the sake of programs that use `select`.
 fn raise_descriptor_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: limit.maximum,
-        maximum: limit.maximum,
-    };
-    if let Err(error) = setrlimit(Resource::Nofile, raised) {
-        let limit = limit.current;
+    if let Err(error) = process::raise_descriptor_limit() {
+        let limit = getrlimit(Resource::Nofile).current;
         tracing::warn!(?limit, %error, "could not raise the limit of descriptors");
     }
 }
 
-/// Has the kernel ask this process to end when its parent has.
+/// Makes this process stop when its parent exits.
 fn end_with(parent: i32) -> Result<()> {
-    set_parent_process_death_signal(Some(Signal::TERM))?;
-    // A parent that ended before the kernel was told would never be missed.
-    if getppid().map(Pid::as_raw_pid) != Some(parent) {
+    if !process::terminate_with_parent(parent)? {
         bail!("process {parent}, which started this node, has ended");
     }
     Ok(())

@@ -26,6 +26,7 @@ const NOT_KEYS: &[&str] = &[
     "MECHANISM",
     "PASSWORD",
     "PASSWORD_FILE",
+    "PORTABLE",
     "PROFILE",
     "TLS",
     "TLS_CA",

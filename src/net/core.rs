@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::io;
 use std::net::{SocketAddr, TcpStream};
+use std::os::fd::AsFd as _;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -240,7 +241,7 @@ fn take_over(
             .with_interval((silence_max / 8).max(Duration::from_secs(1)));
         socket.set_tcp_keepalive(&keepalive)?;
         // It ends unanswered probes as well as unacknowledged answers.
-        socket.set_tcp_user_timeout(Some(silence_max))?;
+        ottla_platform::socket::limit_unacknowledged(socket.as_fd(), silence_max)?;
     }
     tokio::net::TcpStream::from_std(socket)
 }
@@ -258,6 +259,7 @@ mod tests {
             let taken = take_over(listener.accept().unwrap().0, silence_max).unwrap();
             let socket = SockRef::from(&taken);
             assert_eq!(socket.keepalive().unwrap(), silence_max.is_some());
+            #[cfg(target_os = "linux")]
             assert_eq!(socket.tcp_user_timeout().unwrap(), silence_max);
         }
     }

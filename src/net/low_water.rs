@@ -6,7 +6,7 @@
 //! - What a slow client sends is read within [`PATIENCE`], so its progress is seen.
 
 use std::io;
-use std::os::fd::AsRawFd;
+use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::task::Context;
 use std::time::Duration;
@@ -49,7 +49,7 @@ impl LowWater {
         };
         if mark != self.mark {
             // Linux signals at once if the new mark is reached already.
-            set_mark(socket, mark)?;
+            ottla_platform::socket::set_low_water(socket.as_fd(), mark)?;
             self.mark = mark;
         }
         Ok(())
@@ -67,28 +67,6 @@ impl LowWater {
     }
 }
 
-#[expect(unsafe_code, reason = "neither rustix nor socket2 has this option")]
-fn set_mark(socket: &TcpStream, mark: usize) -> io::Result<()> {
-    let value = libc::c_int::try_from(mark.max(1)).map_err(io::Error::other)?;
-    let size = libc::socklen_t::try_from(size_of_val(&value)).map_err(io::Error::other)?;
-    let (level, option) = (libc::SOL_SOCKET, libc::SO_RCVLOWAT);
-    // SAFETY: the socket is borrowed, so its descriptor is open, and the call reads `size` bytes of `value`.
-    let result = unsafe {
-        libc::setsockopt(
-            socket.as_raw_fd(),
-            level,
-            option,
-            (&raw const value).cast(),
-            size,
-        )
-    };
-    if result == 0 {
-        Ok(())
-    } else {
-        Err(io::Error::last_os_error())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::future::poll_fn;
@@ -100,6 +78,7 @@ mod tests {
 
     /// Without the timer the ten bytes would stay unseen for good, and the frame would be taken for stalled.
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "the fallback sets no mark")]
     async fn bytes_below_the_mark_are_seen_after_a_while() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();

@@ -9,6 +9,7 @@
 mod secure;
 
 use std::io;
+use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,9 +17,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use ottla_platform::socket::limit_unacknowledged;
 use ottla_security::ClientSecurity;
 use ottla_wire::writer::{EncodeError, Piece, Segments};
-use socket2::SockRef;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::AbortHandle;
@@ -193,9 +194,9 @@ impl PeerConnection {
             Err(_) => return Err(PeerError::Connect(io::ErrorKind::TimedOut.into())),
         };
         stream.set_nodelay(true).map_err(PeerError::Connect)?;
-        SockRef::from(&stream)
-            .set_tcp_user_timeout(limits.unacknowledged)
-            .map_err(PeerError::Connect)?;
+        if let Some(limit) = limits.unacknowledged {
+            limit_unacknowledged(stream.as_fd(), limit).map_err(PeerError::Connect)?;
+        }
         let stream = match &security.tls {
             Some(tls) => secure::encrypt(stream, address.0, tls, limits.connect).await?,
             None => Stream::Plain(stream),

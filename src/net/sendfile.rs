@@ -5,12 +5,12 @@
 //! descriptor and is read.
 
 use std::io;
+use std::os::fd::AsFd as _;
 
 use bytes::{Bytes, BytesMut};
+use ottla_platform::socket::{send, send_file};
 use ottla_storage::fs::File;
-use rustix::fs::sendfile;
 use rustix::io::Errno;
-use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
@@ -35,8 +35,7 @@ pub(crate) fn try_send(socket: &TcpStream, slice: &mut FileSlice) -> io::Result<
     let fd = file.fd().ok_or(io::ErrorKind::Unsupported)?;
     let count = usize::try_from(slice.len.min(CHUNK_MAX)).unwrap_or(usize::MAX);
     let sent = socket.try_io(Interest::WRITABLE, || {
-        let mut position = slice.position;
-        Ok(sendfile(socket, fd, Some(&mut position), count)?)
+        send_file(socket.as_fd(), fd, slice.position, count)
     });
     let sent = sent.inspect_err(|error| {
         // The file's error, not the socket's: its directory hears of it when the file is read.
@@ -76,16 +75,7 @@ pub(crate) fn try_write(
     buffers: &[io::IoSlice<'_>],
     more: bool,
 ) -> io::Result<usize> {
-    let mut flags = SendFlags::NOSIGNAL;
-    flags.set(SendFlags::MORE, more);
-    socket.try_io(Interest::WRITABLE, || {
-        Ok(sendmsg(
-            socket,
-            buffers,
-            &mut SendAncillaryBuffer::default(),
-            flags,
-        )?)
-    })
+    socket.try_io(Interest::WRITABLE, || send(socket.as_fd(), buffers, more))
 }
 
 fn advance(slice: &mut FileSlice, sent: usize) -> io::Result<()> {

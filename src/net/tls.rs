@@ -8,13 +8,13 @@
 //!   unnoticed.
 
 use std::io::{self, BufRead as _, IoSlice, Write};
+use std::os::fd::AsFd as _;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf as _, BufMut, BytesMut};
 use rustls::Connection;
 use rustls::pki_types::CertificateDer;
-use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, AsyncWrite as _};
 use tokio::net::TcpStream;
 
@@ -221,9 +221,8 @@ impl Drop for TlsStream {
         }
         self.tls.send_close_notify();
         // The runtime may be shutting down, so this writes to the socket without asking it.
-        let socket = SockRef::from(&self.socket);
-        let send =
-            |buffers: &[IoSlice<'_>]| socket.send_vectored_with_flags(buffers, libc::MSG_NOSIGNAL);
+        let socket = self.socket.as_fd();
+        let send = |buffers: &[IoSlice<'_>]| ottla_platform::socket::send(socket, buffers, false);
         let _ = self.tls.write_tls(&mut Sender(send));
     }
 }

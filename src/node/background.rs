@@ -46,7 +46,7 @@ impl Background {
         awaited.start("repair", Needs::Timers, || keep_logs_intact(own))?;
         let (own, fs) = (broker.clone(), fs.clone());
         unawaited.start("scrubber", Needs::Timers, async || {
-            if let Err(error) = rustix::process::nice(SCRUBBER_NICENESS) {
+            if let Err(error) = ottla_platform::process::lower_thread_priority(SCRUBBER_NICENESS) {
                 tracing::debug!(%error, "could not lower the scrubber's priority");
             }
             scrub::run(own, fs).await;

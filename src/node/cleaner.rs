@@ -3,9 +3,9 @@
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use ottla_platform::memory::usable_bytes;
 use ottla_storage::compact::{CleanerCounters, LogCleaner};
 
-use super::memory::usable_bytes;
 use crate::broker::Broker;
 use crate::clock;
 use crate::config::LiveConfig;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ottla_platform::memory::usable_bytes;
 use ottla_storage::compact::CleanerCounters;
 use ottla_storage::fs::Fs;
 use tokio::sync::watch;
@@ -19,7 +20,6 @@ use super::StartError;
 use super::background::Background;
 use super::cleaner::Cleaner;
 use super::connection_rules;
-use super::memory::usable_bytes;
 use crate::broker::context::ConnectionContext;
 use crate::broker::core::Core;
 use crate::broker::dispatch::Dispatcher;

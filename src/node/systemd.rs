@@ -1,8 +1,7 @@
 //! Tells systemd how the node is (`Type=notify`, `sd_notify(3)`). Without `NOTIFY_SOCKET` it does nothing.
 
 use std::io;
-use std::os::linux::net::SocketAddrExt as _;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
@@ -52,10 +51,7 @@ fn notify(state: &str) {
         return;
     };
     // The sd-notify crate lacks abstract names.
-    let address = match socket.as_encoded_bytes().strip_prefix(b"@") {
-        Some(name) => SocketAddr::from_abstract_name(name),
-        None => SocketAddr::from_pathname(&socket),
-    };
+    let address = ottla_platform::socket::unix_address(&socket);
     let send = |address| UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address);
     if let Err(error) = address.and_then(send) {
         tracing::warn!(%error, "could not notify systemd at {SOCKET}");

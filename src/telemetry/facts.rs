@@ -3,7 +3,6 @@
 //! Nodes and command lines of different releases meet, so a field that is added later must be optional. A node applies the limits in
 //! this file to itself, and the command line applies them to a node that is too old to list its problems.
 
-use std::fs;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -89,11 +88,7 @@ pub struct IdleSetting {
 
 /// The number of file descriptors that this process has open.
 pub fn open_descriptors() -> Option<u64> {
-    // Since Linux 6.2 the size of the directory is their number.
-    match fs::metadata("/proc/self/fd").ok()?.len() {
-        0 => Some(fs::read_dir("/proc/self/fd").ok()?.count() as u64),
-        count => Some(count),
-    }
+    ottla_platform::process::open_descriptors()
 }
 
 /// The problem, if a node's limit on open files is low or nearly reached.

@@ -24,6 +24,7 @@ pub(super) const CRATES: &[&str] = &[
     "coordinator",
     "metadata",
     "net",
+    "platform",
     "remote",
     "replica",
     "security",

@@ -4,7 +4,6 @@
 //!   anybody's connection while its server is down, so these lie below it.
 //! - A process gets none twice; that it holds them until the server starts is not needed.
 
-use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process;
@@ -49,11 +48,7 @@ pub fn free_address() -> io::Result<SocketAddr> {
 
 /// The first port that an outgoing connection may get.
 fn range_end() -> u32 {
-    let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range");
-    let begin = range.ok().and_then(|range| {
-        let first = range.split_whitespace().next()?;
-        first.parse().ok()
-    });
+    let begin = ottla_platform::socket::first_ephemeral_port();
     begin.filter(|begin| *begin > FIRST).unwrap_or(END)
 }
 

@@ -18,6 +18,8 @@ use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_platform::file::set_direct;
+
 use crate::time::WallMillis;
 
 mod std_fs;
@@ -87,7 +89,7 @@ pub trait File: Debug + Send + Sync {
     /// Cuts or extends (with zeros) to `len` bytes.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
-    /// Reserves room for the first `len` bytes; the length does not change.
+    /// Reserves room for the first `len` bytes. Outside Linux, this also extends a shorter file to that length.
     fn allocate(&self, len: u64) -> io::Result<()>;
 
     /// Length and time of the last change.
@@ -148,16 +150,14 @@ pub fn read_exact_at(file: &dyn File, buf: &mut [u8], position: u64) -> io::Resu
 /// Makes reads of `file` go to the disk and leave the page cache as it is (`O_DIRECT`). Returns false if the file system does not
 /// support that. After it has succeeded, the file must be read with [`read_from_disk`].
 pub(crate) fn bypass_cache(file: &dyn File) -> bool {
-    #[cfg(target_os = "linux")]
-    if let Some(fd) = file.fd() {
-        use rustix::fs::{OFlags, fcntl_setfl};
-        if fcntl_setfl(fd, OFlags::DIRECT).is_ok() {
-            // Some file systems accept the flag and then refuse the reads.
-            if read_from_disk(file, &mut [0], 0).is_ok() {
-                return true;
-            }
-            let _ = fcntl_setfl(fd, OFlags::empty());
+    if let Some(fd) = file.fd()
+        && set_direct(fd, true).is_ok()
+    {
+        // Some file systems accept the flag and then refuse the reads.
+        if read_from_disk(file, &mut [0], 0).is_ok() {
+            return true;
         }
+        let _ = set_direct(fd, false);
     }
     false
 }

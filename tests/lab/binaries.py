@@ -45,5 +45,5 @@ def released_binary(work: Path, build: str = "30a610b") -> str:
 
 
 def environment() -> dict[str, str]:
-    """The environment without OTTLA_* variables, which a node would read as settings, and with profiles turned off."""
-    return {name: value for name, value in os.environ.items() if not name.startswith("OTTLA_")} | {"OTTLA_PROFILE": ""}
+    """The environment without the OTTLA_* variables that a node would read as settings, and with profiles turned off."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("OTTLA_") or name == "OTTLA_PORTABLE"} | {"OTTLA_PROFILE": ""}

@@ -11,6 +11,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
+mod platform;
 mod problems;
 
 use std::collections::{BTreeMap, BTreeSet};

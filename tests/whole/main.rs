@@ -27,6 +27,7 @@ mod faulty;
 mod import;
 mod mirror;
 mod node;
+mod portable;
 mod problems;
 mod quorum;
 mod repair;

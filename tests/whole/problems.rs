@@ -2,6 +2,8 @@
 
 mod cluster;
 mod coordinators;
+#[cfg(target_os = "linux")]
+mod descriptors;
 mod disks;
 mod node;
 mod store;

@@ -28,6 +28,7 @@ async fn a_node_starts_restarts_and_cleans_up_inside_a_runtime() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn three_nodes_fail_over_and_leave_the_process_as_it_was() {
     in_own_process(|_| {
         let threads_and_files = || {

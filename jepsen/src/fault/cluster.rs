@@ -634,7 +634,7 @@ fn remove_dir(dir: &Path) -> Result<()> {
 /// Whether a node takes an environment variable for a setting.
 fn is_setting(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
-    name.starts_with("OTTLA_") && !name.starts_with("OTTLA_LOG")
+    name.starts_with("OTTLA_") && !name.starts_with("OTTLA_LOG") && name != "OTTLA_PORTABLE"
 }
 
 /// What tells a node's process how wrong its wall clock is.

@@ -166,7 +166,7 @@ impl Store {
                 .mode(0o600)
                 .open(&draft)?;
             file.write_all(text.as_bytes())?;
-            file.sync_all()?;
+            ottla_platform::file::sync_all(&file)?;
             fs::rename(&draft, &path)
         };
         write()

@@ -106,8 +106,12 @@ impl Connector {
                 given(options, Key::UserAgent)
                     .as_deref()
                     .unwrap_or(USER_AGENT),
-            )
-            .tcp_user_timeout(silence);
+            );
+        #[cfg(target_os = "linux")]
+        {
+            builder =
+                builder.tcp_user_timeout(ottla_platform::uses_linux_calls().then_some(silence));
+        }
         if let Some(time) = time(Key::Timeout)? {
             builder = builder.timeout(time);
         }

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use ottla_platform::file::is_disk_failure;
 use rustix::io::Errno;
 
 use super::events::{DirectoryEvent, LogEvents};
@@ -67,24 +68,8 @@ impl Health {
     /// A call failed: takes the directory offline if the error says that the disk is broken.
     pub(crate) fn judge(&self, error: &io::Error) {
         let errno = error.raw_os_error().map(Errno::from_raw_os_error);
-        if let Some(errno) = errno.filter(|errno| is_of_the_disk(*errno)) {
+        if let Some(errno) = errno.filter(|errno| is_disk_failure(*errno)) {
             self.fail(errno.into());
         }
     }
-}
-
-/// Whether it tells of a device that does not give or take its blocks, or of a file system that is damaged.
-fn is_of_the_disk(errno: Errno) -> bool {
-    matches!(
-        errno,
-        Errno::IO
-            | Errno::NXIO
-            | Errno::NODEV
-            | Errno::NODATA
-            | Errno::TIMEDOUT
-            | Errno::REMOTEIO
-            | Errno::STALE
-            | Errno::BADMSG
-            | Errno::UCLEAN
-    )
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use rustix::fs::{FallocateFlags, FlockOperation};
+use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 
 use super::{DirEntry, File, FileStat, Fs, OpenMode, Space};
@@ -49,25 +49,11 @@ impl File for StdFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.0.sync_data()
+        ottla_platform::file::sync_data(&self.0)
     }
 
-    #[cfg(target_os = "linux")]
-    #[expect(unsafe_code, reason = "rustix does not have sync_file_range")]
     fn start_sync(&self) -> io::Result<()> {
-        use std::os::fd::AsRawFd;
-        // A flag that waits would consume a write-back error, which the next fdatasync has to report.
-        let flags = libc::SYNC_FILE_RANGE_WRITE;
-        // SAFETY: the file is borrowed, so its descriptor is open, and the call takes no pointer.
-        if unsafe { libc::sync_file_range(self.0.as_raw_fd(), 0, 0, flags) } == 0 {
-            return Ok(());
-        }
-        let error = io::Error::last_os_error();
-        match Errno::from_io_error(&error) {
-            // The kernel or a sandbox does not offer the call, so no write was tried.
-            Some(Errno::NOSYS | Errno::PERM | Errno::OPNOTSUPP) => Ok(()),
-            _ => Err(error),
-        }
+        ottla_platform::file::start_sync(&self.0)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -75,12 +61,7 @@ impl File for StdFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        Ok(rustix::fs::fallocate(
-            &self.0,
-            FallocateFlags::KEEP_SIZE,
-            0,
-            len,
-        )?)
+        ottla_platform::file::allocate(&self.0, len)
     }
 
     fn stat(&self) -> io::Result<FileStat> {
@@ -203,7 +184,7 @@ fn lock_for_all(file: &fs::File) -> io::Result<()> {
     if file.try_lock().is_ok() {
         return Ok(());
     }
-    // NFS makes one kind of both, and what stands in the way may be our own.
+    // NFS and macOS make one kind of both, and what stands in the way may be our own.
     let _ = rustix::fs::fcntl_lock(file, FlockOperation::Unlock);
     Ok(file.try_lock()?)
 }
@@ -223,7 +204,7 @@ fn sync_name(dir: &Path) -> io::Result<()> {
 
 /// Never taken for a full disk or a lack of memory, which a caller may try again: a failed sync is final.
 fn sync_opened(dir: &fs::File) -> io::Result<()> {
-    dir.sync_all().map_err(io::Error::other)
+    ottla_platform::file::sync_all(dir).map_err(io::Error::other)
 }
 
 fn sync_name_that_was_there(dir: &Path) -> io::Result<()> {
@@ -261,6 +242,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "the fallback extends the file")]
     fn allocating_room_leaves_the_length_alone() {
         let dir = tempfile::tempdir().unwrap();
         let file = StdFs.open(&dir.path().join("a"), OpenMode::Create).unwrap();

@@ -111,7 +111,7 @@ impl NewLog {
     ) -> Result<(), Fault> {
         // Entries of one scan rise, so closing the index cannot fail.
         let _ = segment.index.close();
-        file.sync_all().map_err(Fault::Call)?;
+        ottla_platform::file::sync_all(file).map_err(Fault::Call)?;
         write_index_files(&self.home, base, &segment.index)?;
         self.segments.push((base, segment.size));
         Ok(())
@@ -141,7 +141,7 @@ impl NewLog {
             let mut file = self.create_segment(start)?;
             file.write_all(&filler(&(start..end), epoch_before(end)))?;
             file.set_modified(modified)?;
-            file.sync_all()?;
+            ottla_platform::file::sync_all(&file)?;
             let index = Growing::new(start, &SegmentConfig::default()).index;
             write_index_files(&self.home, start, &index).map_err(Fault::into_source)?;
             self.segments.push((start, HEADER_SIZE as u64));

@@ -69,6 +69,7 @@ fn hold_all(log: &PartitionLog) -> Vec<(FileRange, Vec<u8>)> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn more_logs_than_descriptors_are_written_and_read_at_once() {
     let root = tempfile::tempdir().unwrap();
     let mut crowd = Crowd::new(Arc::new(StdFs), root.path());
@@ -326,6 +327,7 @@ fn a_closed_file_that_was_removed_before_its_tail_is_set_aside_is_only_damage() 
 
 /// A log that waits for its truncation must not keep a descriptor, or many of them would leave none for the truncations.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn more_logs_than_descriptors_are_truncated_at_once() {
     let root = tempfile::tempdir().unwrap();
     let mut crowd = Crowd::new(Arc::new(StdFs), root.path());
@@ -403,6 +405,7 @@ fn a_small_log_among_many_is_closed_and_recovered_without_more_files() {
 
 /// A stalled response with ranges of many deleted logs once took a descriptor for each of them, until no writer got one.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn ranges_of_deleted_logs_leave_descriptors_for_writers() {
     let root = tempfile::tempdir().unwrap();
     let bench = start_with(Arc::new(StdFs), root.path(), |it| it.tuning.open_files = 24).unwrap();

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::Child;
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, test_kill_process};
 
 use crate::lab::run::{Done, command, run_against, signal};
 
@@ -80,13 +80,8 @@ fn a_program_reads_one_line_of_json_and_closes_the_input_to_clean_up() {
     drop(dev.process.stdin.take());
     assert_eq!(dev.end().0, Some(0));
     assert!(is_empty(temporary.path()), "nothing stays");
-    assert!(
-        !Path::new(&format!(
-            "/proc/{}",
-            ready["nodes"][2]["pid"].as_u64().unwrap()
-        ))
-        .exists()
-    );
+    let pid = ready["nodes"][2]["pid"].as_i64().unwrap();
+    assert!(test_kill_process(Pid::from_raw(pid.try_into().unwrap()).unwrap()).is_err());
 }
 
 #[test]

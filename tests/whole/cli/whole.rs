@@ -18,6 +18,7 @@ fn records_that_have_left_the_page_cache_are_read_whole() {
     lab.run("bench produce t -n 400 -s 64KiB --content random", "");
     let segment = fs::File::open(lab.data(1).join("t-0/00000000000000000000.log")).unwrap();
     segment.sync_all().unwrap();
+    #[cfg(target_os = "linux")]
     rustix::fs::fadvise(&segment, 0, None, rustix::fs::Advice::DontNeed).unwrap();
     assert_eq!(
         lab.run("consume t -o start -e -f %o\\n", ""),

@@ -9,6 +9,7 @@ use crate::repair::create;
 
 /// R12, N2. Within seconds, such a node emptied its partitions, purged a kept topic and expired a group's offsets.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 fn a_wrong_clock_deletes_nothing_and_stamps_nothing_too_early() {
     let mut lab = Lab::three().with_machines();
     let groups = [
@@ -62,6 +63,7 @@ fn a_wrong_clock_deletes_nothing_and_stamps_nothing_too_early() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 fn a_single_node_distrusts_a_jump_even_across_a_restart() {
     let mut lab = Lab::alone().with_machines();
     lab.listen("PLAINTEXT", &[FREQUENT_RETENTION]);
@@ -82,6 +84,7 @@ fn a_single_node_distrusts_a_jump_even_across_a_restart() {
 
 /// The new backup was dated before the others, so the controller dropped them.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 fn a_clock_that_is_behind_drops_no_backup() {
     let mut lab = Lab::alone().with_machines();
     lab.listen(
@@ -108,6 +111,7 @@ fn a_clock_that_is_behind_drops_no_backup() {
 
 /// The node forgot the producers as it opened the log, so it would have appended their retries again.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 fn a_start_with_a_wrong_clock_forgets_no_producer() {
     let mut lab = Lab::alone().with_machines();
     lab.start_all();
@@ -136,6 +140,7 @@ fn a_start_with_a_wrong_clock_forgets_no_producer() {
 
 /// The controller counted the topic's deadline from its own time, so the next controller purged the topic at once.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 fn a_topic_that_is_deleted_under_a_disputed_clock_is_kept() {
     let mut lab = Lab::three().with_machines();
     lab.listen("PLAINTEXT", &["delete.topic.retention.free.percent=0"]);
@@ -164,6 +169,7 @@ fn a_topic_that_is_deleted_under_a_disputed_clock_is_kept() {
 
 /// The jump makes a backup due. Dated in the future, it would block the later ones, and a restore would take it for the newest.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 fn a_clock_that_jumps_ahead_causes_no_backup() {
     let mut lab = Lab::alone().with_machines();
     lab.listen(

@@ -69,6 +69,7 @@ fn a_frozen_broker_is_fenced_early_unless_the_operator_has_set_its_session() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 fn a_slow_disk_is_reported_and_no_longer_delays_acknowledgements() {
     let mut lab = Lab::three().with_machines();
     lab.listen("PLAINTEXT", &[]);

@@ -69,7 +69,7 @@ pub(crate) fn finish(mut child: Child, input: &[u8]) -> Done {
 pub(crate) fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(OTTLA);
     for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("OTTLA_") {
+        if name.to_string_lossy().starts_with("OTTLA_") && name != "OTTLA_PORTABLE" {
             command.env_remove(name);
         }
     }

@@ -83,10 +83,9 @@ fn a_node_that_waits_for_its_peers_is_live_and_has_not_started() {
         tempfile::tempdir().unwrap(),
         TcpListener::bind("127.0.0.1:0").unwrap(),
     );
-    // Its own ports are the silent peer's, on other loopback addresses.
-    let port = silent.local_addr().unwrap().port();
-    let address = format!("127.0.0.3:{port}");
-    let peers = format!("1@127.0.0.2:{port},2@127.0.0.1:{port}");
+    let address = crate::lab::free_address().to_string();
+    let (own, other) = (crate::lab::free_address(), silent.local_addr().unwrap());
+    let peers = format!("1@{own},2@{other}");
     let node = NodeCommand::node(OTTLA, data.path())
         .arguments(["--id", "1", "--peers", &peers, "--http", &address])
         .spawn()

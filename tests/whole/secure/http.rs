@@ -165,7 +165,13 @@ fn a_bundle_is_made_over_loopback_from_a_read_only_directory() {
             lab.path(authority).display()
         );
         let mut command = against("", &line);
-        command.current_dir("/proc").env("TMPDIR", lab.path(""));
+        // Not even root can create a file there.
+        let read_only = if cfg!(target_os = "linux") {
+            "/proc"
+        } else {
+            "/"
+        };
+        command.current_dir(read_only).env("TMPDIR", lab.path(""));
         finish(command.spawn().unwrap(), b"")
     };
     assert!(std::fs::exists(bundle("ca.pem").succeeded().trim()).unwrap());

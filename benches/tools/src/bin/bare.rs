@@ -8,12 +8,13 @@ use std::fs::File;
 use std::io::{Read, Seek, Write};
 use std::net::{TcpListener, TcpStream};
 use std::ops::Range;
+use std::os::fd::AsFd as _;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, BufMut};
+use ottla_platform::socket;
 use ottla_storage::batch::BatchView;
-use rustix::net::SendFlags;
 
 const PRODUCE: i16 = 0;
 const FRAME_BYTES_MAX: usize = 8 << 20;
@@ -110,10 +111,11 @@ fn serve(mut socket: &TcpStream, directory: &Path, buffer: &mut [u8]) -> Result<
 
 /// Sends `head`, then a part of a file.
 fn send(socket: &TcpStream, head: &[u8], file: &File, mut part: Range<u64>) -> Result<()> {
-    rustix::net::send(socket, head, SendFlags::MORE)?;
+    socket::send(socket.as_fd(), &[std::io::IoSlice::new(head)], true)?;
     while !part.is_empty() {
         let left = usize::try_from(part.end - part.start)?;
-        let sent = rustix::fs::sendfile(socket, file, Some(&mut part.start), left)?;
+        let sent = socket::send_file(socket.as_fd(), file.as_fd(), part.start, left)?;
+        part.start += sent as u64;
         ensure!(sent > 0, "a fetch beyond the end");
     }
     Ok(())

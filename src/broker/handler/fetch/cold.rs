@@ -4,12 +4,11 @@
 //! core those few reads; its later ones are loaded before the core looks.
 
 use std::cell::Cell;
-use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
+use ottla_platform::file::load_into_cache;
+use ottla_platform::process::thread_disk_read_bytes;
 use ottla_storage::{FileRange, fs};
-use rustix::fs::sendfile;
 use tokio::sync::{Semaphore, oneshot};
 
 use super::Admitted;
@@ -62,27 +61,16 @@ fn was_looked_up(range: &FileRange) -> bool {
 /// A read with `RWF_NOWAIT` can't tell: it starts read-ahead, and succeeds if the disk is quick just then.
 fn has_read_from_disk() -> bool {
     thread_local! {
-        static COUNTERS: Option<File> = File::open("/proc/thread-self/io").ok();
         static SEEN: Cell<u64> = const { Cell::new(0) };
     }
-    let bytes = COUNTERS.with(|counters| {
-        let mut text = [0; 256];
-        let length = counters.as_ref()?.read_at(&mut text, 0).ok()?;
-        let mut lines = str::from_utf8(text.get(..length)?).ok()?.lines();
-        lines.find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok())
-    });
-    bytes.is_some_and(|bytes| SEEN.replace(bytes) < bytes)
+    thread_disk_read_bytes().is_some_and(|bytes| SEEN.replace(bytes) < bytes)
 }
 
 /// Brings what the fetch would get now into the page cache and verifies it, if a thread is to be had.
 pub(super) async fn load(cx: &Context, admitted: Admitted) {
     let work = move || {
         let reading = read::locate(&admitted);
-        if let Ok(null) = File::options().write(true).open("/dev/null") {
-            reading
-                .ranges()
-                .for_each(|range| read_through(range, &null));
-        }
+        reading.ranges().for_each(read_through);
         let is_from_disk = distrust_if_from_disk(&reading);
         // The log remembers what was verified, so the core does not have to read it.
         drop(read::read(&admitted));
@@ -110,19 +98,12 @@ pub(crate) async fn on_thread(cx: &Context, work: Box<dyn FnOnce() -> bool + Sen
     }
 }
 
-/// Waits until the range is in the page cache. Sending it to `/dev/null` does that without a copy.
-fn read_through(range: &FileRange, null: &File) {
+/// Waits until the range is in the page cache.
+fn read_through(range: &FileRange) {
     let Some(file) = range.file().and_then(fs::File::fd) else {
         // Only a small range has no descriptor of its own.
         drop(range.read_to_vec());
         return;
     };
-    let mut position = range.position();
-    let end = position + range.len();
-    while let Ok(count @ 1..) = usize::try_from(end - position) {
-        // Whoever sends the range meets an error again.
-        if !matches!(sendfile(null, file, Some(&mut position), count), Ok(1..)) {
-            return;
-        }
-    }
+    load_into_cache(file, range.position()..range.position() + range.len());
 }

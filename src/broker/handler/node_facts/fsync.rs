@@ -48,7 +48,7 @@ fn fastest(path: &Path) -> io::Result<Duration> {
     for _ in 0..SYNCS_MAX {
         file.write_all(&[1; 4096])?;
         let before = clock::uptime();
-        file.sync_data()?;
+        ottla_platform::file::sync_data(&file)?;
         let after = clock::uptime();
         fastest = fastest.min(after.saturating_sub(before));
         if after.saturating_sub(began) > BUDGET {

@@ -9,10 +9,13 @@ use std::path::Path;
 type Read<'a> = &'a dyn Fn(&Path) -> Option<String>;
 
 /// The bytes that this process may use.
-pub(super) fn usable_bytes() -> u64 {
-    let machine = rustix::system::sysinfo();
-    let total = machine.totalram.saturating_mul(u64::from(machine.mem_unit));
-    limit(&|path| std::fs::read_to_string(path).ok()).map_or(total, |limit| limit.min(total))
+#[expect(unsafe_code, reason = "rustix has only the sysinfo of Linux")]
+pub fn usable_bytes() -> u64 {
+    // SAFETY: the call takes no pointer.
+    let pages = unsafe { libc::sysconf(libc::_SC_PHYS_PAGES) };
+    let pages = u64::try_from(pages).unwrap_or(u64::MAX);
+    let total = pages.saturating_mul(rustix::param::page_size() as u64);
+    limit(&|path| crate::kernel_file(path)).map_or(total, |limit| limit.min(total))
 }
 
 /// The lowest limit of the groups that this process is in, if there is one.
@@ -156,6 +159,6 @@ mod tests {
     fn without_groups_there_is_no_limit() {
         assert_eq!(limited("", &[], &[]), None);
         assert_eq!(limit(&|_| None), None);
-        assert!(usable_bytes() > 0);
+        assert!((1 << 20..1 << 50).contains(&usable_bytes()));
     }
 }

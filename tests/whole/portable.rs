@@ -1,0 +1,35 @@
+//! The fallbacks for the calls of Linux. `OTTLA_PORTABLE=1 cargo test --test whole` runs the other tests with them too.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+
+use crate::lab::run::{command, run_against};
+use crate::lab::until;
+
+#[test]
+fn a_portable_node_sends_large_records_and_stops_when_its_parent_is_killed() {
+    let home = tempfile::tempdir().unwrap();
+    let mut dev = command(&["dev", "--until-eof", "--dir", home.path().to_str().unwrap()])
+        .env("OTTLA_PORTABLE", "1")
+        .spawn()
+        .unwrap();
+    let mut bootstrap = String::new();
+    let mut output = BufReader::new(dev.stdout.take().unwrap());
+    output.read_line(&mut bootstrap).unwrap();
+    let log = fs::read_to_string(home.path().join("node-1.log")).unwrap();
+    assert!(log.contains("uses portable system calls"), "{log}");
+
+    // The fallback for sendfile needs several calls for this record.
+    let numbers: Vec<_> = (0..100_000).map(|number| number.to_string()).collect();
+    let record = numbers.join(" ") + "\n";
+    let run = |line, input| run_against(bootstrap.trim(), line, input).succeeded();
+    run("produce t", &record);
+    let is_intact = run("consume t -o start -n 1", "") == record;
+    assert!(is_intact);
+
+    dev.kill().unwrap();
+    dev.wait().unwrap();
+    until("the node stops cleanly", || {
+        home.path().join("node-1/.kafka_cleanshutdown").exists()
+    });
+}
