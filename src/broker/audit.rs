@@ -2,6 +2,7 @@
 //!
 //! The request is carried through and recorded even if its client leaves before the answer, or if there is no answer.
 
+mod interventions;
 mod mirrors;
 mod targets;
 
@@ -18,6 +19,7 @@ use ottla_wire::reader::Reader;
 
 use super::context::{Body, Context};
 use super::reply::Reply;
+use interventions::Intervention;
 use targets::Target;
 
 /// Bytes of a frame's size.
@@ -25,11 +27,21 @@ const SIZE_BYTES: usize = 4;
 /// Lines of one request with the same error.
 const FAILURES_MAX: usize = 20;
 
-pub(super) fn is_recorded(cx: &Context) -> bool {
-    cx.broker.security.audit.is_some()
-        && !cx.connection.is_forwarded
-        && targets::reader(cx.api).is_some()
-        && !is_coordinators_marker(cx)
+/// Why a request is recorded.
+enum Subject {
+    Administration(targets::Read),
+    Intervention(Intervention),
+}
+
+fn subject(cx: &Context, body: &Body) -> Option<Subject> {
+    if cx.broker.security.audit.is_none()
+        || cx.connection.is_forwarded
+        || is_coordinators_marker(cx)
+    {
+        return None;
+    }
+    let administration = targets::reader(cx.api).map(Subject::Administration);
+    administration.or_else(|| Intervention::of(cx, body).map(Subject::Intervention))
 }
 
 /// A coordinator ends every transaction with the request with which an operator aborts one. Without a shared secret, it can be told
@@ -52,13 +64,21 @@ fn is_coordinators_marker(cx: &Context) -> bool {
             && cx.client_id.as_deref() == Some(super::peers::CLIENT_ID))
 }
 
-/// Has `route` answer the request, and records what became of it before the answer leaves.
+/// Has `route` answer the request. If the audit log covers the request, its outcome is recorded before the answer leaves.
 pub(super) fn answer(cx: Context, body: Body, route: fn(Context, Body) -> Reply) -> Reply {
+    let Some(mut subject) = subject(&cx, &body) else {
+        return route(cx, body);
+    };
     let request = Body {
         frame: body.frame.clone(),
         start: body.start,
     };
     let recorded = tokio::task::spawn_local(async move {
+        if let Subject::Intervention(it) = &mut subject
+            && !it.confirm(&cx).await
+        {
+            return route(cx, body).settled().await;
+        }
         let before = cx.broker.metadata.image();
         let reply = route(cx.clone(), body).settled().await;
         let response = match &reply {
@@ -68,20 +88,38 @@ pub(super) fn answer(cx: Context, body: Body, route: fn(Context, Body) -> Reply)
         let response = response
             .as_deref()
             .and_then(|bytes| bytes.get(SIZE_BYTES..));
-        record(&cx, &before, &request, response.unwrap_or_default()).await;
+        record(
+            &cx,
+            &subject,
+            &before,
+            &request,
+            response.unwrap_or_default(),
+        )
+        .await;
         reply
     });
     // The task is cancelled only with its core, and so is whoever waits here.
     Reply::held(async { recorded.await.unwrap_or(Reply::Silent) })
 }
 
-async fn record(cx: &Context, before: &MetadataImage, request: &Body, response: &[u8]) {
-    let (Some(log), Some(read)) = (&cx.broker.security.audit, targets::reader(cx.api)) else {
+async fn record(
+    cx: &Context,
+    subject: &Subject,
+    before: &MetadataImage,
+    request: &Body,
+    response: &[u8],
+) {
+    let Some(log) = &cx.broker.security.audit else {
         return;
     };
     let mut response = Reader::new(response);
-    let targets = decode_response_header(&mut response, cx.api, cx.version)
-        .and_then(|_| read(&mut request.reader(), &mut response, cx.version));
+    let targets =
+        decode_response_header(&mut response, cx.api, cx.version).and_then(|_| match subject {
+            Subject::Administration(read) => read(&mut request.reader(), &mut response, cx.version),
+            Subject::Intervention(it) => {
+                it.targets(before, &mut request.reader(), &mut response, cx.version)
+            }
+        });
     let is_known = targets.is_ok();
     let mut targets = targets.unwrap_or_else(|_| {
         vec![Target {
@@ -106,6 +144,7 @@ async fn record(cx: &Context, before: &MetadataImage, request: &Body, response: 
             target.error,
             ErrorCode::TopicAuthorizationFailed
                 | ErrorCode::GroupAuthorizationFailed
+                | ErrorCode::TransactionalIdAuthorizationFailed
                 | ErrorCode::ClusterAuthorizationFailed
         ),
         error: if is_known {

@@ -207,12 +207,10 @@ impl Dispatcher {
         let is_served = header.is_served();
         let cx = self.context(&header, holding);
         let body = Body { frame, start };
-        if !is_served {
-            handler::unserved(&cx, &body)
-        } else if audit::is_recorded(&cx) {
+        if is_served {
             audit::answer(cx, body, route)
         } else {
-            route(cx, body)
+            handler::unserved(&cx, &body)
         }
     }
 }

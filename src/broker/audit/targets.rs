@@ -25,9 +25,10 @@ pub(super) struct Target {
 }
 
 /// Takes the bodies of the request and of the response, and their version.
-type Read = fn(&mut Reader<'_>, &mut Reader<'_>, i16) -> Result<Vec<Target>, DecodeError>;
+pub(super) type Read =
+    fn(&mut Reader<'_>, &mut Reader<'_>, i16) -> Result<Vec<Target>, DecodeError>;
 
-fn target(name: String, detail: impl Into<Option<String>>, error: ErrorCode) -> Target {
+pub(super) fn target(name: String, detail: impl Into<Option<String>>, error: ErrorCode) -> Target {
     let detail = detail.into().filter(|detail: &String| !detail.is_empty());
     Target {
         name,
@@ -497,7 +498,7 @@ fn partition(name: &str, index: i32, error: ErrorCode) -> Target {
 }
 
 /// A request that was refused as a whole, or was about nothing, has one line.
-fn or_whole(parts: Vec<Target>, whole: String, error: ErrorCode) -> Vec<Target> {
+pub(super) fn or_whole(parts: Vec<Target>, whole: String, error: ErrorCode) -> Vec<Target> {
     if parts.is_empty() {
         vec![target(whole, None, error)]
     } else {

@@ -1,15 +1,19 @@
 //! Nothing changes without a line in the audit log.
 
+use std::io::Write as _;
+
 use ottla::wire::api::ApiKey;
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::create_acls::{AclCreation, CreateAclsRequest};
+use ottla::wire::messages::init_producer_id::InitProducerIdRequest;
 use ottla::wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use serde_json::Value;
 
 use super::{generated_request, secured};
-use crate::lab::Lab;
 use crate::lab::http::{http_get, http_socket};
+use crate::lab::run::finish;
 use crate::lab::secured::AUTHORIZER;
+use crate::lab::{Lab, until_answer};
 
 /// Whether every request of the API must be recorded. There is no wildcard, so whoever adds an API has to decide.
 const fn is_administrative(api: ApiKey) -> bool {
@@ -251,4 +255,55 @@ fn a_change_beside_an_overlong_error_is_answered_and_recorded() {
             .iter()
             .any(|line| line.to_string().contains("User:guest"))
     );
+}
+
+/// An operator aborts a transaction and resets offsets with the requests of ordinary clients, which were never recorded.
+#[test]
+fn an_abort_and_a_reset_are_recorded_but_the_work_of_applications_is_not() {
+    let lab = audited();
+    lab.run("topic create t", "");
+    let start_application = || {
+        let request = InitProducerIdRequest {
+            transactional_id: Some("x".into()),
+            transaction_timeout_ms: 60_000,
+            ..InitProducerIdRequest::default()
+        };
+        until_answer(
+            || lab.connect(1).call(4, &request, |it| it.error_code),
+            |code| !code.is_error(),
+        );
+    };
+    let abort = || drop(lab.run("txn abort x --yes", ""));
+    for act in [&abort as &dyn Fn(), &start_application] {
+        let mut producer = lab.background("produce t --transactional-id x");
+        producer
+            .stdin
+            .as_mut()
+            .unwrap()
+            .write_all(b"open\n")
+            .unwrap();
+        until_answer(
+            || lab.try_run("txn describe x", "").stdout(),
+            |it| it.contains("Ongoing"),
+        );
+        let (_, written) = observe(&lab, act);
+        assert_eq!(written[0]["target"], "TransactionalId:x");
+        assert!(written[0]["detail"].as_str().unwrap().starts_with("abort"));
+        finish(producer, b"");
+    }
+    lab.run("produce t", "a");
+    lab.run(
+        "group reset-offsets g --topic t --to-earliest --execute",
+        "",
+    );
+    let reset = lines(&lab).pop().unwrap();
+    assert_eq!(
+        [&reset["target"], &reset["detail"]],
+        ["Group:g", "t-0 to offset 0"]
+    );
+    let (_, written) = observe(&lab, || {
+        start_application();
+        lab.run("consume t -g g -n 1", "");
+    });
+    assert!(written.is_empty(), "{written:?}");
 }

@@ -1,0 +1,138 @@
+//! Requests with which applications manage their own state, and with which operators change somebody else's.
+//!
+//! Applications send them all the time, so only some are recorded. The protocol does not mark an operator's request, which leaves
+//! the client id as the only sign. The abort of an open transaction is recorded whatever the client id is.
+
+use ottla_coordinator::transaction::request::{Answer, Operation};
+use ottla_coordinator::transaction::state::State;
+use ottla_metadata::{MetadataImage, TopicId};
+use ottla_security::{principal, shortened};
+use ottla_wire::api::ApiKey;
+use ottla_wire::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+use ottla_wire::messages::leave_group::{LeaveGroupRequest, LeaveGroupResponse};
+use ottla_wire::messages::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
+use ottla_wire::reader::{DecodeError, Reader};
+
+use super::targets::{Target, or_whole, target};
+use crate::context::{Body, Context};
+use crate::transactions;
+
+/// How the default client id of Kafka's admin client begins. Kafka's scripts use it.
+const ADMIN_CLIENT: &str = "adminclient-";
+
+pub(super) enum Intervention {
+    /// `InitProducerId` fences the producer of a transactional id, and aborts its open transaction.
+    Takeover { id: String, was_open: bool },
+    /// `OffsetCommit` from outside the group.
+    Reset,
+    /// `LeaveGroup` in the name of members.
+    Removal,
+}
+
+/// Mirrors use the command line's client too, and copy offsets every few seconds.
+fn is_tool(cx: &Context) -> bool {
+    // An operator with `--secret-file` has the principal of a node too, but comes over a socket.
+    let is_mirror = principal::is_node(&cx.connection.principal) && cx.connection.peer.port() == 0;
+    let is_admin = |id: &str| id.starts_with(ADMIN_CLIENT);
+    (cx.is_own_client() || cx.client_id.as_deref().is_some_and(is_admin)) && !is_mirror
+}
+
+impl Intervention {
+    /// Returns what the request may be. [`Self::confirm`] decides whether it is recorded.
+    pub(super) fn of(cx: &Context, body: &Body) -> Option<Self> {
+        match cx.api {
+            ApiKey::InitProducerId => {
+                let asked = InitProducerIdRequest::decode(&mut body.reader(), cx.version).ok()?;
+                // A producer that names its producer id only renews its own epoch.
+                let id = asked.transactional_id.filter(|_| asked.producer_id < 0)?;
+                Some(Self::Takeover {
+                    id: id.into_owned(),
+                    was_open: false,
+                })
+            }
+            ApiKey::OffsetCommit if is_tool(cx) => {
+                let asked = OffsetCommitRequest::decode(&mut body.reader(), cx.version).ok()?;
+                asked.member_id.is_empty().then_some(Self::Reset)
+            }
+            ApiKey::LeaveGroup if is_tool(cx) => Some(Self::Removal),
+            _ => None,
+        }
+    }
+
+    /// Returns `false` for the ordinary start of a producer. It must run before the request is handled.
+    pub(super) async fn confirm(&mut self, cx: &Context) -> bool {
+        let Self::Takeover { id, was_open } = self else {
+            return true;
+        };
+        let found = transactions::ask(&cx.broker, id, Operation::Describe).await;
+        *was_open = matches!(found, Ok(Answer::Described(it)) if it.state == State::Ongoing);
+        *was_open || is_tool(cx)
+    }
+
+    pub(super) fn targets(
+        &self,
+        image: &MetadataImage,
+        request: &mut Reader<'_>,
+        response: &mut Reader<'_>,
+        version: i16,
+    ) -> Result<Vec<Target>, DecodeError> {
+        Ok(match self {
+            Self::Takeover { id, was_open } => {
+                let error = InitProducerIdResponse::decode(response, version)?.error_code;
+                let detail = if *was_open {
+                    "abort the open transaction and fence its producer"
+                } else {
+                    "fence any earlier producer"
+                };
+                vec![target(
+                    format!("TransactionalId:{id}"),
+                    detail.to_owned(),
+                    error,
+                )]
+            }
+            Self::Reset => reset(
+                image,
+                &OffsetCommitRequest::decode(request, version)?,
+                &OffsetCommitResponse::decode(response, version)?,
+            ),
+            Self::Removal => {
+                let name = group(&LeaveGroupRequest::decode(request, version)?.group_id);
+                let told = LeaveGroupResponse::decode(response, version)?;
+                let members = told.members.iter().map(|one| {
+                    let member = one.group_instance_id.as_ref().unwrap_or(&one.member_id);
+                    target(
+                        name.clone(),
+                        format!("remove member {}", shortened(member)),
+                        one.error_code,
+                    )
+                });
+                or_whole(members.collect(), name, told.error_code)
+            }
+        })
+    }
+}
+
+fn group(name: &str) -> String {
+    format!("Group:{}", shortened(name))
+}
+
+/// The handler answers the topics and partitions in the order of the request.
+fn reset(
+    image: &MetadataImage,
+    asked: &OffsetCommitRequest<'_>,
+    told: &OffsetCommitResponse<'_>,
+) -> Vec<Target> {
+    let mut targets = Vec::new();
+    for (topic, outcomes) in asked.topics.iter().zip(&told.topics) {
+        let by_id = image.topics().by_id(TopicId::new(topic.topic_id));
+        let name = shortened(by_id.map_or(&*topic.name, |it| it.name()));
+        for (one, outcome) in topic.partitions.iter().zip(&outcomes.partitions) {
+            let detail = format!(
+                "{name}-{} to offset {}",
+                one.partition_index, one.committed_offset
+            );
+            targets.push(target(group(&asked.group_id), detail, outcome.error_code));
+        }
+    }
+    targets
+}
