@@ -138,7 +138,7 @@ impl Monitor {
     /// The groups that this node coordinates, with their lag. It asks other nodes, and waits a second for them at most.
     pub async fn groups(&self) -> Vec<GroupLag> {
         match self.serving_broker() {
-            Some(broker) => lag::of_groups(broker, &self.carriers, |_| true).await,
+            Some(broker) => lag::of_groups(broker, &self.carriers, |_| true).await.0,
             None => Vec::new(),
         }
     }

@@ -19,4 +19,9 @@ pub trait Activity: Send + Sync {
     fn clients(self: Arc<Self>) -> Sampled<ClientRow>;
     /// The groups that it coordinates.
     fn groups(self: Arc<Self>) -> Sampled<GroupSample>;
+
+    /// How many partitions of the offsets topic were missing from the latest sample of groups, although this broker leads them.
+    fn silent_coordinators(&self) -> usize {
+        0
+    }
 }

@@ -1,18 +1,24 @@
 //! Rates and lag for `ottla top` and the console. However many ask, each kind of rows is computed once a second at most.
 
 use std::hash::Hash;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ottla_storage::Offset;
 use ottla_storage::time::MonoMillis;
 
 use super::history::{self, History};
 use super::rates::{Counts, Rates};
 use super::{GroupLag, Monitor, lag, logs};
+use crate::broker::Broker;
 use crate::broker::activity::{Activity, GroupSample, Sampled};
 use crate::clock;
 use crate::coordinator::group::request::Surveyed;
-use crate::replica::ReplicaKey;
+use crate::metadata::remote::RemoteLog;
+use crate::replica::stats::Extent;
+use crate::replica::view::View;
+use crate::replica::{Replica, ReplicaKey};
 use crate::telemetry::activity::{ClientRow, GroupRow, LagRow, LogRow};
 use crate::telemetry::callers::CallerKey;
 
@@ -26,6 +32,7 @@ pub(super) struct Samples {
     partitions: Sampler<ReplicaKey, LogRow>,
     clients: Sampler<CallerKey, ClientRow>,
     groups: tokio::sync::Mutex<Cached<GroupSample>>,
+    silent_coordinators: AtomicUsize,
     history: Mutex<History>,
 }
 
@@ -126,7 +133,13 @@ impl Activity for Monitor {
     fn groups(self: Arc<Self>) -> Sampled<GroupSample> {
         Box::pin(async move {
             let make = async {
-                let groups = Monitor::groups(&self).await;
+                let Some(broker) = self.serving_broker() else {
+                    return Vec::new();
+                };
+                let (groups, silent) = lag::of_groups(broker, &self.carriers, |_| true).await;
+                self.samples
+                    .silent_coordinators
+                    .store(silent, Ordering::Relaxed);
                 let history = self.samples.history();
                 groups
                     .iter()
@@ -135,6 +148,10 @@ impl Activity for Monitor {
             };
             self.samples.groups.lock().await.fresh_or(make).await
         })
+    }
+
+    fn silent_coordinators(&self) -> usize {
+        self.samples.silent_coordinators.load(Ordering::Relaxed)
     }
 }
 
@@ -155,7 +172,7 @@ impl Monitor {
             let is_wanted = |group: &Surveyed| {
                 group.member_count > 0 || self.samples.history().has(group.listed.group.as_str())
             };
-            let groups = lag::of_groups(broker, &self.carriers, is_wanted).await;
+            let (groups, _) = lag::of_groups(broker, &self.carriers, is_wanted).await;
             let lags = groups.into_iter().map(|one| {
                 let lags: Option<Vec<_>> =
                     one.backlogs.iter().map(|backlog| backlog.records).collect();
@@ -171,28 +188,41 @@ impl Monitor {
             return Vec::new();
         };
         let (image, mut readings) = (broker.metadata.image(), Vec::new());
-        let sizes = logs::for_each_log(
-            broker,
-            &self.closed_sizes.load_full(),
-            |replica, extent, size| {
-                let key = replica.key();
-                let partition = image
-                    .topics()
-                    .by_id(key.topic)
-                    .and_then(|topic| topic.partition(key.partition));
-                let leads = partition.is_some_and(|partition| partition.leader == Some(broker.id));
-                let row = leads.then(|| LogRow {
-                    topic: replica.topic().to_string(),
-                    partition: Some(key.partition.get()),
-                    leader: Some(broker.id.get()),
-                    bytes: size.unwrap_or(0),
-                    offsets: u64::try_from(extent.high_watermark.get() - extent.start.get())
-                        .unwrap_or(0),
-                    ..LogRow::default()
+        let led = |replica: &Replica| {
+            let key = replica.key();
+            let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
+            (partition.leader == Some(broker.id)).then(|| LogRow {
+                topic: replica.topic().to_string(),
+                partition: Some(key.partition.get()),
+                leader: Some(broker.id.get()),
+                ..LogRow::default()
+            })
+        };
+        let visit = |replica: &Replica, extent: &Extent, size: Option<u64>| {
+            let (key, bytes) = (replica.key(), size.unwrap_or(0));
+            let remote = image.remote().log(key.topic, key.partition);
+            let row = led(replica).map(|row| LogRow {
+                bytes,
+                remote_bytes: remote.map(|log| log.bytes),
+                total_bytes: remote
+                    .map(|log| size_of_both_tiers(broker, replica, log, extent.end, bytes)),
+                offsets: extent.high_watermark.since(extent.start).unwrap_or(0),
+                unreadable: usize::from(size.is_none()),
+                ..row
+            });
+            readings.push((key, replica.traffic().counts(), row));
+        };
+        let sizes = logs::for_each_log(broker, &self.closed_sizes.load_full(), visit);
+        // The walk above skips the logs that are offline, or whose disk does not answer.
+        for replica in broker.replicas.all() {
+            if broker.replicas.extent(&replica, &image).is_none() {
+                let row = led(&replica).map(|row| LogRow {
+                    unreadable: 1,
+                    ..row
                 });
-                readings.push((key, replica.traffic().counts(), row));
-            },
-        );
+                readings.push((replica.key(), replica.traffic().counts(), row));
+            }
+        }
         self.closed_sizes.store(Arc::new(sizes));
         readings.sort_unstable_by(|(.., a), (.., b)| {
             let [a, b] = [a, b].map(|row| row.as_ref().map(|row| (&row.topic, row.partition)));
@@ -223,6 +253,26 @@ impl Monitor {
     }
 }
 
+/// Counts each record of a tiered partition once. `end` and `local_bytes` describe the local log.
+fn size_of_both_tiers(
+    broker: &Broker,
+    replica: &Replica,
+    remote: &RemoteLog,
+    end: Offset,
+    local_bytes: u64,
+) -> u64 {
+    let uploaded = Offset::from_wire(remote.end).unwrap_or_default();
+    let home = broker.replicas.home_of(replica);
+    match &*replica.view_owned() {
+        _ if end <= uploaded => remote.bytes,
+        View::Led(led) if home.is_some_and(|dir| broker.replicas.answers(dir)) => {
+            remote.bytes.saturating_add(led.log.size_from(uploaded))
+        }
+        // The overlap of the tiers is unknown until the first round of uploads opens the log.
+        _ => remote.bytes.max(local_bytes),
+    }
+}
+
 fn read_group(
     GroupLag {
         group, backlogs, ..
@@ -247,6 +297,7 @@ fn read_group(
         state: group.listed.state.to_owned(),
         members: group.member_count,
         lag: None,
+        unknown_partitions: 0,
         records_out: history.rate_of(&name),
         worst: None,
         history: history.of(&name),

@@ -29,13 +29,14 @@ pub struct GroupLag {
     pub(super) counts: Option<Counts>,
 }
 
+/// Returns the groups, and the number of partitions of the offsets topic whose groups are missing.
 pub(super) async fn of_groups(
     broker: &Arc<Broker>,
     carriers: &Carriers,
     is_wanted: impl Fn(&Surveyed) -> bool,
-) -> Vec<GroupLag> {
+) -> (Vec<GroupLag>, usize) {
     let (image, deadline) = (broker.metadata.image(), Instant::now() + WITHIN);
-    let mut groups = survey(broker, &image, deadline).await;
+    let (mut groups, silent) = survey(broker, &image, deadline).await;
     groups.retain(|one| is_wanted(&one.group));
     let counting = queues::begin(broker, &groups);
     // Each position with its place: which group, which of its offsets.
@@ -66,20 +67,25 @@ pub(super) async fn of_groups(
     // A call that runs into its own timeout gives its connection up; one that is dropped would not.
     calls.detach_all();
     queues::finish(counting, &mut groups, deadline).await;
-    groups
+    (groups, silent)
 }
 
-/// Groups whose coordinator is still loading are left out.
-async fn survey(broker: &Broker, image: &MetadataImage, deadline: Instant) -> Vec<GroupLag> {
+/// Groups whose coordinator is still loading are left out, and such coordinators are counted.
+async fn survey(
+    broker: &Broker,
+    image: &MetadataImage,
+    deadline: Instant,
+) -> (Vec<GroupLag>, usize) {
     let coordinators = &broker.coordinators;
     let asked: Vec<_> = coordinators
         .led(image)
         .into_iter()
         .map(|partition| coordinators.ask(partition, Survey))
         .collect();
-    let mut groups = Vec::new();
+    let (mut groups, mut silent) = (Vec::new(), 0);
     for pending in asked {
         let Ok(Ok(surveyed)) = timeout_at(deadline, pending.answer()).await else {
+            silent += 1;
             continue;
         };
         groups.extend(surveyed.into_iter().map(|mut group| {
@@ -92,7 +98,7 @@ async fn survey(broker: &Broker, image: &MetadataImage, deadline: Instant) -> Ve
             }
         }));
     }
-    groups
+    (groups, silent)
 }
 
 fn locate(image: &MetadataImage, of: &TopicPartition, offset: i64) -> Option<(BrokerId, Position)> {

@@ -59,8 +59,14 @@ pub struct LogRow {
     pub partition: Option<i32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<i32>,
-    /// Of the leader's log; followers hold as much again.
+    /// The size of the log on the leader's disk. Each follower holds as much again.
     pub bytes: u64,
+    /// The size of the records in the object store. Only a tiered topic has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remote_bytes: Option<u64>,
+    /// The size of a tiered topic's records in both tiers. A record that is in both counts once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub total_bytes: Option<u64>,
     /// Offsets that can be read. Compaction and transactions leave fewer records.
     pub offsets: u64,
     pub records_in: f64,
@@ -68,11 +74,29 @@ pub struct LogRow {
     pub bytes_out: f64,
     /// Partitions that have no leader, and so are missing from the numbers. Every broker reports them.
     pub leaderless: usize,
+    /// Partitions that are missing from the numbers because their leader cannot read their logs.
+    #[serde(default)]
+    pub unreadable: usize,
+    /// The mirror that fills the topic, which is read-only for clients.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<String>,
+    /// Whether the topic is being restored from a backup, and so is incomplete and read-only.
+    #[serde(default)]
+    pub restoring: bool,
 }
 
 impl LogRow {
+    /// The size of the records, wherever they are stored.
+    pub fn size(&self) -> u64 {
+        self.total_bytes.unwrap_or(self.bytes)
+    }
+
     /// Adds the numbers of another part of the same topic.
     pub fn add(&mut self, other: &Self) {
+        let is_tiered = self.total_bytes.or(other.total_bytes).is_some();
+        self.total_bytes = is_tiered.then(|| self.size().saturating_add(other.size()));
+        let remote = self.remote_bytes.into_iter().chain(other.remote_bytes);
+        self.remote_bytes = remote.reduce(u64::saturating_add);
         self.bytes = self.bytes.saturating_add(other.bytes);
         self.offsets = self.offsets.saturating_add(other.offsets);
         self.records_in += other.records_in;
@@ -80,6 +104,9 @@ impl LogRow {
         self.bytes_out += other.bytes_out;
         self.leader = self.leader.or(other.leader);
         self.leaderless = self.leaderless.max(other.leaderless);
+        self.unreadable = self.unreadable.saturating_add(other.unreadable);
+        self.mirror = self.mirror.take().or_else(|| other.mirror.clone());
+        self.restoring |= other.restoring;
     }
 }
 
@@ -102,6 +129,9 @@ pub struct GroupRow {
     pub members: usize,
     /// The sum over its partitions; `None` if it has no offsets, or a leader has not answered.
     pub lag: Option<u64>,
+    /// The partitions whose lag is unknown, because they have no leader or their leader has not answered.
+    #[serde(default)]
+    pub unknown_partitions: usize,
     /// How fast its committed offsets rose in the last 15 s; `None` until its coordinator has watched it for that long.
     pub records_out: Option<f64>,
     /// The partition whose first unread record is the oldest; `None` if it has read everything.

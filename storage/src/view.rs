@@ -389,6 +389,20 @@ impl LogView {
         (0..self.segments.len()).map(|at| self.size_of(at)).sum()
     }
 
+    /// Bytes from the batch that holds `offset` to the end of the log. It reads the disk only if `offset` is inside a segment.
+    pub fn size_from(&self, offset: Offset) -> u64 {
+        let sizes = self.segments.iter().enumerate().map(|(at, segment)| {
+            if segment.base() >= offset {
+                self.size_of(at)
+            } else if self.end_of(at) <= offset {
+                0
+            } else {
+                self.bytes_since(offset).unwrap_or_else(|| self.size_of(at))
+            }
+        });
+        sizes.sum()
+    }
+
     /// Base offset of the growing segment.
     pub fn active_base(&self) -> Offset {
         self.active_segment()

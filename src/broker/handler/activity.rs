@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Weak;
 
 use ottla_config::describe::ConfigEntry;
+use ottla_metadata::mirror::NO_MIRROR;
+use ottla_metadata::{GROUP_TOPIC, MetadataImage};
 use ottla_telemetry::activity::{GroupRow, LagRow, LogRow, Section};
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
@@ -32,6 +34,7 @@ pub(super) async fn entries(
     let is_wanted = |name: &str| names.is_empty() || names.contains(name);
     let sees_topic = |topic: &str| permits(cx, Operation::Describe, Resource::Topic(topic));
     let mut entries = Entries::default();
+    let image = cx.broker.metadata.image();
     match section {
         Section::Topics | Section::Partitions => {
             let partitions = activity.partitions().await;
@@ -39,21 +42,28 @@ pub(super) async fn entries(
                 let topic = &rows[0].topic;
                 match section {
                     _ if !is_wanted(topic) || !sees_topic(topic) => {}
-                    Section::Topics => entries.push(topic, &sum(topic, rows)),
-                    _ => rows.iter().for_each(|row| entries.push(topic, row)),
+                    Section::Topics => entries.push(topic, &marked(&image, sum(topic, rows))),
+                    _ => rows
+                        .iter()
+                        .for_each(|row| entries.push(topic, &marked(&image, row.clone()))),
                 }
             }
-            for topic in cx.broker.metadata.image().topics().iter() {
+            for topic in image.topics().iter() {
                 let (name, all) = (&**topic.name(), topic.partitions());
                 let leaderless: Vec<_> = all
                     .filter(|(_, it)| it.leader.is_none())
                     .map(|(index, _)| index.get())
                     .collect();
-                let row = |partition, leaderless| LogRow {
-                    topic: name.to_owned(),
-                    partition,
-                    leaderless,
-                    ..LogRow::default()
+                let row = |partition, leaderless| {
+                    marked(
+                        &image,
+                        LogRow {
+                            topic: name.to_owned(),
+                            partition,
+                            leaderless,
+                            ..LogRow::default()
+                        },
+                    )
                 };
                 match section {
                     _ if leaderless.is_empty() || !is_wanted(name) || !sees_topic(name) => {}
@@ -76,7 +86,7 @@ pub(super) async fn entries(
                     .filter(|row| sees_topic(&row.topic))
                     .collect();
                 if section == Section::Groups {
-                    entries.push(group, &summary(sample, &seen, !names.is_empty()));
+                    entries.push(group, &summary(&image, sample, &seen, !names.is_empty()));
                 } else {
                     for row in seen {
                         entries.push(group, &unnamed(row));
@@ -103,6 +113,42 @@ pub(super) async fn entries(
         }
     }
     Ok(entries.0)
+}
+
+/// Says why groups may be missing from the section that [`entries`] has just returned. Only the broker can tell, because the caller
+/// may lack the permission to describe the offsets topic.
+pub(super) fn gap(cx: &Context, section: &str) -> Option<String> {
+    Section::named(section).filter(|it| matches!(it, Section::Groups | Section::Lag))?;
+    let image = cx.broker.metadata.image();
+    let mut partitions = image.topics().by_name(GROUP_TOPIC)?.partitions();
+    if partitions.any(|(_, it)| it.leader.is_none()) {
+        return Some(format!(
+            "groups may be missing, because partitions of {GROUP_TOPIC} have no leader; see `ottla cluster health`"
+        ));
+    }
+    let silent = cx.broker.activity.get()?.upgrade()?.silent_coordinators();
+    (silent > 0).then(|| {
+        format!(
+            "groups may be missing, because the coordinator on broker {} is loading or unavailable",
+            cx.broker.id
+        )
+    })
+}
+
+/// Adds what the metadata say about the row's topic.
+fn marked(image: &MetadataImage, mut row: LogRow) -> LogRow {
+    let Some(topic) = image.topics().by_name(&row.topic) else {
+        return row;
+    };
+    if image.is_tiered(topic.id()) {
+        row.remote_bytes.get_or_insert(0);
+        row.total_bytes.get_or_insert(row.bytes);
+    }
+    match image.mirrors().writer_of(topic.id()) {
+        Some(NO_MIRROR) => row.restoring = true,
+        mirror => row.mirror = mirror.map(str::to_owned),
+    }
+    row
 }
 
 #[derive(Default)]
@@ -143,9 +189,17 @@ fn unnamed(row: &LagRow) -> LagRow {
 }
 
 /// A group as far as the caller sees its partitions. Its rate and history are over all of them, so they need all.
-fn summary((group, all): &GroupSample, seen: &[&LagRow], has_history: bool) -> GroupRow {
+fn summary(
+    image: &MetadataImage,
+    (group, all): &GroupSample,
+    seen: &[&LagRow],
+    has_history: bool,
+) -> GroupRow {
     let is_whole = seen.len() == all.len();
     let lag: Option<Vec<u64>> = seen.iter().map(|row| row.lag).collect();
+    // The offsets of a deleted topic have no lag that could be known.
+    let is_unknown =
+        |row: &LagRow| row.lag.is_none() && image.topics().by_name(&row.topic).is_some();
     let behind = seen.iter().filter(|row| row.lag > Some(0));
     let oldest = behind.clone().filter_map(|row| row.behind_ms).max();
     GroupRow {
@@ -153,6 +207,7 @@ fn summary((group, all): &GroupSample, seen: &[&LagRow], has_history: bool) -> G
         state: group.state.clone(),
         members: group.members,
         lag: lag.and_then(|lags| lags.into_iter().reduce(u64::saturating_add)),
+        unknown_partitions: seen.iter().filter(|row| is_unknown(row)).count(),
         records_out: group.records_out.filter(|_| is_whole),
         worst: behind
             .filter(|row| row.behind_ms.map(|age| age.saturating_add(SAME_AGE_MS)) >= oldest)

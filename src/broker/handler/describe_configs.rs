@@ -54,7 +54,11 @@ pub(crate) async fn handle<'r>(
             let found = activity::entries(cx, &resource.resource_name, &names).await;
             found.map_err(|code| (code, None))
         };
-        results.push(describe(resource, found, shape));
+        let mut result = describe(resource, found, shape);
+        if is_activity && !result.error_code.is_error() {
+            result.error_message = activity::gap(cx, &result.resource_name).map(Into::into);
+        }
+        results.push(result);
     }
     DescribeConfigsResponse {
         throttle_time_ms: 0,
