@@ -7,7 +7,7 @@ use ottla_client::mirror::MirrorStatus;
 use serde::Serialize;
 
 use super::explain;
-use super::progress::{Lag, partitions, seconds, state_name, trouble};
+use super::progress::{Lag, drop_unconfirmed_lags, partitions, seconds, state_name, trouble};
 use crate::Reporting;
 use crate::output::{Report, Table, joined, optional, print};
 
@@ -45,7 +45,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         lag: Lag::of(partitions(mirror)),
         healthy: trouble(mirror).is_none(),
     };
-    let mirrors = client.mirrors(None).await.map_err(explain)?;
+    let mut mirrors = client.mirrors(None).await.map_err(explain)?;
+    drop_unconfirmed_lags(&mut mirrors);
     let mirrors = mirrors.iter().map(summary).collect();
     print(&Listing { mirrors }, options.reporting.format())
 }

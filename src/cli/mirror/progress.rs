@@ -7,6 +7,9 @@ use serde::Serialize;
 use super::counted;
 use crate::output::optional;
 
+/// A paused or stopped partition asks for the source's end every two seconds. An older answer means that the source is unreachable.
+const CONFIRMED_WITHIN_MS: u64 = 10_000;
+
 /// The lag of the unpromoted partitions among some. It is unknown if that of any of them is.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Lag {
@@ -30,6 +33,16 @@ impl Lag {
             }
         }
         Self { records, ms }
+    }
+}
+
+/// Makes a lag of 0 unknown unless the source confirms it. Brokers report the distance to the last end that they have seen.
+pub(super) fn drop_unconfirmed_lags(mirrors: &mut [MirrorStatus]) {
+    let topics = mirrors.iter_mut().flat_map(|it| &mut it.topics);
+    for one in topics.flat_map(|it| &mut it.partitions) {
+        let is_stale =
+            one.state == PartitionState::Waiting || one.lag_ms > Some(CONFIRMED_WITHIN_MS);
+        one.lag.take_if(|lag| *lag == 0 && is_stale);
     }
 }
 

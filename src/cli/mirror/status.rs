@@ -10,7 +10,9 @@ use ottla_client::{Client, ClientError};
 use ottla_metadata::mirror::{MirrorOptions, MirrorState};
 use serde::Serialize;
 
-use super::progress::{Lag, outstanding, partitions, seconds, state_name, stopped, trouble};
+use super::progress::{
+    Lag, drop_unconfirmed_lags, outstanding, partitions, seconds, state_name, stopped, trouble,
+};
 use super::receipt::write_ranges;
 use super::{besides_topics, explain, find, write_remarks};
 use crate::output::{Report, Table, joined, named, optional, print, printable};
@@ -95,6 +97,7 @@ async fn ask(client: &mut Client, options: &Options) -> Result<Vec<MirrorStatus>
             options.name.is_some() || !mirror.topics.is_empty()
         });
     }
+    drop_unconfirmed_lags(&mut mirrors);
     Ok(mirrors)
 }
 

@@ -1,6 +1,6 @@
 //! A mirror reports into the list of problems.
 
-use super::{create, mirror_of, node, read, source, status};
+use super::{await_partition, create, mirror_of, node, read, source, status};
 use crate::lab::http::{http_address, shows};
 use crate::lab::problems::Health as _;
 use crate::repair::{damage, fill};
@@ -105,4 +105,15 @@ fn a_protected_topic_stops_the_deletion_before_anything_changes() {
     assert_eq!(read(&target), "a\nb\n");
     target.run("topic alter vault --set delete.protection=false", "");
     target.run(delete, "");
+}
+
+/// The status showed a lag of 0, although nobody knew what the source had received since.
+#[test]
+fn a_mirrored_topic_is_marked_and_its_lag_is_unknown_without_the_source() {
+    let mut source = source();
+    let target = mirror_of(&source);
+    source.kill(1);
+    assert!(await_partition(&target, "state", "waiting")["lag"].is_null());
+    assert!(target.json("mirror list")["mirrors"][0]["lag"].is_null());
+    assert_eq!(target.json("top topics t")["topics"][0]["mirror"], "m");
 }
