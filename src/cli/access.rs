@@ -1,10 +1,32 @@
 //! Asks a node about its access control: its rules besides the ACLs, and whom it has denied or would deny.
 
 use anyhow::{Context as _, Result};
-use ottla_client::{Answer, told};
+use ottla_client::{Answer, Client, told};
+use ottla_metadata::acl::Operation;
 use ottla_security::access::{AccessStatus, DENIAL_ENTRY, Denial, STATUS_ENTRY, STATUS_RESOURCE};
 use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_cluster::DescribeClusterRequest;
 use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+
+use crate::{embedded, say};
+
+/// Tells a user who is no administrator that an empty list or a low count may be due to ACLs. Brokers leave out forbidden entries without an error.
+/// The console's pages say this themselves.
+pub(super) async fn note_hidden(client: &mut Client, things: &str) {
+    let request = DescribeClusterRequest {
+        include_cluster_authorized_operations: true,
+        ..DescribeClusterRequest::default()
+    };
+    if !embedded::is_inside_node()
+        && let Ok(answer) = client.call_any(&request).await
+        && let Ok(cluster) = answer.decode()
+        && cluster.cluster_authorized_operations & (1 << Operation::Alter.code()) == 0
+    {
+        say(&format!(
+            "note: the result covers only the {things} that you have permission to describe"
+        ));
+    }
+}
 
 /// The node that gets it answers for itself.
 pub(super) fn request() -> DescribeConfigsRequest<'static> {

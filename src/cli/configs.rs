@@ -1,12 +1,19 @@
 //! Settings of topics, brokers and groups that commands of `ottla` read and change by themselves.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use anyhow::{Result, bail};
 use ottla_client::Client;
+use ottla_config::{TopicConfig, broker_keys, group_keys, topic_keys};
+use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use serde::Serialize;
+
+use crate::output::{named, optional};
+use crate::{embedded, say};
 
 /// What has settings, with Kafka's codes.
 #[derive(Clone, Copy)]
@@ -28,6 +35,9 @@ pub(super) const OF_ONE_BROKER: &str = "DYNAMIC_BROKER_CONFIG";
 pub(super) const OF_ALL_BROKERS: &str = "DYNAMIC_DEFAULT_BROKER_CONFIG";
 pub(super) const STATIC: &str = "STATIC_BROKER_CONFIG";
 pub(super) const DEFAULT: &str = "DEFAULT_CONFIG";
+/// The sources of the values that were set for one topic or group.
+pub(super) const OF_TOPIC: &str = "DYNAMIC_TOPIC_CONFIG";
+pub(super) const OF_GROUP: &str = "DYNAMIC_GROUP_CONFIG";
 
 /// A topic or a broker whose settings are to change; a value of `None` is the default.
 pub(super) struct Change<'a> {
@@ -36,13 +46,45 @@ pub(super) struct Change<'a> {
     pub configs: Vec<(&'a str, Option<String>)>,
 }
 
-/// The values that somebody gave these settings, each with the name of the topic or broker that has it.
+/// Settings that have been set, and the resources whose settings the user may not read.
+pub(super) struct Readable {
+    /// Each value with the name of the topic or broker that has it.
+    pub values: Vec<(String, String)>,
+    pub forbidden: Vec<String>,
+}
+
+/// Returns the values of [`readable`], and warns if some could not be read, because the caller then assumes the defaults.
 pub(super) async fn described(
     client: &mut Client,
     kind: Kind,
     names: &[String],
     keys: &[&str],
 ) -> Result<Vec<(String, String)>> {
+    /// A command that watches would repeat the warning every second.
+    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+    let Readable { values, forbidden } = readable(client, kind, names, keys).await?;
+    if !forbidden.is_empty()
+        && (embedded::is_inside_node() || !HAS_WARNED.swap(true, Ordering::Relaxed))
+    {
+        let resource = match kind {
+            Kind::Broker => "the cluster".to_owned(),
+            _ => named(&forbidden),
+        };
+        say(&format!(
+            "warning: you lack the DescribeConfigs permission on {resource}, so the result assumes default settings"
+        ));
+    }
+    Ok(values)
+}
+
+/// Reads the values that somebody has given these settings. A deleted topic has none, and neither has a broker that the answering
+/// broker declines to describe.
+pub(super) async fn readable(
+    client: &mut Client,
+    kind: Kind,
+    names: &[String],
+    keys: &[&str],
+) -> Result<Readable> {
     let resources = names.iter().map(|name| DescribeConfigsResource {
         resource_type: kind as i8,
         resource_name: name.as_str().into(),
@@ -53,8 +95,15 @@ pub(super) async fn described(
         ..DescribeConfigsRequest::default()
     };
     let answer = client.call_any(&request).await?;
-    let results = answer.decode()?.results.into_iter();
-    let values = results.flat_map(|result| {
+    let results = answer.decode()?.results;
+    let forbidden = results.iter().filter(|it| {
+        matches!(
+            it.error_code,
+            ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed
+        )
+    });
+    let forbidden = forbidden.map(|it| it.resource_name.to_string()).collect();
+    let values = results.into_iter().flat_map(|result| {
         let name = result.resource_name.to_string();
         let configs = result
             .configs
@@ -62,7 +111,37 @@ pub(super) async fn described(
             .filter(|config| config.config_source != DEFAULT_SOURCE);
         configs.filter_map(move |config| Some((name.clone(), config.value?.to_string())))
     });
-    Ok(values.collect())
+    Ok(Readable {
+        values: values.collect(),
+        forbidden,
+    })
+}
+
+/// Refuses to remove a setting that neither this release nor the broker knows. `described` are the keys that the broker has listed.
+/// Brokers accept the removal of any key, as Kafka's do, so a typing mistake would look like a success.
+pub(super) fn check_removal<'a>(
+    kind: Kind,
+    key: &str,
+    mut described: impl Iterator<Item = &'a str>,
+) -> Result<()> {
+    let (reason, command) = match kind {
+        _ if described.any(|known| known == key) => return Ok(()),
+        Kind::Topic if topic_keys::find(key).is_none() => {
+            // This is the error of `--set`, which suggests a key.
+            let refusal = TopicConfig::normalise(&[(key.to_owned(), String::new())].into()).err();
+            (optional(refusal), "topic describe TOPIC --configs")
+        }
+        Kind::Broker if broker_keys::find_given(key).is_none() => (
+            format!("brokers have no setting {key}"),
+            "broker config list --all",
+        ),
+        Kind::Group if group_keys::GROUP_KEYS.iter().all(|it| it.key.name != key) => (
+            format!("groups have no setting {key}"),
+            "group config list GROUP",
+        ),
+        _ => return Ok(()),
+    };
+    bail!("nothing was changed: {reason} (`ottla {command}` lists the settings)")
 }
 
 /// A setting as a broker describes it.
@@ -82,13 +161,13 @@ pub(super) struct Entry {
 /// Kafka's name of where a value comes from.
 pub(super) fn source(code: i8) -> &'static str {
     match code {
-        1 => "DYNAMIC_TOPIC_CONFIG",
+        1 => OF_TOPIC,
         2 => OF_ONE_BROKER,
         3 => OF_ALL_BROKERS,
         4 => STATIC,
         DEFAULT_SOURCE => DEFAULT,
         6 => "DYNAMIC_BROKER_LOGGER_CONFIG",
-        8 => "DYNAMIC_GROUP_CONFIG",
+        8 => OF_GROUP,
         _ => "UNKNOWN",
     }
 }

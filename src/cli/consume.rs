@@ -117,8 +117,16 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
     let metadata = client.first_metadata(topics).await?;
     let partitions = partitions(&metadata, &options.topics, &options.partition)?;
     let mut printer = options.printer();
+    let skips_stored =
+        options.exit && options.offset.is_none() && options.start_at() == StartAt::End;
     if let Some(group) = &options.group {
-        return group::run(&options, group, (client, metadata), &mut printer).await;
+        group::run(&options, group, (client, metadata), &mut printer).await?;
+        if skips_stored && !printer.has_printed() {
+            say(&format!(
+                "note: group {group} has no unread record for this member; a new group starts at the end of a topic unless you add --from-beginning, and `ottla group reset-offsets` moves an existing one"
+            ));
+        }
+        return Ok(());
     }
     if let Some(group) = &options.queue {
         return queue::run(
@@ -138,6 +146,11 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
         isolation: options.isolation,
     };
     let cursors = range.cursors(&mut client, partitions).await?;
+    if skips_stored {
+        say(
+            "note: nothing is printed, because reading starts at the end of the topic and --exit stops there; add --from-beginning, or `--offset -10` for the last 10 records of each partition",
+        );
+    }
     let reader = Reader::new(client, options.level(), metadata, cursors);
     reader.run(&mut printer).await
 }

@@ -1,11 +1,14 @@
 //! Listings that ask every broker for what it coordinates. A broker that is unavailable is named, and the others are still listed.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_client::{Client, ClientError, Metadata, Topics};
+use ottla_wire::error_code::ErrorCode;
 use tokio::time::Instant;
 
+use crate::output::{joined, named};
 use crate::say;
 
 /// How long a listing waits for a coordinator that is loading, or for the successor of one that has just died.
@@ -16,12 +19,14 @@ const PATIENCE: Duration = Duration::from_secs(5);
 pub(crate) struct Listing<T> {
     pub(crate) entries: Vec<T>,
     /// The ids of the brokers whose entries are missing.
-    pub(crate) unavailable: Vec<i32>,
+    pub(crate) unavailable: BTreeSet<i32>,
 }
 
 /// Asks each broker with `ask`, and warns about those that are unavailable. Fails if a broker refuses for good, or if none answers.
+/// `topic` is the internal topic that holds the coordinators' state.
 pub(crate) async fn list<T>(
     client: &mut Client,
+    topic: &str,
     ask: impl AsyncFn(&Client, i32) -> Result<Vec<T>, ClientError>,
 ) -> Result<Listing<T>, ClientError> {
     let deadline = Instant::now() + PATIENCE;
@@ -59,7 +64,7 @@ pub(crate) async fn list<T>(
     }
     let mut listing = Listing {
         entries: Vec::new(),
-        unavailable: Vec::new(),
+        unavailable: absent(client, topic).await?,
     };
     for (broker, answer) in answers {
         match answer {
@@ -68,11 +73,47 @@ pub(crate) async fn list<T>(
                 say(&format!(
                     "the list is incomplete: the coordinator on broker {broker} is unavailable: {error}"
                 ));
-                listing.unavailable.push(broker);
+                listing.unavailable.insert(broker);
             }
         }
     }
     Ok(listing)
+}
+
+/// Warns of partitions of the coordinators' topic that have no leader, and returns their replicas. No broker lists the entries of
+/// such a partition, and none reports an error for them.
+async fn absent(client: &mut Client, topic: &str) -> Result<BTreeSet<i32>, ClientError> {
+    let asked = Topics::Named {
+        names: &[topic.to_owned()],
+        may_create: false,
+    };
+    let metadata = client.metadata(asked).await?;
+    let found = metadata.topics.get(topic);
+    if found.is_some_and(|it| it.error == ErrorCode::TopicAuthorizationFailed) {
+        // Older Kafka brokers cannot name the fenced ones.
+        let brokers = client.cluster().await.into_iter().flat_map(|it| it.brokers);
+        let down: Vec<_> = brokers.filter(|it| it.is_fenced).map(|it| it.id).collect();
+        if !down.is_empty() {
+            say(&format!(
+                "the list may be incomplete: broker {} is down, and checking its failover needs the Describe permission on {topic}",
+                joined(&down)
+            ));
+        }
+    }
+    let partitions = found.into_iter().flat_map(|it| &it.partitions);
+    let (mut indexes, mut brokers) = (Vec::new(), BTreeSet::new());
+    for (index, partition) in partitions.filter(|(_, one)| !metadata.is_available(one)) {
+        indexes.push(index.to_string());
+        brokers.extend(partition.replicas.iter().copied());
+    }
+    if !indexes.is_empty() {
+        say(&format!(
+            "the list is incomplete: the coordinator on broker {} is unavailable: partitions {} of {topic} have no leader",
+            joined(&Vec::from_iter(&brokers)),
+            named(&indexes)
+        ));
+    }
+    Ok(brokers)
 }
 
 fn may_pass(error: &ClientError) -> bool {

@@ -176,6 +176,15 @@ pub(crate) fn named(names: &[String]) -> String {
     }
 }
 
+/// A sum that lacks `missing` of its parts. It prints as a lower bound, or as `-` if nothing was counted.
+pub(crate) fn partial(sum: u64, missing: usize, format: fn(u64) -> String) -> String {
+    match (missing, sum) {
+        (0, _) => format(sum),
+        (_, 0) => String::new(),
+        _ => format!("{}+", format(sum)),
+    }
+}
+
 /// A value that may be absent; absent prints as `-`.
 pub(crate) fn optional<T: fmt::Display>(value: Option<T>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()

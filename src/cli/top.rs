@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
-use super::output::{CLEAR, OutputFormat, Report as _, Stdout, classify, print, printable};
+use super::output::{CLEAR, OutputFormat, Report as _, Stdout, classify, named, print, printable};
 use super::{Reporting, message, say, value};
 
 /// What is shown if no section is named.
@@ -29,8 +29,7 @@ const OVERVIEW: [Section; 4] = [
 ];
 /// Lines of a section that are no rows: the header, the count of hidden rows, a blank one.
 const LINES_AROUND: usize = 3;
-/// Topics in a warning.
-const NAMED_MAX: usize = 5;
+
 const TOO_OLD: &str = "it reports no rates: it is Apache Kafka, or an older ottla";
 /// A broker that hangs holds up a live view no longer than this.
 const LIVE_ANSWER_WITHIN: Duration = Duration::from_secs(3);
@@ -98,8 +97,14 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
         let mut client = options.reporting.connect.client()?;
         let top = look(&mut client, &options).await?;
         print(&top, format)?;
+        if !top.has_rows && options.names.is_empty() {
+            crate::access::note_hidden(&mut client, "topics and groups").await;
+        }
         if format == OutputFormat::Table && !top.has_rows && !options.names.is_empty() {
-            say(&format!("nothing is known of {}", options.names.join(", ")));
+            say(&format!(
+                "no broker reports {}: check the name, and that you have the Describe permission",
+                options.names.join(", ")
+            ));
         }
         return Ok(());
     }
@@ -168,11 +173,14 @@ async fn look(client: &mut Client, options: &Options) -> Result<Top> {
         rows_shown: options.rows,
         ..Top::default()
     };
-    let mut failures = Vec::new();
+    let (mut failures, mut gaps) = (Vec::new(), BTreeSet::new());
     let count = asked.len();
     for (broker, section, answer) in asked.join_all().await {
         match answer {
-            Ok(rows) => top.take(section, &rows)?,
+            Ok((rows, gap)) => {
+                top.take(section, &rows)?;
+                gaps.extend(gap);
+            }
             Err(error) => failures.push(format!(
                 "{} of broker {broker}: {}",
                 section.name(),
@@ -186,35 +194,64 @@ async fn look(client: &mut Client, options: &Options) -> Result<Top> {
     }
     top.warnings = failures;
     top.arrange(options.sort);
-    top.warnings.extend(leaderless(
-        top.topics.as_deref().or(top.partitions.as_deref()),
-    ));
+    top.warnings.extend(gaps);
+    let logs = top.topics.as_deref().or(top.partitions.as_deref());
+    if let Some(logs) = logs {
+        top.warnings
+            .extend(uncounted(logs, "without a leader", |row| row.leaderless));
+        top.warnings
+            .extend(uncounted(logs, "that their leader cannot read", |row| {
+                row.unreadable
+            }));
+        top.warnings
+            .extend(absent_topics(client, &options.names, logs).await?);
+    }
     Ok(top)
 }
 
-/// The warning that partitions are missing from the numbers, if some are.
-fn leaderless(rows: Option<&[LogRow]>) -> Option<String> {
-    let affected = rows?.iter().filter(|row| row.leaderless > 0);
-    let topics: BTreeSet<_> = affected.map(|row| row.topic.as_str()).collect();
-    let named: Vec<_> = topics.iter().copied().take(NAMED_MAX).collect();
-    let more = if topics.len() > NAMED_MAX {
-        ", ..."
-    } else {
-        ""
-    };
-    (!named.is_empty()).then(|| {
+/// The warning that partitions of one kind are missing from the numbers, if some are.
+fn uncounted(rows: &[LogRow], kind: &str, count: fn(&LogRow) -> usize) -> Option<String> {
+    let affected = rows.iter().filter(|row| count(row) > 0);
+    let topics: BTreeSet<_> = affected.map(|row| row.topic.clone()).collect();
+    (!topics.is_empty()).then(|| {
         format!(
-            "partitions without a leader are not counted, in {}{more}",
-            named.join(", ")
+            "partitions {kind} are not counted, in {}",
+            named(&Vec::from_iter(topics))
         )
     })
+}
+
+/// Says why named topics have no row. Brokers leave out a forbidden topic just like one that does not exist.
+async fn absent_topics(
+    client: &mut Client,
+    names: &[String],
+    rows: &[LogRow],
+) -> Result<Vec<String>> {
+    let mut names = names.to_vec();
+    names.retain(|name| rows.iter().all(|row| row.topic != *name));
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    let asked = Topics::Named {
+        names: &names,
+        may_create: false,
+    };
+    let metadata = client.metadata(asked).await?;
+    let errors = names
+        .iter()
+        .filter_map(|name| metadata.existing(name).err());
+    Ok(errors.map(|error| error.to_string()).collect())
 }
 
 /// The name of an entry, and its row as JSON.
 type Entry = (String, String);
 
-/// The rows of one broker.
-async fn ask(link: &Link, section: Section, names: Vec<String>) -> Result<Vec<Entry>> {
+/// The rows of one broker, and its reason if some may be missing.
+async fn ask(
+    link: &Link,
+    section: Section,
+    names: Vec<String>,
+) -> Result<(Vec<Entry>, Option<String>)> {
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
             resource_type: ACTIVITY_RESOURCE,
@@ -234,11 +271,12 @@ async fn ask(link: &Link, section: Section, names: Vec<String>) -> Result<Vec<En
         bail!(TOO_OLD);
     }
     told(result.error_code, result.error_message.as_deref())?;
-    Ok(result
+    let rows = result
         .configs
         .into_iter()
-        .filter_map(|entry| Some((entry.name.into_owned(), entry.value?.into_owned())))
-        .collect())
+        .filter_map(|entry| Some((entry.name.into_owned(), entry.value?.into_owned())));
+    let gap = result.error_message.filter(|text| !text.is_empty());
+    Ok((rows.collect(), gap.map(Into::into)))
 }
 
 impl Top {
@@ -290,7 +328,7 @@ impl Top {
         {
             merge(rows, |row| (row.topic.clone(), row.partition), LogRow::add);
             sort(rows, |row| {
-                by(row.bytes_in + row.bytes_out, number(row.bytes))
+                by(row.bytes_in + row.bytes_out, number(row.size()))
             });
         }
         if let Some(rows) = &mut self.clients {

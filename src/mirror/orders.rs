@@ -93,9 +93,14 @@ pub(super) async fn carry_out(
         }
         Order::Resume => return resume(local, name).await,
         Order::CopyAgain { topics } => {
+            let notes = never_promoted(find(&local.image(), name)?, &topics);
             local
                 .update(name, &mut |image| copy_again(image, name, &topics))
                 .await?;
+            return Ok(Receipt {
+                notes,
+                ..Receipt::default()
+            });
         }
         Order::AcceptSource { dry_run } => return origin::accept(local, name, dry_run).await,
         Order::Sync => return verify::sync(local, name).await,
@@ -218,6 +223,16 @@ fn copy_again(image: &MetadataImage, name: &str, topics: &[String]) -> Result<Mi
         mirror: Some(mirror),
         ..MirrorChange::default()
     })
+}
+
+/// Points out the topics that [`copy_again`] does not affect, because their names may be misspelt.
+fn never_promoted(mirror: &Mirror, topics: &[String]) -> Vec<String> {
+    let others = topics.iter().filter(|it| !mirror.promoted.contains(it));
+    others
+        .map(|it| {
+            format!("the mirror has no promoted topic {it}, so --topic changes nothing for it")
+        })
+        .collect()
 }
 
 async fn alter(

@@ -24,15 +24,18 @@ mod old_broker;
 mod profile;
 mod queue;
 mod quota;
+mod removals;
 mod scripted;
 mod secured;
 mod trouble;
 mod txn;
+mod unseen;
 mod upgrade;
 mod user;
 mod whole;
 
 use crate::lab::Lab;
+use crate::lab::run::Done;
 
 /// Members of groups are taken for dead soon.
 const GROUPS: &[&str] = &[
@@ -50,6 +53,18 @@ impl Lab {
         match std::env::var("GROUP_TEST_BROKER") {
             Ok(address) => Self::alone_at(address.parse().unwrap()),
             Err(_) => Self::with(GROUPS),
+        }
+    }
+}
+
+impl Done {
+    /// Checks the exit code, and that the standard error has all of `words`.
+    #[track_caller]
+    fn assert_said(&self, code: i32, words: &[&str]) {
+        let said = self.stderr();
+        assert_eq!(self.code(), code, "{said}");
+        for word in words {
+            assert!(said.contains(word), "{word:?} is not in: {said}");
         }
     }
 }

@@ -8,7 +8,7 @@ use ottla_metadata::image::ASSIGNMENTS;
 
 use crate::configs::{self, Change, Kind};
 
-/// The brokers that are not given everything, with what they are given.
+/// The brokers that are not given everything, with what they are given. That is `unknown` if the user may not read the setting.
 pub(crate) async fn of_all(
     client: &mut Client,
     cluster: &Cluster,
@@ -18,8 +18,12 @@ pub(crate) async fn of_all(
         .iter()
         .map(|one| one.id.to_string())
         .collect();
-    let set = configs::described(client, Kind::Broker, &ids, &[ASSIGNMENTS]).await?;
-    let set = set.into_iter();
+    let set = configs::readable(client, Kind::Broker, &ids, &[ASSIGNMENTS]).await?;
+    let unknown = set
+        .forbidden
+        .into_iter()
+        .map(|id| (id, "unknown".to_owned()));
+    let set = set.values.into_iter().chain(unknown);
     Ok(set
         .filter_map(|(id, value)| Some((id.parse().ok()?, value)))
         .collect())

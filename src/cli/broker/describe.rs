@@ -30,7 +30,7 @@ struct Described {
     rack: Option<String>,
     /// `live` or `fenced`
     state: &'static str,
-    /// What it is given to do: `all`, `replicas` or `none`
+    /// What it is given to do: `all`, `replicas`, `none`, or `unknown` if the user may not read its settings
     assignments: String,
     leaders: usize,
     replicas: usize,
@@ -89,6 +89,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         directories,
         topics: topics.unwrap_or_default(),
     };
+    crate::access::note_hidden(&mut client, "topics").await;
     print(&described, options.reporting.format())
 }
 
@@ -148,7 +149,7 @@ impl Report for Described {
             table.row([
                 &one.path,
                 &one.error.unwrap_or(state),
-                &cell_bytes(one.log_bytes),
+                &optional(one.error.is_none().then(|| cell_bytes(one.log_bytes))),
                 &optional(one.free_bytes.map(cell_bytes).as_ref()),
                 &optional(one.total_bytes.map(cell_bytes).as_ref()),
             ]);

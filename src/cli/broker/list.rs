@@ -30,7 +30,7 @@ struct Listed {
     port: i32,
     /// `live` or `fenced`
     state: &'static str,
-    /// What it is given to do: `all`, `replicas` or `none`
+    /// What it is given to do: `all`, `replicas`, `none`, or `unknown` if the user may not read its settings
     assignments: String,
     controller: bool,
     leaders: usize,
@@ -43,6 +43,7 @@ pub(super) async fn run(Options { reporting }: Options) -> Result<()> {
     let metadata = client.metadata(Topics::All).await?;
     let assignments = assignments::of_all(&mut client, &cluster).await?;
     let list = List::of(&cluster, &metadata, &assignments);
+    crate::access::note_hidden(&mut client, "topics").await;
     print(&list, reporting.format())
 }
 

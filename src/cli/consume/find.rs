@@ -11,7 +11,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use ottla_client::{At, Client, ClientError, Isolation, ListedOffsets, Metadata, Topics};
+use ottla_client::{
+    At, Client, ClientError, Isolation, ListedOffsets, Metadata, RETRY_BACKOFF, Topics,
+};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use serde::Serialize;
@@ -24,13 +26,15 @@ use super::format::Shown;
 use super::position::{Bounds, StartAt};
 use super::printer::bytes_of;
 use super::records::{for_each_record, next_position};
-use crate::output::{OutputFormat, Report, Table, print};
+use crate::output::{OutputFormat, Report, Table, joined, print};
 use crate::value::{duration, rfc3339};
-use crate::{Reporting, say};
+use crate::{Reporting, embedded, say};
 
 const FETCH_BYTES: i32 = 1 << 20;
 /// How long a fetch waits for records that the broker has to download. Kafka gives its object store the same time.
 const FETCH_WAIT_MS: i32 = 500;
+const DAMAGED: &str = "the log is damaged or its disk has failed; see `ottla log repair`";
+const WITHHELD: &str = "the broker has not delivered the records in time; if the topic is tiered, see `ottla remote status`";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -91,6 +95,25 @@ struct Found {
     resume: String,
     /// Partitions that were not searched, because they have no leader.
     leaderless: Vec<i32>,
+    /// The places at which the search was still waiting for records when its time was over.
+    unreadable: Vec<Obstacle>,
+    /// Partitions whose newest records `read_committed` hides, because a transaction is open.
+    uncommitted: Vec<i32>,
+}
+
+#[derive(Debug, Serialize)]
+struct Obstacle {
+    partition: i32,
+    offset: i64,
+    reason: &'static str,
+}
+
+enum Fetched {
+    /// Batches, and the aborted transactions among them.
+    Records(Vec<u8>, Vec<(i64, i64)>),
+    /// Retention has deleted the offset meanwhile, and all before it.
+    Gone,
+    Damaged,
 }
 
 pub(crate) async fn run(options: Options) -> Result<()> {
@@ -99,6 +122,7 @@ pub(crate) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let metadata = client.metadata(options.topics()).await?;
     let (led, leaderless) = partitions(&options, &metadata)?;
+    let uncommitted = uncommitted(&mut client, &options, &led).await?;
     let scans = scans(&mut client, &options, &led).await?;
     let results = Results::new(scans, options.max_messages.into(), options.offset.is_some());
     let mut search = Search {
@@ -108,10 +132,12 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         filter,
         results,
         searched: 0,
+        obstacles: BTreeMap::new(),
     };
     // In turns, so that a search that runs out of time has seen the near end of every partition.
     let mut timed_out = false;
     while !timed_out && !search.results.open().is_empty() {
+        let searched_before = search.searched;
         for partition in search.results.open() {
             timed_out = Instant::now() >= deadline;
             if timed_out {
@@ -119,7 +145,15 @@ pub(crate) async fn run(options: Options) -> Result<()> {
             }
             search.step(partition).await?;
         }
+        // A repair may remove the obstacle, but a broker refuses a damaged range without waiting.
+        if search.searched == searched_before && !search.obstacles.is_empty() {
+            tokio::time::sleep(RETRY_BACKOFF).await;
+        }
     }
+    let open = search.results.open();
+    search
+        .obstacles
+        .retain(|partition, _| open.contains(partition));
     let found = Found {
         searched: search.searched,
         timed_out,
@@ -128,6 +162,8 @@ pub(crate) async fn run(options: Options) -> Result<()> {
             .results
             .resume(options.resume.iter().map(|place| (place.0, place.1))),
         leaderless,
+        unreadable: search.obstacles.into_values().collect(),
+        uncommitted,
         records: search.results.into_records(),
     };
     let format = options.reporting.format();
@@ -135,10 +171,21 @@ pub(crate) async fn run(options: Options) -> Result<()> {
     if format == OutputFormat::Table {
         found.explain(options.max_messages.into());
     }
+    // The console shows the report, and has no use for an exit code.
+    if found.records.is_empty() && found.is_obstructed() && !embedded::is_inside_node() {
+        bail!(
+            "a match may exist, because parts of topic {} could not be read",
+            options.topic
+        );
+    }
     Ok(())
 }
 
 impl Found {
+    fn is_obstructed(&self) -> bool {
+        !(self.leaderless.is_empty() && self.unreadable.is_empty())
+    }
+
     /// Says what the table can't: why it is empty, or that it is incomplete.
     fn explain(&self, wanted: usize) {
         let Self {
@@ -153,8 +200,24 @@ impl Found {
             say(&format!(
                 "stopped after {searched} records: {longer}go on with --resume {resume}"
             ));
-        } else if self.records.is_empty() {
+        } else if self.records.is_empty() && !self.is_obstructed() {
             say(&format!("no match in {searched} records"));
+        }
+        for Obstacle {
+            partition,
+            offset,
+            reason,
+        } in &self.unreadable
+        {
+            say(&format!(
+                "partition {partition} could not be read at offset {offset}: {reason}"
+            ));
+        }
+        if !self.uncommitted.is_empty() {
+            say(&format!(
+                "a transaction is open in partition {}, so the records from its start on were not searched; `ottla txn list` shows it",
+                joined(&self.uncommitted)
+            ));
         }
         if !self.leaderless.is_empty() {
             say(&format!(
@@ -192,6 +255,30 @@ fn partitions(options: &Options, metadata: &Metadata) -> Result<(Vec<i32>, Vec<i
         .keys()
         .filter(|index| options.partition.is_empty() || options.partition.contains(index));
     Ok(wanted.partition(|index| all[*index].leader.is_some()))
+}
+
+/// The partitions in which an open transaction hides records from this search.
+async fn uncommitted(
+    client: &mut Client,
+    options: &Options,
+    partitions: &[i32],
+) -> Result<Vec<i32>> {
+    if options.isolation == Isolation::ReadUncommitted {
+        return Ok(Vec::new());
+    }
+    let keys: Vec<_> = partitions
+        .iter()
+        .map(|index| (options.topic.clone(), *index))
+        .collect();
+    // The stable end is asked for last, so it does not lag just because the log has grown meanwhile.
+    let ends = client
+        .all_offsets(&keys, At::Latest, Isolation::ReadUncommitted)
+        .await?;
+    let stable = client
+        .all_offsets(&keys, At::Latest, options.isolation)
+        .await?;
+    let held = keys.iter().filter(|key| stable.get(key) < ends.get(key));
+    Ok(held.map(|key| key.1).collect())
 }
 
 /// What is to be searched of each partition.
@@ -252,6 +339,8 @@ struct Search<'a> {
     filter: Filter,
     results: Results,
     searched: u64,
+    /// Where the latest step in each partition got stuck, if it did.
+    obstacles: BTreeMap<i32, Obstacle>,
 }
 
 impl Search<'_> {
@@ -260,12 +349,18 @@ impl Search<'_> {
         let Some(mut range) = self.results.next_range(partition) else {
             return Ok(());
         };
-        let mut position = range.from;
+        let (mut position, mut stuck) = (range.from, None);
         while position < range.to && range.wants_fetch() {
-            let Some((records, aborted)) = self.fetch(partition, position).await? else {
-                // Retention has taken these records meanwhile, and all before them.
-                range.is_gone = true;
-                break;
+            let (records, aborted) = match self.fetch(partition, position).await? {
+                Fetched::Records(records, aborted) => (records, aborted),
+                Fetched::Gone => {
+                    range.is_gone = true;
+                    break;
+                }
+                Fetched::Damaged => {
+                    stuck = Some(DAMAGED);
+                    break;
+                }
             };
             range.bytes += records.len();
             let visit = |record: &Shown<'_>| {
@@ -288,20 +383,28 @@ impl Search<'_> {
             let next = next_position(&records, position);
             if next == position {
                 // The records exist, but the broker has not got them yet. The other partitions have their turn first.
+                stuck = Some(WITHHELD);
                 break;
             }
             position = next;
         }
+        match stuck {
+            Some(reason) => self.obstacles.insert(
+                partition,
+                Obstacle {
+                    partition,
+                    offset: position,
+                    reason,
+                },
+            ),
+            None => self.obstacles.remove(&partition),
+        };
         self.results.add(partition, range, position);
         Ok(())
     }
 
-    /// The batches from `position` on, and the aborted transactions among them. `None` if that is not in the log any more.
-    async fn fetch(
-        &mut self,
-        partition: i32,
-        position: i64,
-    ) -> Result<Option<(Vec<u8>, Vec<(i64, i64)>)>> {
+    /// Fetches the batches from `position` on.
+    async fn fetch(&mut self, partition: i32, position: i64) -> Result<Fetched> {
         let (topic, isolation) = (&self.options.topic, self.options.isolation);
         let ask = async |client: &Client, metadata: &Metadata| {
             let refused = |code| ClientError::Partition {
@@ -356,13 +459,17 @@ impl Search<'_> {
                     let aborted = aborted
                         .map(|one| (one.first_offset, one.producer_id))
                         .collect();
-                    Ok(Some((bytes_of(data).to_vec(), aborted)))
+                    Ok(Fetched::Records(bytes_of(data).to_vec(), aborted))
                 }
-                ErrorCode::OffsetOutOfRange => Ok(None),
+                ErrorCode::OffsetOutOfRange => Ok(Fetched::Gone),
+                ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage => Ok(Fetched::Damaged),
                 code => Err(refused(code)),
             }
         };
-        if let Ok(fetched) = ask(&self.client, &self.metadata).await {
+        // After damage, another replica may have become the leader.
+        if let Ok(fetched @ (Fetched::Records(..) | Fetched::Gone)) =
+            ask(&self.client, &self.metadata).await
+        {
             return Ok(fetched);
         }
         let fetched = self.client.ask_brokers(self.options.topics(), ask).await?;

@@ -18,6 +18,7 @@ pub(super) struct Printer {
     out: Stdout,
     style: Style,
     left: Option<u64>,
+    has_printed: bool,
     /// Whether the user has yet to learn that the output includes aborted records.
     warns_of_aborts: bool,
 }
@@ -35,6 +36,7 @@ impl Printer {
             out: Stdout::lock(),
             style,
             left: limit,
+            has_printed: false,
             warns_of_aborts: false,
         }
     }
@@ -42,6 +44,10 @@ impl Printer {
     /// Makes the printer warn once when it passes the end of an aborted transaction.
     pub(super) fn warn_of_aborts(&mut self) {
         self.warns_of_aborts = true;
+    }
+
+    pub(super) fn has_printed(&self) -> bool {
+        self.has_printed
     }
 
     /// As many records as were asked for have been printed.
@@ -139,6 +145,7 @@ impl Printer {
             }
         }
         .map_err(classify)?;
+        self.has_printed = true;
         self.left = self.left.map(|left| left.saturating_sub(1));
         Ok(())
     }

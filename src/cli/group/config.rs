@@ -92,11 +92,34 @@ pub(super) async fn run(command: Command) -> Result<()> {
             .collect(),
     };
     let mut client = reporting.connect.client()?;
+    if let Command::Unset { keys, .. } = &command {
+        review_removals(&mut client, group, keys).await?;
+    }
     configs::alter(&mut client, &[change], false, "group").await?;
     if matches!(command, Command::Set { .. }) {
         advise(&mut client, group, &settings).await;
     }
     print(&Changed { group, settings }, reporting.format())
+}
+
+/// Refuses an unknown key, and points out a key that is not set, because the name of the group may be misspelt.
+async fn review_removals(client: &mut Client, group: &str, keys: &[String]) -> Result<()> {
+    // A user may be allowed to change settings without being allowed to read them.
+    let current = configs::entries(client, Kind::Group, group)
+        .await
+        .unwrap_or_default();
+    for key in keys {
+        configs::check_removal(Kind::Group, key, current.iter().map(|it| it.key.as_str()))?;
+        if current
+            .iter()
+            .any(|it| it.key == *key && it.source != configs::OF_GROUP)
+        {
+            say(&format!(
+                "warning: {key} is not set for group {group}, so it keeps its value"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Points out new values that have no effect yet. The change has been made, so a failed lookup is not an error.

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
-use ottla_client::{Client, ClientError, Topics};
+use ottla_client::{Client, ClientError};
 use ottla_metadata::GROUP_TOPIC;
 use ottla_wire::messages::list_groups::ListGroupsRequest;
 use serde::Serialize;
 
 use super::{lag, share};
-use crate::output::{Report, Table, joined, named, optional, print};
+use crate::output::{Report, Table, optional, print};
 use crate::value::one_of;
-use crate::{Reporting, coordinators, say};
+use crate::{Reporting, access, coordinators};
 
 /// The states that groups can be in, as brokers spell them.
 const STATES: &[&str] = &[
@@ -90,10 +90,11 @@ impl Report for List {
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let ask = async |client: &Client, broker: i32| of_broker(client, broker, &options).await;
-    let listing = coordinators::list(&mut client, ask).await?;
+    let listing = coordinators::list(&mut client, GROUP_TOPIC, ask).await?;
     let mut groups = listing.entries;
-    let mut unavailable_coordinators = absent_coordinators(&mut client).await?;
-    unavailable_coordinators.extend(listing.unavailable);
+    if groups.is_empty() {
+        access::note_hidden(&mut client, "groups").await;
+    }
     // Brokers that know no filters name all groups.
     let lacks = |wanted: &[&str], said: fn(&Listed) -> &str| {
         !wanted.is_empty() && groups.iter().any(|one: &Listed| said(one).is_empty())
@@ -123,34 +124,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
     let list = List {
         groups,
-        unavailable_coordinators,
+        unavailable_coordinators: listing.unavailable,
     };
     print(&list, options.reporting.format())
-}
-
-/// Warns of partitions of the offsets topic that have no leader, and returns their replicas. No broker lists the groups of such a
-/// partition, and none reports an error for them.
-async fn absent_coordinators(client: &mut Client) -> Result<BTreeSet<i32>> {
-    let asked = Topics::Named {
-        names: &[GROUP_TOPIC.to_owned()],
-        may_create: false,
-    };
-    let metadata = client.metadata(asked).await?;
-    let partitions = metadata.topics.get(GROUP_TOPIC).into_iter();
-    let partitions = partitions.flat_map(|topic| &topic.partitions);
-    let (mut indexes, mut brokers) = (Vec::new(), BTreeSet::new());
-    for (index, partition) in partitions.filter(|(_, one)| !metadata.is_available(one)) {
-        indexes.push(index.to_string());
-        brokers.extend(partition.replicas.iter().copied());
-    }
-    if !indexes.is_empty() {
-        say(&format!(
-            "the list is incomplete: the coordinator on broker {} is unavailable: partitions {} of {GROUP_TOPIC} have no leader",
-            joined(&Vec::from_iter(&brokers)),
-            named(&indexes)
-        ));
-    }
-    Ok(brokers)
 }
 
 async fn of_broker(

@@ -161,7 +161,13 @@ async fn skip(
 impl Repairs {
     async fn ask(client: &Client, metadata: &Metadata) -> Result<Self> {
         let answers = replica_logs::troubled(client, metadata).await;
-        let warnings = replica_logs::gaps(&answers)?;
+        let mut warnings = replica_logs::gaps(&answers)?;
+        let holders = metadata.partitions().flat_map(|it| &it.replicas);
+        let down: BTreeSet<_> = holders.filter(|id| !answers.contains_key(id)).collect();
+        warnings.extend(
+            down.iter()
+                .map(|id| format!("broker {id} is down, so its replicas were not checked")),
+        );
         let damaged = replica_logs::damaged(answers).into_iter();
         let names: BTreeSet<_> = damaged.map(|one| (one.topic, one.partition)).collect();
         let described = replica_logs::of_partitions(client, metadata, names).await;

@@ -40,7 +40,10 @@ pub(super) async fn run(options: Options) -> Result<()> {
     } = options;
     let (name, mut client) = (&mirror.name, mirror.reporting.connect.client()?);
     if !topics.is_empty() {
-        send(&mut client, name, &Order::CopyAgain { topics }).await?;
+        let receipt = send(&mut client, name, &Order::CopyAgain { topics }).await?;
+        for note in receipt.notes {
+            crate::say(&format!("warning: {note}"));
+        }
     }
     if !accept_source {
         return mirror.change(&Order::Resume, "resumed").await;

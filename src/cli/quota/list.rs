@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result};
-use ottla_client::told;
+use ottla_client::{Client, told};
 use ottla_metadata::quota::{EntityName, QuotaEntity, QuotaKey};
 use ottla_wire::messages::describe_client_quotas::DescribeClientQuotasRequest;
 use serde::Serialize;
@@ -34,7 +34,7 @@ pub(super) struct Quota {
     entity: BTreeMap<&'static str, Option<String>>,
     #[serde(skip)]
     words: String,
-    key: String,
+    pub(super) key: String,
     /// None once it is removed.
     value: Option<f64>,
 }
@@ -69,11 +69,21 @@ impl Quota {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
+    let mut client = options.reporting.connect.client()?;
+    let is_wanted = |entity: &QuotaEntity| options.parts.iter().all(|it| it.is_of(entity));
+    let quotas = find(&mut client, is_wanted).await?;
+    print(&Quotas { quotas }, options.reporting.format())
+}
+
+pub(super) async fn find(
+    client: &mut Client,
+    is_wanted: impl Fn(&QuotaEntity) -> bool,
+) -> Result<Vec<Quota>> {
     let request = DescribeClientQuotasRequest {
         components: Vec::new(),
         strict: false,
     };
-    let mut client = options.reporting.connect.client()?;
+
     let answer = client.call_any(&request).await?;
     let response = answer.decode()?;
     told(response.error_code, response.error_message.as_deref()).context("list the quotas")?;
@@ -85,13 +95,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
                 *place = Some(EntityName::from_wire(part.entity_name.as_deref()));
             }
         }
-        if options.parts.iter().all(|part| part.is_of(&entity)) {
+        if is_wanted(&entity) {
             let values = entry.values.iter();
             quotas.extend(values.map(|one| Quota::new(&entity, &one.key, Some(one.value))));
         }
     }
     quotas.sort_by(|a, b| (&a.words, &a.key).cmp(&(&b.words, &b.key)));
-    print(&Quotas { quotas }, options.reporting.format())
+    Ok(quotas)
 }
 
 impl Report for Quotas {

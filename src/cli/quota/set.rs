@@ -8,9 +8,9 @@ use ottla_wire::messages::alter_client_quotas::{
 };
 
 use super::entity::{self, Part, Words};
-use super::list::{Quota, Quotas};
+use super::list::{self, Quota, Quotas};
 use crate::output::print;
-use crate::{Reporting, value};
+use crate::{Reporting, say, value};
 
 const OFF: &str = "off";
 
@@ -117,6 +117,17 @@ pub(super) async fn run(options: Options) -> Result<()> {
         validate_only: false,
     };
     let mut client = options.reporting.connect.client()?;
+    if changes.iter().all(|(_, Limit(limit))| limit.is_none())
+        && let Ok(current) = list::find(&mut client, |it| *it == entity).await
+        && !current
+            .iter()
+            .any(|it| changes.iter().any(|(key, _)| it.key == key.name()))
+    {
+        say(&format!(
+            "warning: {} has no such quota, so nothing changes; `ottla quota list` shows the quotas",
+            Words(&entity)
+        ));
+    }
     let answer = client.call_any(&request).await?;
     for entry in &answer.decode()?.entries {
         told(entry.error_code, entry.error_message.as_deref())

@@ -6,7 +6,7 @@ use ottla_telemetry::activity::{LagRow, LogRow};
 use ottla_telemetry::clock;
 
 use super::Top;
-use crate::output::{Report, Table, optional, printable};
+use crate::output::{Report, Table, optional, partial, printable};
 use crate::value::{cell_bytes, rfc3339};
 
 impl Report for Top {
@@ -26,9 +26,11 @@ impl Report for Top {
                 "OUT/S",
                 "SIZE",
                 "OFFSETS",
+                "KIND",
             ])
         };
         let log = |table: &mut Table, row: &LogRow| {
+            let missing = row.leaderless + row.unreadable;
             table.row([
                 &row.topic,
                 &optional(row.partition),
@@ -36,17 +38,20 @@ impl Report for Top {
                 &count(row.records_in),
                 &bytes(row.bytes_in),
                 &bytes(row.bytes_out),
-                &cell_bytes(row.bytes),
-                &row.offsets,
+                &partial(row.size(), missing, cell_bytes),
+                &partial(row.offsets, missing, |it| it.to_string()),
+                &kind(row),
             ]);
         };
-        page.section(
-            self.topics.as_deref(),
-            logs(),
-            &["PARTITION", "LEADER"],
-            log,
-        )?;
-        page.section(self.partitions.as_deref(), logs(), &[], log)?;
+        for (rows, mut hidden) in [
+            (&self.topics, vec!["PARTITION", "LEADER"]),
+            (&self.partitions, vec![]),
+        ] {
+            if rows.iter().flatten().all(|row| kind(row).is_empty()) {
+                hidden.push("KIND");
+            }
+            page.section(rows.as_deref(), logs(), &hidden, log)?;
+        }
         let clients = Table::new(&[
             "CLIENT-ID",
             "PRINCIPAL",
@@ -155,6 +160,15 @@ impl Page<'_> {
             more => writeln!(self.out, "({more} more)"),
         }
     }
+}
+
+fn kind(row: &LogRow) -> String {
+    let words = [
+        row.remote_bytes.map(|_| "tiered"),
+        row.mirror.as_ref().map(|_| "mirrored"),
+        row.restoring.then_some("restoring"),
+    ];
+    words.into_iter().flatten().collect::<Vec<_>>().join(",")
 }
 
 fn count(rate: f64) -> String {

@@ -1,5 +1,7 @@
 //! `ottla topic alter`: settings, the number of partitions and that of replicas.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, bail};
 use ottla_client::Client;
 use ottla_wire::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
@@ -8,10 +10,11 @@ use ottla_wire::messages::incremental_alter_configs::{
 };
 
 use super::Outcomes;
-use super::settings::TOPIC_RESOURCE;
-use crate::Reporting;
+use super::settings::{Setting, TOPIC_RESOURCE, described};
+use crate::configs::{self, Kind};
 use crate::reassign::{Moving, with_factor};
 use crate::value::KeyValue;
+use crate::{Reporting, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -135,12 +138,54 @@ fn change<'a>(operation: Operation, key: &'a str, value: Option<&'a str>) -> Alt
     }
 }
 
+/// Refuses to delete an unknown key, and warns of each removal that finds nothing to remove. Returns the topics for which that is
+/// true of all `change_count` changes.
+async fn review_removals(
+    client: &mut Client,
+    options: &Options,
+    change_count: usize,
+) -> Result<BTreeSet<String>> {
+    let mut unchanged = BTreeSet::new();
+    if options.delete.is_empty() && options.subtract.is_empty() {
+        return Ok(unchanged);
+    }
+    for (topic, settings) in described(client, &options.topics, None).await? {
+        // The change itself reports a missing permission.
+        let settings = settings.unwrap_or_default();
+        let find = |key: &str| settings.iter().find(|it| it.key() == key);
+        let mut futile = Vec::new();
+        for key in &options.delete {
+            configs::check_removal(Kind::Topic, key, settings.iter().map(Setting::key))?;
+            if find(key).is_some_and(|it| it.source() != configs::OF_TOPIC) {
+                futile.push(format!("{key} is not set for topic {topic}"));
+            }
+        }
+        for KeyValue { key, value } in &options.subtract {
+            let is_subtracted = |item: &str| value.split(',').any(|it| it.trim() == item.trim());
+            if find(key)
+                .and_then(Setting::value)
+                .is_some_and(|list| !list.split(',').any(is_subtracted))
+            {
+                futile.push(format!("{key} of topic {topic} does not contain {value}"));
+            }
+        }
+        for reason in &futile {
+            say(&format!("warning: {reason}, so it keeps its value"));
+        }
+        if futile.len() == change_count {
+            unchanged.insert(topic);
+        }
+    }
+    Ok(unchanged)
+}
+
 async fn alter_configs(
     client: &mut Client,
     options: &Options,
     changes: &[AlterableConfig<'_>],
     outcomes: &mut Outcomes,
 ) -> Result<()> {
+    let unchanged = review_removals(client, options, changes.len()).await?;
     let mut request = IncrementalAlterConfigsRequest {
         validate_only: options.dry_run,
         ..IncrementalAlterConfigsRequest::default()
@@ -157,6 +202,8 @@ async fn alter_configs(
         let name = topic.resource_name.as_ref();
         if topic.error_code.is_error() {
             outcomes.failed(name, topic.error_code, topic.error_message.as_deref());
+        } else if unchanged.contains(name) {
+            outcomes.done(name, options.done("unchanged"));
         } else {
             outcomes.done(name, options.done("changed"));
         }

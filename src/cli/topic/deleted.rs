@@ -40,6 +40,9 @@ struct Listing {
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let topics = kept(&mut client, None).await?;
+    if topics.is_empty() {
+        crate::access::note_hidden(&mut client, "topics").await;
+    }
     print(&Listing { topics }, options.reporting.format())
 }
 

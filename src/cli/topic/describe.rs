@@ -12,12 +12,12 @@ use serde::Serialize;
 use super::eligible::{Eligible, EligibleLeaders, eligible_leaders};
 use super::selection::{Internal, matching};
 use super::settings::{Setting, is_tiered, min_insync_replicas, settings};
-use crate::Reporting;
 use crate::log_dirs::{self, Sizes};
-use crate::output::{Report, Table, joined, optional, print};
+use crate::output::{Report, Table, joined, named, optional, partial, print};
 use crate::reassign::note_additions;
 use crate::replica_logs::{self, Name, Tiers};
 use crate::value::cell_bytes;
+use crate::{Reporting, access, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -82,6 +82,8 @@ struct TopicDescription {
     replication_factor: usize,
     /// What all its replicas take on the disks of the brokers that answered
     disk_bytes: u64,
+    /// The replicas that are missing from `disk_bytes`.
+    unmeasured_replicas: usize,
     /// The size of a tiered topic's records in the object store, if all its leaders have answered.
     #[serde(skip_serializing_if = "Option::is_none")]
     remote_bytes: Option<u64>,
@@ -159,6 +161,20 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
         topics: topics.collect(),
         sections: options.sections(),
     };
+    let unmeasured = description
+        .topics
+        .iter()
+        .filter(|it| it.unmeasured_replicas > 0);
+    let unmeasured: Vec<_> = unmeasured.map(|it| it.name.clone()).collect();
+    if description.sections.summary && !unmeasured.is_empty() {
+        say(&format!(
+            "warning: the size of {} is incomplete, because replicas are offline or you lack the Describe permission on the cluster",
+            named(&unmeasured)
+        ));
+    }
+    if description.topics.is_empty() && options.topics.is_empty() {
+        access::note_hidden(&mut client, "topics").await;
+    }
     print(&description, options.reporting.format())
 }
 
@@ -227,12 +243,19 @@ impl Known {
             return None;
         }
         let remote_bytes = |index: &i32| self.tiers.get(&(name.clone(), *index))?.remote_bytes;
+        let unmeasured = topic.partitions.iter().flat_map(|(index, one)| {
+            let sizes = self.sizes.get(&(name.clone(), *index));
+            one.replicas
+                .iter()
+                .filter(move |id| sizes.is_none_or(|it| !it.contains_key(id)))
+        });
         Some(TopicDescription {
             id: topic_id(topic.id),
             internal: topic.is_internal,
             partition_count: topic.partitions.len(),
             replication_factor: factors.max().unwrap_or_default(),
             disk_bytes: self.disk_bytes(&name),
+            unmeasured_replicas: unmeasured.count(),
             remote_bytes: topic.partitions.keys().map(remote_bytes).sum(),
             configs,
             partitions,
@@ -373,7 +396,7 @@ impl TopicDescription {
         ]);
         let Self { name, id, .. } = self;
         let (count, factor) = (self.partition_count, self.replication_factor);
-        let disk = cell_bytes(self.disk_bytes);
+        let disk = partial(self.disk_bytes, self.unmeasured_replicas, cell_bytes);
         let remote = optional(self.remote_bytes.map(cell_bytes));
         table.row([name, id, &count, &factor, &self.internal, &disk, &remote]);
         table.without(self.hidden_columns()).write(out)

@@ -10,9 +10,9 @@ use serde::Serialize;
 use super::describe::{Ends, ends, topic_id};
 use super::selection::{Internal, compile};
 use super::settings::{Described, Setting, described};
-use crate::output::{OutputFormat, Report, Table, optional, print, printable};
+use crate::output::{OutputFormat, Report, Table, named, optional, print, printable};
 use crate::reassign::note_additions;
-use crate::{Reporting, say};
+use crate::{Reporting, access, say};
 
 const RETENTION_MS: &str = "retention.ms";
 const RETENTION_BYTES: &str = "retention.bytes";
@@ -165,5 +165,19 @@ pub(super) async fn run(options: Options) -> Result<()> {
         topics: topics.collect(),
         columns: options.columns,
     };
+    let uncounted = list
+        .topics
+        .iter()
+        .filter(|it| options.columns.messages && it.messages.is_none());
+    let uncounted: Vec<_> = uncounted.map(|it| it.name.clone()).collect();
+    if !uncounted.is_empty() {
+        say(&format!(
+            "warning: the messages of {} could not be counted; `ottla topic offsets` shows which partitions do not answer",
+            named(&uncounted)
+        ));
+    }
+    if list.topics.is_empty() {
+        access::note_hidden(&mut client, "topics").await;
+    }
     print(&list, options.reporting.format())
 }

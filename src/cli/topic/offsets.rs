@@ -132,6 +132,13 @@ async fn partitions(client: &mut Client, options: &Options) -> Result<Vec<(Strin
     if partitions.is_empty() {
         bail!("no such partition; `ottla topic describe` lists them");
     }
+    for wanted in &options.partition {
+        if partitions.iter().all(|(_, index)| index != wanted) {
+            crate::say(&format!(
+                "warning: none of these topics has a partition {wanted}"
+            ));
+        }
+    }
     Ok(partitions)
 }
 

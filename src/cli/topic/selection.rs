@@ -57,6 +57,7 @@ pub(crate) async fn matching(
         .cloned()
         .collect();
     if names.is_empty() {
+        crate::access::note_hidden(client, "topics").await;
         return Err(NoMatch(format!("`{}`", expressions.join("` or `"))).into());
     }
     for (expression, pattern) in expressions.iter().zip(&patterns) {

@@ -150,8 +150,9 @@ async fn plan(client: &mut Client, options: &Options) -> Result<Vec<Cut>> {
             options.topic
         );
     }
-    let policies = configs::described(client, Kind::Topic, names, &["cleanup.policy"]).await?;
-    if policies.iter().any(|(_, it)| !it.contains("delete")) {
+    // The leaders check the policy too, so the user need not be allowed to read it.
+    let policies = configs::readable(client, Kind::Topic, names, &["cleanup.policy"]).await?;
+    if policies.values.iter().any(|(_, it)| !it.contains("delete")) {
         bail!(forbidden(&options.topic));
     }
     let keys = partitions(&metadata, names, &options.partition)?;

@@ -98,9 +98,7 @@ async fn list_whole(
 }
 
 /// The leader and its epoch for each partition of the coordinators' topic.
-pub(super) async fn leaders(
-    client: &mut Client,
-) -> Result<BTreeMap<i32, (Option<i32>, i32)>, ClientError> {
+async fn leaders(client: &mut Client) -> Result<BTreeMap<i32, (Option<i32>, i32)>, ClientError> {
     let topics = Topics::Named {
         names: &[TRANSACTION_TOPIC.to_owned()],
         may_create: false,

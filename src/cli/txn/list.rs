@@ -1,5 +1,6 @@
 //! `ottla txn list`: every broker names the transactional ids that it coordinates.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use super::hanging;
 use crate::output::{Report, Table, print};
 use crate::producer::Producers;
 use crate::value::{duration, one_of};
-use crate::{Reporting, coordinators, say};
+use crate::{Reporting, access, coordinators};
 
 /// The states that transactional ids can be in, as brokers spell them.
 const STATES: &[&str] = &[
@@ -53,7 +54,7 @@ pub(crate) struct Options {
 struct List {
     transactions: Vec<Listed>,
     /// The brokers whose transactional ids are missing.
-    unavailable_coordinators: Vec<i32>,
+    unavailable_coordinators: BTreeSet<i32>,
 }
 
 #[derive(Debug, Serialize)]
@@ -84,6 +85,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let format = options.reporting.format();
     if options.hanging {
         let producers = hanging::find(&mut client, &options.topic).await?;
+        if producers.is_empty() && options.topic.is_empty() {
+            access::note_hidden(&mut client, "topics").await;
+        }
         return print(&Producers { producers }, format);
     }
     let millis = |age: Duration| i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
@@ -93,20 +97,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
         ..ListTransactionsRequest::default()
     };
     let ask = async |client: &Client, broker: i32| list(client, broker, &request).await;
-    let listing = coordinators::list(&mut client, ask).await?;
+    let listing = coordinators::list(&mut client, TRANSACTION_TOPIC, ask).await?;
     let mut transactions = listing.entries;
     // Brokers take an id without a transaction for one that began in 1970.
     transactions.retain(|one| options.older_than.is_none() || one.state != "Empty");
-    // Somebody who may not describe the coordinators' topic can't be warned.
-    let leaders = hanging::leaders(&mut client).await.unwrap_or_default();
-    let leaderless = leaders
-        .values()
-        .filter(|(leader, _)| leader.is_none())
-        .count();
-    if leaderless > 0 {
-        say(&format!(
-            "the list is incomplete: {leaderless} partitions of {TRANSACTION_TOPIC} have no leader; see `ottla cluster health`"
-        ));
+    if transactions.is_empty() {
+        access::note_hidden(&mut client, "transactional ids").await;
     }
     transactions.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
     let list = List {

@@ -179,7 +179,7 @@ fn a_repair_that_waits_for_a_replica_is_shown_until_the_replica_returns() {
     let said = lab.try_run("cluster health", "").stdout();
     assert!(said.contains("being repaired in t-0 on broker 1"), "{said}");
     lab.try_run("log repair --skip-lost --yes", "")
-        .assert_failed(&["broker 2", "--force"]);
+        .assert_said(1, &["broker 2", "--force"]);
     lab.until_problem("replica-damaged", "partition:t-0");
 
     lab.start_all();

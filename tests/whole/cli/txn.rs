@@ -55,6 +55,8 @@ fn r7_an_open_transaction_holds_back_what_follows_until_it_is_committed() {
     let producer = open(&lab, "");
     lab.run("produce t", "plain\n");
     assert_eq!(read(&lab, "read_committed"), "");
+    lab.try_run("find t --isolation read_committed", "")
+        .assert_said(0, &["a transaction is open in partition 0"]);
     let described = lab.json("txn describe first");
     assert_eq!(
         described["topics"],

@@ -35,6 +35,8 @@ fn a_rehearsed_topic_is_missing_until_it_is_copied_again() {
         &["the topic t was promoted and then deleted", "__heartbeat"],
     );
     source.start_all();
+    let misspelt = target.try_run("mirror resume m --topic tt", "").stderr();
+    assert!(misspelt.contains("no promoted topic tt"), "{misspelt}");
     target.run("mirror resume m --topic t", "");
     await_records(&target, "a\nb\n");
 }

@@ -86,6 +86,10 @@ async fn change(values: Vec<(&str, Option<String>)>, options: &Options) -> Resul
         Err(_) if id.is_some() && own.is_none() => Vec::new(),
         stored => stored?,
     };
+    for (key, _) in values.iter().filter(|(_, value)| value.is_none()) {
+        let described = before.iter().map(|one| &one.entry).chain(&stored);
+        configs::check_removal(Kind::Broker, key, described.map(|it| it.key.as_str()))?;
+    }
     let change = Change {
         kind: Kind::Broker,
         name,
@@ -125,12 +129,6 @@ async fn change(values: Vec<(&str, Option<String>)>, options: &Options) -> Resul
             };
             say(&format!(
                 "warning: {key} is unused: ottla stores the value, but {reason}"
-            ));
-        }
-        let is_known = before.is_empty() || before.iter().any(|one| one.entry.key == *key);
-        if outcome.action == "not set" && !is_known {
-            say(&format!(
-                "warning: the brokers have no setting {key}; `ottla broker config list --all` shows their settings"
             ));
         }
         for setting in before.iter().filter(|one| one.entry.key == *key) {
