@@ -53,17 +53,18 @@ function spell(flags) {
 }
 
 /**
- * Runs a command of the command line in the node, and returns its JSON.
+ * Runs a command of the command line in the node, and returns its JSON. `remarks` are the lines of its standard error, which
+ * say what the JSON lacks.
  * @template {string} C
  * @param {C} command
  * @param {string[]} [names]
  * @param {Flags} [flags]
  * @param {string} [input]
- * @returns {Promise<Report<C>>}
+ * @returns {Promise<Report<C> & { remarks: string[] }>}
  */
 export async function run(command, names = [], flags = {}, input = "") {
   const { report, error, messages } = await call("run", { command, names, flags: spell(flags), input });
-  if (error === null) return report;
+  if (error === null) return { ...report, remarks: messages };
   // Where a command has failed for a row, that row says why.
   const rows = Object.values(report ?? {}).flat();
   const reasons = new Set([...rows.map((row) => row?.message ?? row?.error), ...messages].filter(Boolean));

@@ -48,7 +48,7 @@ export function chart(unit) {
   const tip = h("div", { class: "tip", role: "status" });
   const plot = h("div", { class: "plot", tabindex: 0, role: "group" }, svg("svg", { "aria-hidden": "true" }, drawing, marker), tip);
   const frame = h("div", { class: "chart", hidden: true }, plot);
-  const note = h("p", { class: "dim" }, "There is no history yet.");
+  const note = h("p", { class: "dim" }, "No history is available.");
   /** @type {Point[]} */
   let points = [];
   let [from, to, top] = [0, 1, 1];

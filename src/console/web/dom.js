@@ -6,6 +6,8 @@ import { clip, reason, visible } from "./format.js";
 /** @typedef {Node | string | number | null | undefined | false} Child */
 /** @typedef {{ signal: AbortSignal, path: string[], query: URLSearchParams }} Place Where a view is, and what ends it. */
 
+const WARNINGS_MAX = 3;
+
 /** @param {(Child | Child[])[]} children */
 function nodes(children) {
   const given = children.flat().filter((child) => child || child === 0);
@@ -99,6 +101,13 @@ export function facts(kind = "") {
   return { node, set };
 }
 
+/** @param {string[]} warnings */
+function summarized(warnings) {
+  const more = warnings.length - WARNINGS_MAX;
+  const shown = warnings.slice(0, WARNINGS_MAX).map((line) => line.replace(/^warning: /, ""));
+  return sentence(shown.join("; ") + (more > 0 ? `; and ${more} more` : ""));
+}
+
 /**
  * A box that `look` keeps up to date. What goes wrong is shown in it, and so is the command that tells the same.
  * @param {Place} place
@@ -109,6 +118,6 @@ export function facts(kind = "") {
 export function panel({ signal }, { title, actions = [], command, pause = 2000 }, look, ...children) {
   const trouble = notice();
   const head = (title || actions.some(Boolean)) && row(title && h("h2", {}, title), actions);
-  void poll(signal, pause, () => look().then((warnings) => fill(trouble, warnings?.slice(0, 3).join("; ")), (error) => fill(trouble, reason(error))));
+  void poll(signal, pause, () => look().then((warnings) => fill(trouble, summarized(warnings ?? [])), (error) => fill(trouble, reason(error))));
   return h("section", { class: "panel stack" }, head, trouble, children, command && h("code", { class: "command" }, clip(command)));
 }

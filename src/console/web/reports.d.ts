@@ -1,8 +1,11 @@
 // What the commands print with --json, as far as the pages use it. Only the type checker reads this file.
 
-export interface Log { topic: string; partition?: number; leader?: number; bytes: number; offsets: number; records_in: number; bytes_in: number; bytes_out: number }
+export interface Log {
+  topic: string; partition?: number; leader?: number; bytes: number; offsets: number; records_in: number; bytes_in: number; bytes_out: number;
+  remote_bytes?: number; total_bytes?: number; leaderless: number; unreadable: number; mirror?: string; restoring: boolean;
+}
 export interface Lag { group: string; topic: string; partition: number; lag: number | null; behind_ms: number | null }
-export interface Group { group: string; state: string; members: number; lag: number | null; records_out: number | null; worst: Lag | null; history?: [number, number][] }
+export interface Group { group: string; state: string; members: number; lag: number | null; unknown_partitions: number; records_out: number | null; worst: Lag | null; history?: [number, number][] }
 export interface Client { principal: string; client_id: string; host: string; requests: number; bytes_in: number; bytes_out: number }
 export interface Pushed { name: string; labels: Record<string, string>; value: number }
 export interface Instance { instance_id: string; client_id: string; principal: string; software: string; pushed_at_ms: number; metrics: Pushed[] }
@@ -74,14 +77,17 @@ export interface Reports {
   "mirror status": { mirrors: [Mirror] };
   "remote status": {
     url: string | null; remote_bytes: number; restored_from: string | null; inherited_bytes: number; last_sweep: { finished_at_ms: number } | null; brokers: (Transfers & { notes: string[] })[]; problems: string[];
-    restoring: string[]; stored_backups: { partial: boolean; pinned: boolean }[];
+    configured: boolean; checking: boolean; restoring: string[]; stored_backups: { partial: boolean; pinned: boolean }[];
     backup: { enabled: boolean; interval_ms: number; count: number; oldest: Backup | null; newest: Backup | null; excluded_topics: string[]; verified_at_ms: number | null };
   };
   "backup status": { problems: string[] };
   "topic list": { topics: Topic[] };
   "topic deleted": { topics: DeletedTopic[] };
   "topic describe": { topics: [Description, ...Description[]] };
-  find: { records: Message[]; searched: number; timed_out: boolean; has_more: boolean; resume: string; leaderless: number[] };
+  find: {
+    records: Message[]; searched: number; timed_out: boolean; has_more: boolean; resume: string;
+    leaderless: number[]; unreadable: { partition: number; offset: number; reason: string }[]; uncommitted: number[];
+  };
   produce: { partitions: { partition: number; first_offset: number | null }[] };
   "producer list": { producers: Producer[] };
   "group describe": { groups: [Counts & { state: string; type: string; members: Member[]; coordinator: { id: number }; lag: number | null; partitions: Progress[]; problems?: string[] }] };

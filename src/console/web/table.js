@@ -89,6 +89,7 @@ export function table(key, columns, { empty, filter, page = 100 }) {
     frame.hidden = kept.length === 0;
     more.hidden = kept.length <= limit;
     foot.hidden = more.hidden && !frame.hidden;
+    note.classList.toggle("nothing", rows.length === 0);
     fill(note, kept.length > 0 ? `${count(limit)} of ${count(kept.length)}` : rows.length > 0 ? "Nothing matches." : empty);
   }
 

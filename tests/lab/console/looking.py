@@ -100,7 +100,7 @@ def transactions(tab: Tab, lab: Lab) -> None:
     tab.open("transactions")
     same("transactions", lambda: tab.rows("Transactional id", "State", "Producer id"), [("checkout-1", "Ongoing", str(told["producer_id"]))])
     tab.click("Scan")
-    tab.says("No transaction hangs.")
+    tab.says("No transaction hangs")
     tab.inspect("transactions")
     tab.open("topics", "payments")
     check([line[3] for line in tab.search()] == ["not committed"], "the open transaction's record is not listed")
@@ -127,7 +127,7 @@ def brokers(tab: Tab, lab: Lab) -> None:
     same("the quorum's leader", lambda: [node for node, role in tab.rows("Node", "Role") if role == "leader"], [str(lab.cluster.controller())])
     move, = cli(lab, "reassign", "status")["moves"]
     same("the move", lambda: tab.rows("Topic", "Moves"), [("archive", f"to {move['adding'][0]}")])
-    tab.says("Throttled to 512.0 KiB a second.")
+    tab.says("Throttled to 512.0 KiB per second.")
     first = number(tab.rows("Progress")[0][0])
     later = until("progress", lambda: number(tab.rows("Progress")[0][0]), lambda share: share > first)
     move, = cli(lab, "reassign", "status")["moves"]

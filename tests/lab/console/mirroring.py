@@ -9,6 +9,12 @@ def mirrors(tab: Tab, lab: Lab) -> None:
     tab.says("This cluster has no mirrors.")
     with lab.mirror("east", "invoices", "refunds", "stock") as source:
         same("mirrors", lambda: tab.rows("Mirror", "State", "Source", "Topics", "Lag"), [("east", "running", source.bootstrap, "3", "0")])
+        tab.open("topics")
+        tab.filter("invoices")
+        same("the marks", lambda: tab.rows("Topic"), [("invoices mirrored read-only",)])
+        tab.click("invoices")
+        same("the actions", lambda: tab.buttons() & {"Produce", "Empty", "Delete"}, {"Delete"})
+        tab.inspect("mirrored-topic")
         tab.click("east")
         lab.ottla("mirror promote east --topic refunds")
         at_source(source, "produce refunds", "late\n" * 2)

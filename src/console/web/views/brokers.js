@@ -1,7 +1,7 @@
 // The brokers, their disks, the quorum, and the replicas that are moving.
 
 import { commandLine, run } from "../api.js";
-import { badge, facts, fill, h, link, panel, stack, tabs } from "../dom.js";
+import { badge, facts, fill, h, link, panel, sentence, stack, tabs } from "../dom.js";
 import { bytes, count } from "../format.js";
 import { table } from "../table.js";
 import { PARTITION, TOPIC, TRAFFIC, brokerLink, partitionKey } from "./columns.js";
@@ -10,6 +10,9 @@ import { brokerSettings } from "./settings.js";
 /** @import { Place } from "../dom.js" */
 /** @import { Broker, Directory, Log, Voter } from "../reports" */
 /** @typedef {{ topic: string, partition: number, way: string, copied_bytes: number, total_bytes: number }} Moving */
+
+/** What it means if a broker's assignments are limited. */
+const ASSIGNMENTS = new Map([["replicas", "drained"], ["none", "being decommissioned"]]);
 
 /** @param {{ state: string }} broker */
 const stateBadge = ({ state }) => badge(state === "fenced" ? "missing" : state, state === "live" ? "good" : state === "fenced" ? "bad" : "warn");
@@ -24,22 +27,23 @@ function disks() {
   return table((/** @type {Directory & { broker: number }} */ disk) => `${disk.broker} ${disk.path}`, [
     { title: "Broker", value: (disk) => disk.broker, show: (disk) => brokerLink(disk.broker), number: count },
     { title: "Directory", value: (disk) => disk.path, show: (disk) => [disk.path, " ", disk.error ? badge("failed", "bad") : disk.free_bytes === 0 ? badge("full", "bad") : disk.cordoned && badge("cordoned", "warn")] },
-    { title: "Logs", value: (disk) => disk.log_bytes, number: bytes, wide: true },
+    { title: "Logs", value: (disk) => (disk.error ? null : disk.log_bytes), number: bytes, wide: true },
     { title: "Free", value: (disk) => disk.free_bytes, number: bytes },
     { title: "Disk used", show: ({ free_bytes: free, total_bytes: total }) => free !== null && total !== null && bar(total - free, total), number: count },
-  ], { empty: "No broker has named its directories. That takes Describe on the cluster." });
+  ], { empty: "The directories are unknown, because the broker is down or you lack the Describe permission on the cluster." });
 }
 
 /** @param {Place} place */
 function moves(place) {
   const throttle = h("p", { class: "dim" });
+  const unchecked = h("p", { class: "warn", hidden: true });
   const list = table((/** @type {Moving} */ move) => `${partitionKey(move)} ${move.way}`, [
     TOPIC,
     PARTITION,
     { title: "Moves", value: (move) => move.way },
     { title: "Copied", value: (move) => move.copied_bytes, show: (move) => `${bytes(move.copied_bytes)} of ${bytes(move.total_bytes)}`, number: bytes, wide: true },
     { title: "Progress", show: (move) => bar(move.copied_bytes, move.total_bytes), number: count },
-  ], { empty: "Nothing is moving. ottla reassign plan makes a plan." });
+  ], { empty: "No reassignment is running. Plan one with ottla reassign plan." });
   const named = (/** @type {string} */ word, /** @type {number[]} */ ids) => (ids.length > 0 ? `${word} ${ids.join(", ")} ` : "");
   return panel(place, { title: "Reassignments", command: "ottla reassign status" }, async () => {
     const status = await run("reassign status");
@@ -48,15 +52,17 @@ function moves(place) {
       ...status.directory_moves.map((move) => ({ ...move, way: `to ${move.to} on ${move.broker}` })),
     ]);
     throttle.hidden = status.throttle_bytes === null;
-    fill(throttle, `Throttled to ${bytes(status.throttle_bytes)} a second.`);
-  }, list.node, throttle);
+    fill(throttle, `Throttled to ${bytes(status.throttle_bytes)} per second.`);
+    unchecked.hidden = status.remarks.length === 0;
+    fill(unchecked, sentence(status.remarks.join("; ")));
+  }, list.node, throttle, unchecked);
 }
 
 /** @param {Place} place */
 export function brokers(place) {
   const list = table((/** @type {Broker} */ one) => one.id, [
     { title: "Broker", value: (one) => one.id, show: (one) => [link(`Broker ${one.id}`, "brokers", one.id), one.controller && h("span", { class: "dim" }, " controller")] },
-    { title: "State", value: (one) => one.state, show: (one) => [stateBadge(one), one.assignments !== "all" && h("span", { class: "warn" }, ` takes ${one.assignments}`)] },
+    { title: "State", value: (one) => one.state, show: (one) => [stateBadge(one), ASSIGNMENTS.has(one.assignments) && h("span", { class: "warn" }, ` ${ASSIGNMENTS.get(one.assignments)}`)] },
     { title: "Address", value: (one) => `${one.host}:${one.port}`, wide: true },
     { title: "Rack", value: (one) => one.rack, wide: true },
     { title: "Leaders", value: (one) => one.leaders, number: count },
@@ -70,15 +76,18 @@ export function brokers(place) {
     { title: "Address", value: (one) => one.address, wide: true },
     { title: "Entries behind", value: (one) => one.lag, number: count },
   ], { empty: "The quorum has no leader." });
+  const scope = h("p", { class: "dim" }, "Leaders and replicas are counted in the topics that you may see.");
   const directories = disks();
   async function lookAtDisks() {
     const live = (await run("broker list")).brokers.filter(({ state }) => state !== "fenced");
     const described = await Promise.all(live.map(({ id }) => run("broker describe", [String(id)])));
     directories.set(described.flatMap((one) => (one.directories ?? []).map((disk) => ({ ...disk, broker: one.id }))));
+    const silent = described.filter((one) => one.state !== "fenced" && one.directories === null).map(({ id }) => id);
+    return silent.length > 0 ? [`The disks of broker ${silent.join(", ")} are unknown, because it does not answer or you lack the Describe permission on the cluster.`] : [];
   }
   return stack(
     h("h1", {}, "Brokers"),
-    panel(place, { command: "ottla broker list", pause: 500 }, async () => list.set((await run("broker list")).brokers), list.node),
+    panel(place, { command: "ottla broker list", pause: 500 }, async () => list.set((await run("broker list")).brokers), list.node, scope),
     moves(place),
     panel(place, { title: "Disks", command: "ottla broker describe ID", pause: 15_000 }, lookAtDisks, directories.node),
     panel(place, { title: "Metadata quorum", command: "ottla quorum status", pause: 5000 }, async () => quorum.set((await run("cluster status")).quorum?.members ?? []), quorum.node),
@@ -90,8 +99,8 @@ export function brokers(place) {
  * @param {string} id
  */
 function partitions(place, id) {
-  const led = table((/** @type {Log} */ log) => partitionKey(log), [TOPIC, PARTITION, ...TRAFFIC], { empty: "It leads nothing.", filter: "Filter by topic" });
-  return panel(place, { title: "Partitions that it leads", command: "ottla top partitions", pause: 5000 }, async () => {
+  const led = table((/** @type {Log} */ log) => partitionKey(log), [TOPIC, PARTITION, ...TRAFFIC], { empty: "This broker leads no partition that you may see.", filter: "Filter by topic" });
+  return panel(place, { title: "Partitions that this broker leads", command: "ottla top partitions", pause: 5000 }, async () => {
     const { partitions: all = [], warnings } = await run("top", ["partitions"]);
     led.set(all.filter(({ leader }) => String(leader) === id));
     return warnings;

@@ -23,7 +23,7 @@ export function clients(place) {
     { title: "Software", value: (one) => one.of.software, wide: true },
     { title: "Metric", value: (one) => one.series },
     { title: "Value", value: (one) => one.value, number: count },
-  ], { empty: "No client pushes metrics. kafka-client-metrics.sh --alter subscribes to them.", filter: "Filter by client or metric", page: 50 });
+  ], { empty: "No client pushes metrics. Subscribe to them with ottla client-metrics set.", filter: "Filter by client or metric", page: 50 });
   return stack(
     h("h1", {}, "Clients"),
     panel(place, { command: "ottla top clients" }, async () => {

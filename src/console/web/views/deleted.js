@@ -26,7 +26,7 @@ const actions = (deleted) => [
 ];
 
 /**
- * The panel stays hidden until there is such a topic.
+ * The panel stays hidden until there is such a topic, or the list cannot be loaded.
  * @param {Place} place
  */
 export function deletedTopics(place) {
@@ -38,7 +38,10 @@ export function deletedTopics(place) {
     { title: "", show: (one) => user.may_change && actions(one) },
   ], { empty: "", page: 20 });
   const node = panel(place, { title: "Recently deleted", command: "ottla topic deleted", pause: 10_000 }, async () => {
-    const kept = (await run("topic deleted")).topics;
+    const { topics: kept } = await run("topic deleted").catch((error) => {
+      node.hidden = false;
+      throw error;
+    });
     list.set(kept);
     node.hidden = kept.length === 0;
   }, list.node);

@@ -2,7 +2,7 @@
 
 import { commandLine, poll, run } from "../api.js";
 import { chooseSchema, decoderFor } from "../decode.js";
-import { button, fill, h, href, notice, row } from "../dom.js";
+import { button, fill, h, href, notice, row, sentence } from "../dom.js";
 import { clip, count, reason } from "../format.js";
 import { exportMessages } from "./export.js";
 import { record } from "./record.js";
@@ -10,13 +10,26 @@ import { searchForm } from "./search.js";
 
 /** @import { Flags } from "../api.js" */
 /** @import { Place } from "../dom.js" */
-/** @import { Message } from "../reports" */
+/** @import { Message, Reports } from "../reports" */
 
 /** A live tail forgets older ones. */
 const TAIL_MAX = 200;
 
-/** @param {{ leaderless: number[] }} found */
-const unsearched = ({ leaderless }) => leaderless.length > 0 && `Partitions without a leader were not searched: ${leaderless.join(", ")}.`;
+/**
+ * Says which parts of the topic the search could not read. It is empty if there are none.
+ * @param {Reports["find"]} found
+ */
+const unsearched = ({ leaderless, unreadable }) => [
+  leaderless.length > 0 && `Partitions without a leader were not searched: ${leaderless.join(", ")}.`,
+  ...unreadable.map(({ partition, offset, reason: why }) => `Partition ${partition} could not be read at offset ${offset}: ${why}.`),
+].filter(Boolean).join(" ");
+
+/** @param {Reports["find"]} found */
+function conclusion(found) {
+  if (found.timed_out) return "The search stopped before it had seen everything.";
+  if (found.uncommitted.length > 0) return `An open transaction hides the newest messages of partition ${clip(found.uncommitted.join(", "))}.`;
+  return found.has_more || unsearched(found) ? "" : "There are no more.";
+}
 
 /**
  * @param {Place} place
@@ -76,10 +89,9 @@ export function messages({ signal, query }, topic) {
       list.append(...found.records.map((message, at) => record(message, decoder, Boolean(last.flags.key) && shown.length + at === 0)));
       shown.push(...found.records);
       save.disabled = shown.length === 0;
-      const end = found.timed_out ? "The search stopped before it had seen everything." : found.has_more || unsearched(found) ? "" : "There are no more.";
-      fill(status, `${count(shown.length)} found in ${count(last.searched)} searched. ${end}`);
+      fill(status, `${count(shown.length)} found in ${count(last.searched)} searched. ${conclusion(found)}`);
       fill(more, found.timed_out ? "Continue search" : last.flags.offset ? "Newer messages" : "Older messages");
-      fill(trouble, unsearched(found));
+      fill(trouble, sentence(clip(unsearched(found), 2000)));
       more.hidden = !found.has_more;
       if (hadFocus) more.focus();
     } catch (error) {
@@ -112,7 +124,7 @@ export function messages({ signal, query }, topic) {
         save.disabled = shown.length === 0;
         while (list.children.length > TAIL_MAX) list.lastElementChild?.remove();
         if (fresh.length > 0) fill(status, found.has_more ? "Live, newest first. The topic is faster than this page: messages are skipped." : "Live, newest first.");
-        fill(trouble, unsearched(found));
+        fill(trouble, sentence(clip(unsearched(found), 2000)));
       } catch (error) {
         if (!own.aborted) fill(trouble, reason(error));
       }

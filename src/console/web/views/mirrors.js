@@ -93,7 +93,7 @@ export function mirror(place, name) {
     { title: "End offset", value: (one) => one.end_offset, number: count, wide: true },
     { title: "At the source", value: (one) => one.source_end_offset, number: count, wide: true },
     ...LAG,
-  ], { empty: "No topic of the source matches this mirror.", filter: "Filter by topic or state" });
+  ], { empty: "This mirror has no topics yet. It copies only the matching topics that its login may describe at the source.", filter: "Filter by topic or state" });
 
   async function look() {
     const [status] = (await run("mirror status", [name])).mirrors;

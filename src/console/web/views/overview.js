@@ -4,7 +4,7 @@ import { run, user } from "../api.js";
 import { facts, fill, h, link, panel, sentence, stack } from "../dom.js";
 import { bytes, count, duration, time } from "../format.js";
 import { table } from "../table.js";
-import { BEHIND, PARTITION, TOPIC, TRAFFIC, brokerLink, partitionKey } from "./columns.js";
+import { BEHIND, PARTITION, TOPIC, TRAFFIC, brokerLink, measured, partitionKey, sizeOf } from "./columns.js";
 import { PROBLEMS } from "./problems.js";
 
 /** @import { Place } from "../dom.js" */
@@ -70,8 +70,9 @@ function damagedReplicas() {
  * @param {Reports["cluster status"]["repairs"]} repairs
  */
 function lastScrub(repairs) {
+  if (repairs.length === 0) return duration(null);
   const oldest = Math.min(...repairs.map(({ last_scrub_ms: finished }) => finished ?? 0));
-  return repairs.length > 0 && oldest > 0 ? `${duration(Math.max(0, Date.now() - oldest))} ago` : "not yet";
+  return oldest > 0 ? `${duration(Math.max(0, Date.now() - oldest))} ago` : "not yet";
 }
 
 /** @param {Place} place */
@@ -82,8 +83,8 @@ export function overview(place) {
   const damage = h("div", {}, damaged.node);
   damage.hidden = true;
   const about = h("p", { class: "dim" });
-  const behind = table((/** @type {Group} */ row) => row.group, BEHIND, { empty: "Every group has read everything.", page: 8 });
-  const busiest = table((/** @type {Log} */ row) => row.topic, [TOPIC, ...TRAFFIC], { empty: "There are no topics yet.", page: 8 });
+  const behind = table((/** @type {Group} */ row) => row.group, BEHIND, { empty: "No group that you may see has unread messages.", page: 8 });
+  const busiest = table((/** @type {Log} */ row) => row.topic, [TOPIC, ...TRAFFIC], { empty: "There are no topics yet, or none that you may see.", page: 8 });
 
   async function lookAtCluster() {
     const status = await run("cluster status").catch((error) => {
@@ -104,7 +105,7 @@ export function overview(place) {
       Controller: isSeparate ? link(`Node ${status.controller}`, "brokers") : brokerLink(status.controller),
       Topics: link(count(status.topics), "topics"),
       Partitions: count(status.partitions),
-      Repaired: bytes(status.repairs.reduce((total, one) => total + one.repaired_bytes, 0)),
+      Repaired: bytes(status.repairs.length > 0 ? status.repairs.reduce((total, one) => total + one.repaired_bytes, 0) : null),
       "Last scrub": lastScrub(status.repairs),
     });
     damaged.set(status.damaged_replicas);
@@ -114,7 +115,7 @@ export function overview(place) {
 
   async function lookAtGroups() {
     const { groups = [], warnings } = await run("top", ["groups"]);
-    behind.set(groups.filter(({ worst }) => worst).sort((a, b) => (b.worst?.behind_ms ?? 0) - (a.worst?.behind_ms ?? 0)));
+    behind.set(groups.filter((row) => row.worst || row.unknown_partitions > 0).sort((a, b) => (b.worst?.behind_ms ?? 0) - (a.worst?.behind_ms ?? 0)));
     return warnings;
   }
 
@@ -125,7 +126,7 @@ export function overview(place) {
       "Messages/s": count(sum((row) => row.records_in)),
       "In/s": bytes(sum((row) => row.bytes_in)),
       "Out/s": bytes(sum((row) => row.bytes_out)),
-      "Size, without replicas": bytes(sum((row) => row.bytes)),
+      "Size, without replicas": measured(topics, sizeOf, bytes),
     });
     busiest.set(topics.filter(({ topic }) => !topic.startsWith("__")));
     return warnings;

@@ -41,7 +41,7 @@ export function problem(place, name) {
     PARTITION,
     ...REPLICATION,
     { title: "Out of sync", value: (one) => missing(one).join(", "), show: (one) => missing(one).flatMap((id, at) => [at > 0 && ", ", brokerLink(id)]), wide: true },
-  ], { empty: "No partition has this problem now.", filter: "Filter by topic" });
+  ], { empty: "No partition that you may see has this problem now.", filter: "Filter by topic" });
   const rest = h("p", { class: "dim", hidden: true });
 
   async function look() {

@@ -20,9 +20,9 @@ const listed = (lines) => lines.length > 0 && h("ul", {}, lines.slice(0, PROBLEM
 /** The state of the store and of its backups. It is no problem that a cluster uses neither. */
 async function storeStatus() {
   const status = await run("remote status");
-  const isUsed = status.url !== null || status.brokers.some((one) => one.problems.length > 0);
+  const isUsed = status.configured || status.url !== null || status.brokers.some((one) => one.problems.length > 0);
   const ofBackups = isUsed && status.backup.enabled ? (await run("backup status")).problems : [];
-  return { ...status, problems: isUsed ? [...new Set([...status.problems, ...ofBackups])] : [] };
+  return { ...status, isUsed, problems: isUsed ? [...new Set([...status.problems, ...ofBackups])] : [] };
 }
 
 /** @param {Place} place */
@@ -49,7 +49,8 @@ export function storage(place) {
     details.hidden = url === null;
     fill(problems, listed(status.problems));
     fill(about,
-      sentence(url === null ? "This cluster has no object store. Start the brokers with `remote.storage.url` to use tiered storage and backups." : `This cluster writes to \`${clip(url)}\`.`),
+      !status.isUsed && sentence("This cluster has no object store. Start the brokers with `remote.storage.url` to use tiered storage and backups."),
+      status.isUsed && sentence(url === null ? "An object store is configured, but the cluster cannot use it yet." : `This cluster writes to \`${clip(url)}\`.`),
       old !== null && sentence(` It still has to copy ${bytes(status.inherited_bytes)} from \`${clip(old)}\`.`));
     sizes.set({
       "Tiered records": bytes(status.remote_bytes),
@@ -57,13 +58,15 @@ export function storage(place) {
       "Last sweep": status.last_sweep ? ago(status.last_sweep.finished_at_ms) : "unknown",
     });
     list.set(status.brokers);
+    // Only the store knows which backups are pinned or partial.
+    const stored = status.checking ? null : status.stored_backups;
     backups.set({
       Schedule: backup.enabled ? `every ${duration(backup.interval_ms)}` : "none",
       Backups: count(backup.count), Newest: ago(backup.newest?.moment_ms), Size: bytes(backup.newest?.bytes), Oldest: time(backup.oldest?.moment_ms),
-      Pinned: count(status.stored_backups.filter((one) => one.pinned).length), Partial: count(status.stored_backups.filter((one) => one.partial).length),
+      Pinned: count(stored?.filter((one) => one.pinned).length), Partial: count(stored?.filter((one) => one.partial).length),
       "Excluded topics": count(backup.excluded_topics.length), "Last verification": ago(backup.verified_at_ms ?? undefined),
     });
-    fill(notes, listed([...status.restoring.map((name) => `the topic ${name} is being restored from a backup`), ...status.brokers.flatMap((one) => one.notes)]));
+    fill(notes, listed([...status.remarks, ...status.restoring.map((name) => `the topic ${name} is being restored from a backup`), ...status.brokers.flatMap((one) => one.notes)]));
   }
 
   return stack(h("h1", {}, "Storage"), problems, panel(place, { command: "ottla remote status", pause: 3000 }, look, about, details));

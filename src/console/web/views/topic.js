@@ -1,29 +1,30 @@
 // One topic: its messages, partitions, settings, readers and producers.
 
 import { commandLine, run, user } from "../api.js";
-import { button, facts, h, href, link, panel, row, stack, tabs } from "../dom.js";
+import { button, facts, fill, h, href, link, panel, row, sentence, stack, tabs } from "../dom.js";
 import { dialog, field } from "../form.js";
 import { bytes, count, time } from "../format.js";
 import { table } from "../table.js";
-import { PARTITION, REPLICATION, TRAFFIC, since } from "./columns.js";
+import { PARTITION, REPLICATION, TRAFFIC, kinds, measured, since, sizeOf } from "./columns.js";
 import { messages } from "./messages.js";
 import { produce } from "./produce.js";
 import { topicSettings } from "./settings.js";
 
 /** @import { Place } from "../dom.js" */
 /** @import { Lag, Log, Partition, Producer } from "../reports" */
+/** @import { Measured } from "./columns.js" */
 
 /**
  * @param {Place} place
  * @param {string} name
  */
 function partitions(place, name) {
-  const list = table((/** @type {Omit<Partial<Log>, "leader" | "bytes"> & Partition & { bytes: number }} */ one) => one.partition, [
+  const list = table((/** @type {Measured & Omit<Partition, "bytes">} */ one) => one.partition, [
     PARTITION,
     ...REPLICATION,
     { title: "Start offset", value: (one) => one.log_start_offset, number: count, wide: true },
     { title: "End offset", value: (one) => one.high_watermark, number: count, wide: true },
-    .../** @type {import("../table.js").Column<Omit<Partial<Log>, "leader">>[]} */ (TRAFFIC),
+    ...TRAFFIC,
   ], { empty: "" });
   const tiers = table((/** @type {Partition} */ one) => one.partition, [
     PARTITION,
@@ -41,17 +42,18 @@ function partitions(place, name) {
     const [described, top] = await Promise.allSettled([run("topic describe", [name]), run("top", ["partitions", name])]);
     const logs = top.status === "fulfilled" ? (top.value.partitions ?? []) : [];
     if (described.status === "rejected") {
-      // Who may not see the topic's settings still sees its leaders and rates.
+      // A user who may not read the topic's settings still sees its leaders and rates.
       const known = logs.map((log) => ({ ...log, partition: log.partition ?? 0, leader: log.leader ?? null, replicas: [], isr: [], log_start_offset: null, high_watermark: null }));
       if (known.length > 0) list.set(known.sort((a, b) => a.partition - b.partition));
       throw described.reason;
     }
     const traffic = new Map(logs.map((log) => [log.partition, log]));
-    list.set(described.value.topics[0].partitions.map((one) => ({ ...traffic.get(one.partition), ...one, bytes: one.bytes ?? 0 })));
+    list.set(described.value.topics[0].partitions.map((one) => ({ ...traffic.get(one.partition), ...one, bytes: one.bytes ?? traffic.get(one.partition)?.bytes })));
     const tiered = described.value.topics[0].partitions.filter((one) => one.remote_bytes !== undefined);
     tiers.set(tiered);
     tiering.hidden = tiered.length === 0;
     if (top.status === "rejected") throw top.reason;
+    return top.value.warnings;
   }, list.node, tiering);
 }
 
@@ -65,7 +67,7 @@ function consumers(place, name) {
     PARTITION,
     { title: "Lag", value: (lag) => lag.lag, number: count },
     { title: "Behind since", value: (lag) => lag.behind_ms, show: since, number: count },
-  ], { empty: "No group has an offset in this topic." });
+  ], { empty: "No group that you may see has an offset in this topic." });
   return panel(place, { command: "ottla top lag", pause: 5000 }, async () => {
     const { lag = [], warnings } = await run("top", ["lag"]);
     list.set(lag.filter(({ topic }) => topic === name));
@@ -104,17 +106,25 @@ function confirmed(name, action, effect, destroy) {
 }
 
 /** @param {string} name */
-const actions = (name) => row(
+const writeActions = (name) => [
   button("Produce", () => produce(name), "primary"),
   confirmed(name, "Empty", "This deletes every message in the topic, and you cannot undo it. The topic keeps its settings and partitions.", async () => {
     await run("topic trim", [name]);
     dispatchEvent(new Event("emptied"));
   }),
-  confirmed(name, "Delete", "This deletes the topic with all its messages. You can restore it from the Topics page only if the cluster keeps deleted topics (delete.topic.retention.ms).", async () => {
-    await run("topic delete", [name]);
-    location.hash = href("topics");
-  }),
-);
+];
+
+/** @param {string} name */
+const deleteAction = (name) => confirmed(name, "Delete", "This deletes the topic with all its messages. You can restore it from the Topics page only if the cluster keeps deleted topics (delete.topic.retention.ms).", async () => {
+  await run("topic delete", [name]);
+  location.hash = href("topics");
+});
+
+/** @param {Partial<Log>} log */
+function whyReadOnly({ mirror, restoring }) {
+  if (mirror !== undefined) return ["The mirror ", link(mirror, "mirrors", mirror), ...sentence(" copies this topic from another cluster, which may have newer messages. `ottla mirror promote` makes the topic writable.")];
+  return restoring && "This topic is being restored from a backup. Until the restore completes, it lacks messages and rejects writes.";
+}
 
 const PARTS = new Map(Object.entries({ messages, partitions, settings: topicSettings, consumers, producers }));
 
@@ -125,16 +135,28 @@ const PARTS = new Map(Object.entries({ messages, partitions, settings: topicSett
 export function topic(place, name) {
   const part = PARTS.has(place.path[2] ?? "") ? String(place.path[2]) : "messages";
   const figures = facts("inline");
+  const [marks, origin, writes] = [row(), h("p", { class: "dim", hidden: true }), writeActions(name)];
   async function look() {
-    const { topics: [log] = [], warnings } = await run("top", ["topics", name]);
-    figures.set({ Messages: count(log?.offsets), Size: bytes(log?.bytes), "Messages/s": count(log?.records_in), "In/s": bytes(log?.bytes_in), "Out/s": bytes(log?.bytes_out) });
+    const { topics = [], warnings } = await run("top", ["topics", name]);
+    /** @type {Partial<Log>} */
+    const log = topics[0] ?? {};
+    figures.set({
+      Messages: measured([log], (one) => one.offsets, count), Size: measured([log], sizeOf, bytes),
+      ...(log.remote_bytes !== undefined && { "On disk": measured([log], (one) => one.bytes, bytes), "In the object store": measured([log], () => log.remote_bytes, bytes) }),
+      "Messages/s": count(log.records_in), "In/s": bytes(log.bytes_in), "Out/s": bytes(log.bytes_out),
+    });
+    const reason = whyReadOnly(log);
+    fill(marks, kinds(log));
+    fill(origin, reason);
+    origin.hidden = !reason;
+    for (const action of writes) action.hidden = Boolean(reason);
     return warnings;
   }
   figures.set({ Messages: count(null) });
-  const summary = panel(place, {}, look, figures.node);
+  const summary = panel(place, {}, look, origin, figures.node);
   summary.classList.remove("panel");
   return stack(
-    row(h("h1", {}, name), user.may_change && actions(name)),
+    row(h("div", { class: "row title" }, h("h1", {}, name), marks), user.may_change && row(writes, deleteAction(name))),
     summary,
     tabs(["topics", name], ["Messages", "Partitions", "Settings", "Consumers", "Producers"], part),
     PARTS.get(part)?.(place, name),

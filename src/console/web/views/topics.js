@@ -6,7 +6,7 @@ import { dialog, field } from "../form.js";
 import { count, reason } from "../format.js";
 import { table } from "../table.js";
 import { readable } from "../units.js";
-import { TRAFFIC } from "./columns.js";
+import { TRAFFIC, kinds, measured } from "./columns.js";
 import { deletedTopics } from "./deleted.js";
 
 /** @import { Place } from "../dom.js" */
@@ -32,10 +32,11 @@ function create() {
  * The topic's problems, each as a link to the partitions that have it.
  * @param {Row} topic
  */
-function marks({ name, leaderless_partitions: leaderless, under_replicated_partitions: short, isDamaged }) {
+function marks({ name, leaderless_partitions: leaderless, under_replicated_partitions: short, unreadable = 0, isDamaged }) {
   const partitions = href("topics", name, "partitions");
   return [
     leaderless > 0 && h("a", { href: partitions }, badge(`${count(leaderless)} without a leader`, "bad")),
+    unreadable > 0 && h("a", { href: partitions }, badge(`${count(unreadable)} unreadable`, "bad")),
     short > 0 && h("a", { href: partitions }, badge(`${count(short)} under-replicated`, "warn")),
     isDamaged && h("a", { href: href("overview") }, badge("damaged", "bad")),
   ].filter(Boolean);
@@ -60,14 +61,14 @@ function retention(topic) {
 /** @param {Place} place */
 export function topics(place) {
   const list = table((/** @type {Row} */ topic) => topic.name, [
-    { title: "Topic", value: (topic) => topic.name, show: (topic) => [link(topic.name, "topics", topic.name), ...marks(topic).flatMap((mark) => [" ", mark])] },
+    { title: "Topic", value: (topic) => topic.name, show: (topic) => [link(topic.name, "topics", topic.name), ...[...kinds(topic), ...marks(topic)].flatMap((mark) => [" ", mark])] },
     { title: "Partitions", value: (topic) => topic.partitions, number: count, wide: true },
     { title: "Replicas", value: (topic) => topic.replication_factor, number: count, wide: true },
-    { title: "Policy", value: (topic) => topic.cleanup_policy, wide: true },
+    { title: "Policy", value: (topic) => topic.cleanup_policy, show: (topic) => h("span", { class: "word" }, topic.cleanup_policy ?? "\u2013"), wide: true },
     { title: "Retention", value: (topic) => (expires(topic) && Number(topic.retention_ms) >= 0 ? topic.retention_ms : Infinity), show: retention, number: count, wide: true },
-    { title: "Messages", value: (topic) => topic.offsets, number: count },
+    { title: "Messages", value: (topic) => topic.offsets, show: (topic) => measured([topic], (log) => log.offsets, count), number: count },
     ...TRAFFIC.map((column) => ({ ...column, wide: column.title !== "Size" })),
-  ], { empty: "There are no topics yet.", filter: "Filter topics" });
+  ], { empty: "There are no topics yet, or none that you may see.", filter: "Filter topics" });
   /** @type {Set<string>} */
   let damaged = new Set();
   const denied = new AbortController();

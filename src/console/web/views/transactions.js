@@ -26,14 +26,14 @@ function hanging() {
     { title: "From offset", value: (one) => one.start_offset, number: count },
     { title: "Last write", value: (one) => one.last_timestamp_ms, number: time, wide: true },
     { title: "", show: (one) => user.may_change && abort(one) },
-  ], { empty: "No transaction hangs." });
+  ], { empty: "No transaction hangs in the topics that you may see." });
   list.node.hidden = true;
   async function search() {
     fill(trouble);
     list.node.hidden = false;
     await run("txn list", [], { hanging: true }).then(({ producers = [] }) => list.set(producers), (error) => fill(trouble, reason(error)));
   }
-  const about = h("p", { class: "dim" }, "One hangs if it is open in a partition and no coordinator knows it. Consumers with read_committed stop there.");
+  const about = h("p", { class: "dim" }, "A transaction hangs if it is open in a partition and no coordinator knows it. Consumers with read_committed stop there.");
   return h("section", { class: "panel stack" }, row(h("h2", {}, "Hanging transactions"), button("Scan", search)), about, trouble, list.node, h("code", { class: "command" }, "ottla txn list --hanging"));
 }
 
@@ -44,8 +44,12 @@ export function transactions(place) {
     { title: "State", value: (one) => one.state, show: (one) => stateBadge(one.state) },
     { title: "Producer id", value: (one) => one.producer_id, number: String, wide: true },
     { title: "Coordinator", value: (one) => one.coordinator, show: (one) => brokerLink(one.coordinator), number: count, wide: true },
-  ], { empty: "No producer has used a transactional id.", filter: "Filter by id or state" });
-  const look = async () => list.set((await run("txn list")).transactions ?? []);
+  ], { empty: "There are no transactional ids, or none that you may see.", filter: "Filter by id or state" });
+  async function look() {
+    const { transactions: all = [], remarks } = await run("txn list");
+    list.set(all);
+    return remarks;
+  }
   return stack(h("h1", {}, "Transactions"), panel(place, { command: "ottla txn list", pause: 3000 }, look, list.node), hanging());
 }
 
@@ -60,7 +64,7 @@ export function transaction(place, id) {
   const list = table((/** @type {{ topic: string, partitions: number[] }} */ one) => one.topic, [
     TOPIC,
     { title: "Partitions", value: (one) => one.partitions.join(", ") },
-  ], { empty: "No transaction is open." });
+  ], { empty: "No transaction is open in the topics that you may see." });
   return stack(row(h("h1", {}, clip(id)), abort), panel(place, { command: commandLine("txn describe", [id]) }, async () => {
     const { state, producer_id, epoch, timeout_ms, started_at_ms, topics } = await run("txn describe", [id]);
     abort.hidden = !user.may_change || state !== "Ongoing";
