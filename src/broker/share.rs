@@ -16,6 +16,8 @@ mod log;
 pub(crate) mod problems;
 pub(crate) mod session;
 pub(crate) mod store;
+mod unattended;
+mod warnings;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -53,6 +55,7 @@ pub(crate) struct Shares {
     lenders: Mutex<BTreeMap<(GroupId, ReplicaKey), Arc<Lender>>>,
     /// The serial number of the last claim.
     claims: AtomicI64,
+    warned: Mutex<warnings::Recent>,
 }
 
 impl Shares {

@@ -36,20 +36,20 @@ pub static GROUP_KEYS: &[GroupKey] = &[
         HEARTBEAT_INTERVAL,
         Valid::AtLeast(1),
         "group.consumer.heartbeat.interval.ms",
-        "How often a member of the group is told to show up.",
+        "How often a member of a consumer group sends a heartbeat.",
     ),
     of(
         SESSION_TIMEOUT,
         Valid::AtLeast(1),
         "group.consumer.session.timeout.ms",
-        "A member of the group that is silent for this long is fenced.",
+        "A member of a consumer group is removed after this time without a heartbeat.",
     ),
     own(
         share::COPY_RECORD,
         Kind::Boolean,
         "false",
         Valid::Any,
-        "Whether a dead letter contains the key and the value of its record.",
+        "Whether a dead letter contains the key, the value and the headers of its record.",
     ),
     own(
         share::DEAD_LETTER_TOPIC,
@@ -102,6 +102,20 @@ pub static GROUP_KEYS: &[GroupKey] = &[
         "true",
         Valid::Any,
         "Whether members of a share group may renew their locks.",
+    ),
+    own(
+        share::RETRY_DELAY_MAX,
+        Kind::Int,
+        share::RETRY_DELAY_MAX_DEFAULT,
+        Valid::AtLeast(0),
+        "The longest time that a share group waits before it delivers a failed record again.",
+    ),
+    own(
+        share::RETRY_DELAY,
+        Kind::Int,
+        "0",
+        Valid::AtLeast(0),
+        "How long a share group waits before it delivers a failed record again. The delay doubles with each further failure. With 0, there is no delay.",
     ),
     of(
         share::SESSION_TIMEOUT,
@@ -160,7 +174,7 @@ pub enum GroupConfigError {
     #[error(transparent)]
     Value(#[from] ValueError),
     /// The value is beyond the node's bounds.
-    #[error("{key} must be in the range {min} to {max} inclusive.")]
+    #[error("{key} must be in the range {min} to {max} inclusive. To change the range, set group.{} or group.{} on every node and restart the nodes.", key.replacen('.', ".min.", 1), key.replacen('.', ".max.", 1))]
     Bounds {
         /// The key.
         key: &'static str,
@@ -268,7 +282,8 @@ mod tests {
         let beyond = check(&[(SESSION_TIMEOUT, "60001")]).unwrap_err();
         assert_eq!(
             beyond.to_string(),
-            "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive."
+            "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive. To change the range, set \
+             group.consumer.min.session.timeout.ms or group.consumer.max.session.timeout.ms on every node and restart the nodes."
         );
         let typo = check(&[("consumer.session.timeout", "50000")]).unwrap_err();
         assert!(

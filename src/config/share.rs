@@ -1,6 +1,10 @@
 //! The settings of share groups: the broker's defaults and bounds, and the rules that one group gets from them.
 
+pub mod letter;
+
 use std::time::Duration;
+
+use ottla_metadata::record::{SHARE_GROUPS_SINCE, SHARE_RETRIES_SINCE};
 
 use crate::group_keys::GroupConfigError;
 use crate::listener::conflict;
@@ -8,7 +12,8 @@ use crate::node::Typed;
 use crate::{ConfigError, Layers, Overrides, StaticConfig};
 
 pub(super) const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
-pub(super) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+/// The group setting that names the dead-letter topic.
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 pub(super) const OFFSET_RESET: &str = "share.auto.offset.reset";
 pub(super) const DELIVERY_LIMIT: &str = "share.delivery.count.limit";
 pub(super) const HEARTBEAT_INTERVAL: &str = "share.heartbeat.interval.ms";
@@ -16,6 +21,9 @@ pub(super) const ISOLATION_LEVEL: &str = "share.isolation.level";
 pub(super) const LOCKS_MAX: &str = "share.partition.max.record.locks";
 pub(super) const LOCK_DURATION: &str = "share.record.lock.duration.ms";
 pub(super) const RENEW: &str = "share.renew.acknowledge.enable";
+pub(super) const RETRY_DELAY: &str = "share.retry.delay.ms";
+pub(super) const RETRY_DELAY_MAX: &str = "share.retry.delay.max.ms";
+pub(super) const RETRY_DELAY_MAX_DEFAULT: &str = "3600000";
 pub(super) const SESSION_TIMEOUT: &str = "share.session.timeout.ms";
 
 /// The topic setting that allows dead letters in a topic.
@@ -24,6 +32,14 @@ pub const TAKES_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 /// Whether a group's setting is one of share groups.
 pub fn is_key(name: &str) -> bool {
     name.starts_with("share.") || name.starts_with("errors.")
+}
+
+/// The feature level that a setting of share groups needs, or `None` for any other setting.
+pub fn level_of(name: &str) -> Option<u16> {
+    match name {
+        RETRY_DELAY | RETRY_DELAY_MAX => Some(SHARE_RETRIES_SINCE),
+        _ => is_key(name).then_some(SHARE_GROUPS_SINCE),
+    }
 }
 
 /// A number that a group may choose within the broker's bounds.
@@ -86,6 +102,9 @@ pub struct ShareRules {
     pub is_read_committed: bool,
     pub may_renew: bool,
     pub has_dead_letters: bool,
+    /// How long a record waits after its first failed delivery. Each further failure doubles the wait, up to `retry_delay_max`.
+    pub retry_delay: Duration,
+    pub retry_delay_max: Duration,
 }
 
 impl Default for ShareGroupConfig {
@@ -121,6 +140,10 @@ impl ShareGroupConfig {
     /// The rules of a group that has these settings of its own.
     pub fn rules(&self, own: Option<&Overrides>) -> ShareRules {
         let millis = |number: Bounded| Duration::from_millis(number.value(own).into());
+        let delay = |key: &str, default: &str| {
+            let value = own.and_then(|own| own.get(key));
+            Duration::from_millis(value.map_or(default, String::as_str).parse().unwrap_or(0))
+        };
         ShareRules {
             session_timeout: millis(self.session_timeout),
             heartbeat_interval: millis(self.heartbeat_interval),
@@ -130,6 +153,8 @@ impl ShareGroupConfig {
             is_read_committed: text(own, ISOLATION_LEVEL) == "read_committed",
             may_renew: text(own, RENEW) != "false",
             has_dead_letters: !text(own, DEAD_LETTER_TOPIC).is_empty(),
+            retry_delay: delay(RETRY_DELAY, "0"),
+            retry_delay_max: delay(RETRY_DELAY_MAX, RETRY_DELAY_MAX_DEFAULT),
         }
     }
 
@@ -158,7 +183,7 @@ impl ShareGroupConfig {
                 });
             }
         }
-        let topic = text(own, DEAD_LETTER_TOPIC);
+        let (topic, rules) = (text(own, DEAD_LETTER_TOPIC), self.rules(own));
         let (key, rule) = if self.session_timeout.value(own) <= self.heartbeat_interval.value(own) {
             (
                 SESSION_TIMEOUT,
@@ -168,6 +193,11 @@ impl ShareGroupConfig {
             (
                 OFFSET_RESET,
                 "must be earliest, latest, or by_duration: followed by an ISO 8601 duration such as PT12H",
+            )
+        } else if rules.retry_delay > rules.retry_delay_max {
+            (
+                RETRY_DELAY,
+                "must not exceed share.retry.delay.max.ms. Raise that setting too.",
             )
         } else if topic.starts_with("__") {
             (DEAD_LETTER_TOPIC, "must not start with '__'")
@@ -286,6 +316,7 @@ mod tests {
             (LOCKS_MAX, "4001"),
             (LOCK_DURATION, "14999"),
             (OFFSET_RESET, "none"),
+            (RETRY_DELAY, "3600001"),
             (DEAD_LETTER_TOPIC, "__x"),
         ] {
             assert!(

@@ -7,10 +7,13 @@
 
 mod acknowledgements;
 mod progress;
+mod supplement;
 mod window;
 
 pub use acknowledgements::{AckError, Acknowledgements};
-pub use progress::{Cause, Claim, Fate, Progress, Revision, Span, Stored};
+pub use progress::{Cause, Claim, Fate, Progress, Revision, Span, Stored, Tally};
+pub(crate) use supplement::Logged;
+pub use supplement::Supplement;
 pub use window::{Appetite, DeadLetters, Extent, Lent, Reservation, Window};
 
 #[cfg(test)]

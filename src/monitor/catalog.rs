@@ -298,6 +298,16 @@ metrics! {
             = "Records that the members of a share group hold.";
         ShareDead: counter [group] ottla_share_group_dead_records_total
             = "Records that a share group has rejected, or that have reached its delivery limit, since its offsets were last reset.";
+        ShareDelayed: gauge [group] ottla_share_group_delayed_records
+            = "Waiting records of a share group whose retry delay has not ended.";
+        ShareExpired: counter [group] ottla_share_group_expired_records_total
+            = "Offsets that retention or a trim deleted before a share group had finished them.";
+        ShareRedelivered: counter [group] ottla_share_group_redelivered_records_total
+            = "Deliveries of a share group's records that followed a failed delivery.";
+        ShareTimedOut: counter [group] ottla_share_group_timed_out_records_total
+            = "Deliveries of a share group's records that failed because their lock expired.";
+        ShareIncomplete: counter [group] ottla_share_group_incomplete_dead_letters_total
+            = "Dead letters that lack the value of their record, because the record was too large or was deleted.";
     }
     "Tiered storage and backups, on brokers with an object store" {
         RemoteSize: gauge [] ottla_remote_size_bytes

@@ -37,10 +37,8 @@ pub(super) fn of_node(page: &mut Page, groups: &[GroupLag]) {
         let labels: Labels<'_> = &[&group.listed.group];
         page.add(Metric::GroupMembers, labels, group.member_count);
         page.add(Metric::GroupEpoch, labels, group.epoch);
-        if let Some(counts) = counts {
-            page.add(Metric::ShareWaiting, labels, counts.waiting);
-            page.add(Metric::ShareLent, labels, counts.lent);
-            page.add(Metric::ShareDead, labels, counts.dead);
+        for (metric, count) in counts.iter().flatten() {
+            page.add(*metric, labels, *count);
         }
         let unknown = backlogs
             .iter()

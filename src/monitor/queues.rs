@@ -7,15 +7,30 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::GroupLag;
+use super::catalog::Metric;
 use crate::broker::Broker;
-use crate::wire::messages::describe_share_group_offsets::DescribeShareGroupOffsetsResponseTopic as Topic;
+use crate::wire::messages::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsResponsePartition as Partition,
+    DescribeShareGroupOffsetsResponseTopic as Topic,
+};
 
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Counts {
-    pub(super) waiting: u64,
-    pub(super) lent: u64,
-    pub(super) dead: u64,
-}
+/// The sums over a group's partitions. A figure that one partition lacks is left out, because a partial sum would look like a
+/// counter that has been reset.
+pub(super) type Counts = Vec<(Metric, u64)>;
+
+/// Reads a figure, which is negative if it is unknown.
+type Figure = fn(&Partition<'_>) -> i64;
+
+const FIGURES: [(Metric, Figure); 8] = [
+    (Metric::ShareWaiting, |it| it.lag - it.lent.max(0)),
+    (Metric::ShareLent, |it| it.lent),
+    (Metric::ShareDelayed, |it| it.delayed),
+    (Metric::ShareDead, |it| it.dead),
+    (Metric::ShareExpired, |it| it.expired),
+    (Metric::ShareRedelivered, |it| it.redelivered),
+    (Metric::ShareTimedOut, |it| it.timed_out),
+    (Metric::ShareIncomplete, |it| it.incomplete_letters),
+];
 
 /// Each call returns the position of its group and the description.
 type Counting = JoinSet<(usize, Option<Vec<Topic<'static>>>)>;
@@ -52,30 +67,21 @@ fn apply(lag: &mut GroupLag, topics: &[Topic<'_>]) {
     let mut known = BTreeMap::new();
     for topic in topics {
         for one in &topic.partitions {
-            if let [Ok(unfinished), Ok(lent), Ok(dead)] =
-                [one.lag, one.lent, one.dead].map(u64::try_from)
-            {
-                let waiting = unfinished.saturating_sub(lent);
-                known.insert(
-                    (&*topic.topic_name, one.partition_index),
-                    Counts {
-                        waiting,
-                        lent,
-                        dead,
-                    },
-                );
-            }
+            known.insert((&*topic.topic_name, one.partition_index), one);
         }
     }
-    // A partial sum of the dead records would look like a counter that has been reset.
-    lag.counts = Some(Counts::default());
-    for ((of, _), backlog) in lag.group.offsets.iter().zip(&mut lag.backlogs) {
-        let counts = known.get(&(&*of.topic, of.partition));
-        backlog.records = counts.map(|one| one.waiting + one.lent);
-        lag.counts = lag.counts.zip(counts).map(|(sum, one)| Counts {
-            waiting: sum.waiting.saturating_add(one.waiting),
-            lent: sum.lent.saturating_add(one.lent),
-            dead: sum.dead.saturating_add(one.dead),
-        });
+    let offsets = lag.group.offsets.iter();
+    let partitions: Vec<_> = offsets
+        .map(|(of, _)| known.get(&(&*of.topic, of.partition)).copied())
+        .collect();
+    for (one, backlog) in partitions.iter().zip(&mut lag.backlogs) {
+        backlog.records = one.and_then(|it| it.lag.try_into().ok());
     }
+    let sums = FIGURES.into_iter().filter_map(|(metric, figure)| {
+        let sum = partitions.iter().try_fold(0_u64, |sum, &one| {
+            Some(sum.saturating_add(figure(one?).try_into().ok()?))
+        });
+        Some((metric, sum?))
+    });
+    lag.counts = Some(sums.collect());
 }

@@ -87,5 +87,10 @@ async fn supervise(broker: Arc<Broker>, (mut mirrors, mut tiering): (Mirrors, ti
             .run("tiering", Needs::Sockets, || tiering.run())
             .await;
     };
-    tokio::join!(broker.clone().watch_problems(), run_mirrors, run_tiering);
+    tokio::join!(
+        broker.clone().watch_problems(),
+        broker.clone().attend_share_groups(),
+        run_mirrors,
+        run_tiering
+    );
 }

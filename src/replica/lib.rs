@@ -56,6 +56,7 @@ use last_fetches::LastFetches;
 use replicas::Outbound;
 use request::{Refusal, Submission};
 use settings::PartitionConfig;
+pub use settings::policy as batch_policy;
 use stats::FollowerEnds;
 use view::{Published, View, Watch};
 use worker::WorkQueue;

@@ -70,7 +70,8 @@ fn log_policy(topic: &TopicConfig) -> LogPolicy {
     }
 }
 
-fn policy(topic: &TopicConfig) -> Policy {
+/// The checks that a batch for a topic with these settings must pass.
+pub fn policy(topic: &TopicConfig) -> Policy {
     let millis_max = |limit: Option<Duration>| {
         limit
             .and_then(|limit| i64::try_from(limit.as_millis()).ok())

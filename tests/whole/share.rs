@@ -1,5 +1,6 @@
 //! Share groups on real nodes, driven by single requests. The proofs in `queues` use stock clients.
 
+mod failures;
 mod member;
 
 use std::io::Write as _;
@@ -130,7 +131,7 @@ fn c6_a_record_is_kept_until_its_dead_letter_is_written() {
     for (reason, remedy) in [
         (
             "does not exist",
-            "topic create dlq.t -p 1 -c max.message.bytes=2000",
+            "topic create dlq.t -p 1 -c max.message.bytes=2000 -c compression.type=uncompressed",
         ),
         (
             "does not allow",
@@ -218,7 +219,7 @@ fn c4_a_reset_reaches_a_session_that_stayed_open_and_new_partitions_start_at_0()
     lab.run("produce t -p 1", "c\n");
     assert_eq!(
         ["one", "two", "one"].map(|id| beat(&lab, id, 0).1),
-        [vec![0, 1], vec![1], vec![0]]
+        [[0, 1]; 3]
     );
     one.request.topics[0].partitions[0].partition_index = 1;
     assert_eq!(one.take(1), "c1");

@@ -85,6 +85,6 @@ async fn alter<'r>(
     )
     .await?;
     // A leader that misses this finds out with its next session, fetch or acknowledgement.
-    inspect::everywhere(cx, &group, keys, true).await;
+    inspect::everywhere(cx, &group, keys, true, &|_| false).await;
     Ok(responses)
 }

@@ -1,4 +1,4 @@
-//! `DescribeShareGroupOffsets`: the start offsets and the lag of share groups, and on request their lent and dead records.
+//! `DescribeShareGroupOffsets`: the start offsets and the lag of share groups, and on request their counts of records.
 //!
 //! A figure that needs a partition's leader is -1 if that leader does not answer.
 
@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_coordinator::group::share::{FetchShareOffsets, ShareOffsets};
+use ottla_coordinator::share::{Fate, Progress};
 use ottla_metadata::{MetadataImage, PartitionIndex, TopicId};
 use ottla_wire::Uuid;
 use ottla_wire::api::ApiKey;
@@ -16,12 +17,13 @@ use ottla_wire::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsResponsePartition as Partition,
     DescribeShareGroupOffsetsResponseTopic as Topic,
 };
+use ottla_wire::messages::inspect_share_partitions::InspectedPartition;
 
 use super::share;
 use crate::Broker;
 use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
-use crate::share::{Key, Refusal, admit, inspect, session};
+use crate::share::{Key, Refusal, admit, inspect, problems, session, store};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -101,8 +103,10 @@ async fn describe<'r>(
         &group,
         keys.filter(|key| progress(*key).is_some()).collect(),
         false,
+        &|key| progress(key).is_some_and(Progress::has_work),
     )
     .await;
+    let mistake = problems::mistake(&cx.broker, &image, id);
     for topic in &mut topics {
         for partition in &mut topic.partitions {
             let key = (topic.topic_id, partition.partition_index);
@@ -111,22 +115,56 @@ async fn describe<'r>(
             };
             partition.start_offset = progress.start;
             partition.leader_epoch = progress.log_epoch.max(0);
-            if with_counts {
-                partition.dead = progress.dead;
+            let log = inspected.get(&key);
+            if let Some(log) = log {
+                partition.start_offset = progress.start.max(log.log_start_offset);
+                partition.lag = progress.lag(log.log_start_offset, log.high_watermark);
             }
-            let Some(log) = inspected.get(&key) else {
-                continue;
-            };
-            partition.start_offset = progress.start.max(log.log_start_offset);
-            partition.lag = progress.lag(log.log_start_offset, log.high_watermark);
             if with_counts {
-                partition.end_offset = log.high_watermark;
-                partition.lent = log.lent.min(partition.lag);
-                partition.error_message.clone_from(&log.trouble);
+                add_counts(partition, progress, log, store::has_tally(&cx.broker));
+                // After a restart, the leader knows no reason until its first attempt has failed.
+                let is_dying = progress
+                    .spans
+                    .iter()
+                    .any(|it| matches!(it.fate, Fate::Dying(_)));
+                partition.error_message = match &mistake {
+                    Some(reason) if is_dying => Some(problems::explain(reason).into()),
+                    _ => log.and_then(|it| it.trouble.clone()),
+                };
             }
         }
     }
     Ok(topics)
+}
+
+fn add_counts(
+    partition: &mut Partition<'_>,
+    progress: &Progress,
+    log: Option<&InspectedPartition<'_>>,
+    has_tally: bool,
+) {
+    partition.dead = progress.dead;
+    if has_tally {
+        partition.redelivered = progress.tally.redelivered;
+        partition.timed_out = progress.tally.timed_out;
+        partition.incomplete_letters = progress.tally.incomplete_letters;
+    }
+    let Some(log) = log else { return };
+    partition.end_offset = log.high_watermark;
+    partition.lent = log.lent.min(partition.lag);
+    partition.delayed = progress.count(log.log_start_offset..log.high_watermark, |fate| {
+        fate == Fate::Delayed
+    });
+    if has_tally {
+        // The leader counts deleted offsets only at the next fetch. Members can still accept those that they hold.
+        let deleted = progress.count(0..log.log_start_offset, |fate| {
+            matches!(fate, Fate::Open | Fate::Delayed)
+        });
+        partition.expired = progress
+            .tally
+            .expired
+            .saturating_add((deleted - log.lent).max(0));
+    }
 }
 
 fn all_visible(

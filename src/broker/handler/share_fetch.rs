@@ -44,6 +44,7 @@ pub(crate) fn start(cx: Context, body: &Body) -> Reply {
         appetite: Appetite {
             records: request.max_records.into(),
             is_strict: request.share_acquire_mode == RECORD_LIMIT,
+            has_records: false,
         },
         min_bytes: number(request.min_bytes).min(max_bytes),
         max_bytes,

@@ -33,5 +33,5 @@ async fn answer(cx: &Context, request: &StoreShareStateRequest<'_>) -> Result<Ve
         of: (TopicId::new(request.topic_id), index),
         state: store::decode(&request.state)?,
     };
-    store::encode(&store::here(&cx.broker, asked).await?)
+    store::encode(&cx.broker, &store::here(&cx.broker, asked).await?)
 }

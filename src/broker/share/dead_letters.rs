@@ -28,13 +28,13 @@ use ottla_wire::records::Records;
 use tokio::sync::Notify;
 
 use super::lender::Lender;
-use super::{lock, log};
+use super::{lock, log, warnings};
 use crate::Broker;
 use crate::context::{ConnectionContext, Context};
 use crate::dispatch::Dispatcher;
 use crate::handler::create_topics::{create_needed, with_defaults};
 use crate::partitions;
-use compose::Draft;
+use compose::{Composed, Draft};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -65,10 +65,20 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
         }
         // Boxed, because most lenders never need this future's memory.
         match Box::pin(write_some(cx, lender, letters)).await {
-            Ok(written) => {
+            Ok(Written {
+                letters,
+                incomplete,
+            }) => {
                 backoff.reset();
                 *lock(&lender.trouble) = None;
-                lender.change(|window, _| window.bury(&written));
+                if let Some(offset) = incomplete.first() {
+                    warnings::letter_incomplete(&cx.broker, lender, *offset);
+                }
+                lender.change(|window, _| {
+                    window
+                        .count_incomplete_letters(incomplete.len().try_into().unwrap_or(i64::MAX));
+                    window.bury(&letters);
+                });
             }
             Err(reason) => {
                 if lock(&lender.trouble).replace(reason.clone()).as_ref() != Some(&reason) {
@@ -78,7 +88,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
                         group,
                         topic,
                         reason,
-                        "share groups: dead letters cannot be written, so their records are kept"
+                        "a share group cannot write its dead letters, so it keeps their records. The partition stops its deliveries once it keeps share.partition.max.record.locks records"
                     );
                 }
                 tokio::time::sleep(backoff.fail()).await;
@@ -89,17 +99,28 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
     }
 }
 
-/// Writes as many letters as fit in one batch, and returns the records that are done with.
+#[derive(Default)]
+struct Written {
+    /// The records that are done with.
+    letters: Vec<DeadLetters>,
+    /// The offsets whose letters lack the copy that the group asks for.
+    incomplete: Vec<i64>,
+}
+
+/// Writes as many letters as fit in one batch.
 async fn write_some(
     cx: &Context,
     lender: &Lender,
     mut letters: Vec<DeadLetters>,
-) -> Result<Vec<DeadLetters>, String> {
+) -> Result<Written, String> {
     let (broker, replica, image) = (&cx.broker, &lender.replica, cx.broker.metadata.image());
     let config = settings_of(broker, &image, lender.group.as_str());
     // A record of the dead-letter topic is already there, and the group would receive a letter about it as another record.
     if config.topic.is_empty() || config.topic.as_str() == &**replica.topic() {
-        return Ok(letters);
+        return Ok(Written {
+            letters,
+            ..Written::default()
+        });
     }
     let topic = destination(cx, &config).await?;
     let limits =
@@ -128,7 +149,7 @@ async fn write_some(
                 .map_err(unreadable)?
             else {
                 tokio::time::sleep(RETRY_PAUSE).await;
-                return Ok(Vec::new());
+                return Ok(Written::default());
             };
             covered = found.batches.last().map_or(end, |it| it.offsets.end);
             source = Some(found);
@@ -141,7 +162,7 @@ async fn write_some(
         partition: replica.key().partition.get(),
         letters: letters.clone(),
         copies_record: config.copies_record,
-        bytes_max: limits.batch_size_max.min(limits.record_size_max) as usize,
+        policy: ottla_replica::batch_policy(&limits),
         now: clock::wall(),
     };
     // Decompression may take long, so it is left to the thread for long work.
@@ -151,7 +172,11 @@ async fn write_some(
             draft.compose(&bytes.unwrap_or_default())
         })
     };
-    let (batch, end) = broker
+    let Composed {
+        batch,
+        end,
+        incomplete,
+    } = broker
         .workers
         .finish(compose)
         .await
@@ -165,7 +190,10 @@ async fn write_some(
         )
     })?;
     cut(&mut letters, end);
-    Ok(letters)
+    Ok(Written {
+        letters,
+        incomplete,
+    })
 }
 
 /// Keeps the offsets below `end`.
@@ -216,6 +244,12 @@ pub(super) fn configured_topic(
     let Some(topic) = image.topics().by_name(&config.topic) else {
         if config.creates_topic {
             return Ok(None);
+        }
+        let mut deletions = image.deletions().named(&config.topic.as_str().into());
+        if deletions.any(|it| it.topic.is_some() && *it.name == *config.topic) {
+            return Err(format!(
+                "topic {name} does not exist, because it was deleted. Run `ottla topic restore {name}`, which also brings back its earlier letters"
+            ));
         }
         return Err(format!(
             "topic {name} does not exist. Run `ottla topic create {name} -c {TAKES_DEAD_LETTERS}=true`"

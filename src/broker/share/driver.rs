@@ -1,6 +1,7 @@
-//! The task of a lender. It loads the progress, expires locks, and saves the window whenever that has changed.
+//! The task of a lender. It loads the progress, ends locks and retry delays, and saves the window whenever that has changed.
 //!
-//! One save is under way at a time, and all changes made meanwhile share the next one. Without locks or recent changes, the task has no timer.
+//! One save is under way at a time, and all changes made meanwhile share the next one. Without locks, delays or recent changes, the task
+//! has no timer.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,7 +20,7 @@ use ottla_wire::error_code::ErrorCode;
 use tokio::sync::Notify;
 
 use super::lender::Lender;
-use super::{Refusal, dead_letters, lock, log, store};
+use super::{Refusal, dead_letters, lock, log, store, warnings};
 use crate::context::Context;
 use crate::partitions;
 
@@ -72,7 +73,9 @@ impl Driver {
                 Err(code @ (ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError)) => {
                     code.into()
                 }
-                Err(code) if self.pause(code).await && self.leads(None) && !lender.retire() => {
+                Err(code)
+                    if self.pause(code).await && self.leads(None) && !lender.retire(false) =>
+                {
                     continue;
                 }
                 Err(_) => ErrorCode::NotLeaderOrFollower.into(),
@@ -150,15 +153,27 @@ impl Driver {
                 .store(linger_end.is_some(), Ordering::SeqCst);
             let rules = super::rules(&self.cx.broker, &lender.group);
             lender.set_rules(rules);
+            let (mut overdue, mut dropped) = (None, Vec::new());
             let due = lender.with_window(|window, _| {
+                overdue = window.overdue(now);
                 window.expire(now, &rules);
                 match window.dead_letters().1 {
                     letters if letters.is_empty() => {}
                     _ if rules.has_dead_letters => dying.notify_one(),
-                    letters => window.bury(&letters),
+                    letters => {
+                        window.bury(&letters);
+                        dropped = letters;
+                    }
                 }
-                (window.next_save(), window.next_deadline())
+                let deadlines = [window.next_deadline(), window.next_retry(&rules)];
+                (window.next_save(), deadlines.into_iter().flatten().min())
             });
+            if let Some((member, offset)) = overdue {
+                warnings::lock_expired(&self.cx.broker, &lender, &member, offset);
+            }
+            if let Some(first) = dropped.first() {
+                warnings::record_dropped(&self.cx.broker, &lender, first);
+            }
             let (save, deadline) = due.unwrap_or_default();
             let is_idle = save.is_none();
             if let Some(state) = save {
@@ -175,7 +190,8 @@ impl Driver {
                     Err(_) => return,
                 }
             }
-            if !self.leads(Some(epoch)) || lender.retire() {
+            let may_abandon = is_idle && self.cx.broker.purgatory.is_closed();
+            if !self.leads(Some(epoch)) || lender.retire(may_abandon) {
                 return;
             }
             match deadline.into_iter().chain(linger_end).min() {

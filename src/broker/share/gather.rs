@@ -124,6 +124,11 @@ impl<'a> Gathering<'a> {
     /// Waits until records are reserved, or until waiting is of no use.
     pub(crate) async fn reserve(&mut self) {
         let (start, max_wait) = (clock::mono(), self.limits.max_wait);
+        if self.session.is_isolated() {
+            // A record that the client fetched ahead would fail together with the one that it holds. The wait is short, because
+            // the client sends its acknowledgement only after this response.
+            return tokio::time::sleep(max_wait.min(RETRY_PAUSE)).await;
+        }
         loop {
             let waited = clock::mono().since(start);
             if waited >= max_wait {
@@ -305,6 +310,11 @@ impl<'a> Gathering<'a> {
         if let Some(reserved) = reserved.flatten() {
             let records = found.slice(&reserved.offsets);
             limits.appetite.records -= reserved.count;
+            limits.appetite.has_records = true;
+            if reserved.is_rationed {
+                limits.appetite.records = 0;
+                self.session.note_ration(&lender);
+            }
             limits.max_bytes = limits.max_bytes.saturating_sub(records.len.into());
             self.loans.insert(
                 key,
@@ -314,6 +324,10 @@ impl<'a> Gathering<'a> {
                     records,
                 },
             );
+        } else if limits.appetite.has_records {
+            // Rationed records need a fetch of their own, so this partition goes first next time.
+            self.session.inbox.repeat_turn();
+            limits.appetite.records = 0;
         }
         Ok(Again::Now)
     }

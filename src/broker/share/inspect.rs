@@ -13,7 +13,8 @@ use ottla_wire::messages::inspect_share_partitions::{
     WantedPartition,
 };
 
-use super::{Key, lock, log};
+use super::lender::Lender;
+use super::{Key, lock, log, problems};
 use crate::context::Context;
 use crate::partitions::{self, Named};
 
@@ -21,12 +22,13 @@ use crate::partitions::{self, Named};
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Asks all leaders at once. With `was_reset`, they drop the windows that a reset has fenced. The result lacks the partitions
-/// whose leader has not answered.
+/// whose leader has not answered. A leader loads the progress of each partition that `has_work` selects, even without a fetch.
 pub(crate) async fn everywhere(
     cx: &Context,
     group: &GroupId,
     keys: Vec<Key>,
     was_reset: bool,
+    has_work: &dyn Fn(Key) -> bool,
 ) -> BTreeMap<Key, InspectedPartition<'static>> {
     let (image, mut by_leader) = (cx.broker.metadata.image(), BTreeMap::<_, Vec<Key>>::new());
     for key in keys {
@@ -41,6 +43,7 @@ pub(crate) async fn everywhere(
             .map(|&(topic_id, partition)| WantedPartition {
                 topic_id,
                 partition,
+                has_work: has_work((topic_id, partition)),
             })
             .collect();
         let request = InspectSharePartitionsRequest {
@@ -132,9 +135,15 @@ async fn inspect(
         answer.lent = lender
             .with_window(|window, _| window.lent_count())
             .unwrap_or(0);
-        answer.trouble = lock(&lender.trouble).as_ref().map(|reason| {
-            format!("Dead letters cannot be written, so their records are kept: {reason}.").into()
-        });
+        answer.trouble = lock(&lender.trouble)
+            .as_ref()
+            .map(|reason| problems::explain(reason).into());
+        if wanted.has_work {
+            // The group's settings may have changed.
+            lender.work.notify_one();
+        }
+    } else if wanted.has_work {
+        Lender::attach(cx, group, &replica).detach();
     }
     let led = partitions::open_view(cx, &replica, LeaderEpoch::ZERO).await?;
     answer.log_start_offset = log::start(&cx.broker, &replica, &led);

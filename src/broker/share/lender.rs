@@ -126,7 +126,10 @@ impl Lender {
     /// Tells a fetch where to read, or moves its session from the inbox to the line.
     pub(super) fn prospect(&self, inbox: &Arc<Inbox>, rules: ShareRules) -> Prospect {
         let mut state = lock(&self.state);
-        state.rules = rules;
+        if std::mem::replace(&mut state.rules, rules) != rules {
+            // A retry delay may now end earlier.
+            self.work.notify_one();
+        }
         let prospect = self.look(&state);
         if matches!(prospect, Prospect::Nothing | Prospect::Loading) {
             inbox.unlist(self.key());
@@ -249,11 +252,13 @@ impl Lender {
         self.enter(&mut lock(&self.state), Phase::Ended(refusal));
     }
 
-    /// Ends the lender if no session uses it and no work is left, and returns whether it did.
-    pub(super) fn retire(&self) -> bool {
+    /// Ends the lender if no session uses it and no work is left, and returns whether it did. With `may_abandon`, the work that is
+    /// left falls to the next leader.
+    pub(super) fn retire(&self, may_abandon: bool) -> bool {
         let mut state = lock(&self.state);
         let is_idle = state.session_count == 0
-            && !matches!(&state.phase, Phase::Serving(_, window) if !window.is_at_rest());
+            && (may_abandon
+                || !matches!(&state.phase, Phase::Serving(_, window) if !window.is_at_rest()));
         if is_idle {
             state.phase = Phase::Ended(None);
         }

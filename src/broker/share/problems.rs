@@ -12,15 +12,23 @@ use crate::Broker;
 
 /// The groups of this coordinator whose dead-letter topic is unusable. This needs no fetch, so it also works after a restart.
 pub(crate) fn of_settings(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
-    let found = image.configs().iter().filter_map(|(resource, _)| {
+    configured_groups(broker, image)
+        .filter_map(|group| Some(blocked(group, &mistake(broker, image, group)?)))
+        .collect()
+}
+
+/// The groups of this coordinator that have settings.
+pub(super) fn configured_groups<'a>(
+    broker: &'a Broker,
+    image: &'a MetadataImage,
+) -> impl Iterator<Item = &'a str> {
+    image.configs().iter().filter_map(move |(resource, _)| {
         let ConfigResource::Group(group) = resource else {
             return None;
         };
         let (_, coordinator) = broker.coordinators.locate(image, group)?;
-        coordinator.filter(|it| *it == broker.id)?;
-        Some(blocked(group, &mistake(broker, image, group)?))
-    });
-    found.collect()
+        (coordinator == Some(broker.id)).then_some(&**group)
+    })
 }
 
 /// The groups whose letters fail on this leader for any other reason.
@@ -42,7 +50,8 @@ pub(crate) fn of_lenders(broker: &Broker, image: &MetadataImage) -> Vec<Problem>
         .collect()
 }
 
-fn mistake(broker: &Broker, image: &MetadataImage, group: &str) -> Option<String> {
+/// Why the settings do not let the group write dead letters.
+pub(crate) fn mistake(broker: &Broker, image: &MetadataImage, group: &str) -> Option<String> {
     let config = settings_of(broker, image, group);
     if config.topic.is_empty() {
         return None;
@@ -56,4 +65,12 @@ fn blocked(group: &str, reason: &str) -> Problem {
         shortened(group)
     );
     Problem::new(Code::DeadLettersBlocked, message).affecting("group", [group])
+}
+
+/// Tells a client why a partition keeps dead records.
+pub(crate) fn explain(reason: &str) -> String {
+    format!(
+        "Dead letters cannot be written, so their records are kept: {reason}. \
+         A partition stops its deliveries once it keeps share.partition.max.record.locks records."
+    )
 }

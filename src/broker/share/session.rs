@@ -42,6 +42,8 @@ struct State {
     fetched: BTreeSet<Key>,
     /// The member may still hold records of a partition that it no longer fetches.
     lenders: BTreeMap<Key, Arc<Lender>>,
+    /// The lender of the latest rationed records, until the member is known to hold none of them alone.
+    rationed_by: Weak<Lender>,
 }
 
 /// Closes a session when its connection ends.
@@ -225,6 +227,23 @@ impl Session {
             lender.leave_line(&self.inbox);
             lender.detach();
         }
+    }
+
+    pub(super) fn note_ration(&self, lender: &Arc<Lender>) {
+        lock(&self.state).rationed_by = Arc::downgrade(lender);
+    }
+
+    /// Whether the member holds a record that is lent alone.
+    pub(super) fn is_isolated(&self) -> bool {
+        let mut state = lock(&self.state);
+        let lender = state.rationed_by.upgrade();
+        let isolates =
+            |it: Arc<Lender>| it.with_window(|window, rules| window.isolates(&self.member, rules));
+        let is_isolated = lender.and_then(isolates) == Some(true);
+        if !is_isolated {
+            state.rationed_by = Weak::new();
+        }
+        is_isolated
     }
 
     /// Runs `act` unless the session has ended, and keeps it from ending meanwhile.

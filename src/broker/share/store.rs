@@ -2,6 +2,7 @@
 
 use ottla_coordinator::group::share::StoreShare;
 use ottla_coordinator::share::Stored;
+use ottla_metadata::record::SHARE_RETRIES_SINCE;
 use ottla_metadata::{GROUP_TOPIC, MetadataImage};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::store_share_state::{StoreShareStateRequest, StoreShareStateResponse};
@@ -40,7 +41,7 @@ pub(super) async fn anywhere(broker: &Broker, store: StoreShare) -> Result<Store
         group_id: group.to_string().into(),
         topic_id: store.of.0.uuid(),
         partition: store.of.1.get(),
-        state: encode(&store.state)?.into(),
+        state: encode(broker, &store.state)?.into(),
     };
     let read = |response: StoreShareStateResponse<'_>| match response.error_code {
         ErrorCode::None => decode(&response.state),
@@ -55,8 +56,14 @@ pub(super) async fn anywhere(broker: &Broker, store: StoreShare) -> Result<Store
     })
 }
 
-pub(crate) fn encode(state: &Stored) -> Result<Vec<u8>, ErrorCode> {
-    versioned::encode(state, 0)
+/// Whether the cluster's feature level lets the coordinators store a tally.
+pub(crate) fn has_tally(broker: &Broker) -> bool {
+    broker.metadata.load().feature_level() >= SHARE_RETRIES_SINCE
+}
+
+/// Version 1 of a progress includes its tally.
+pub(crate) fn encode(broker: &Broker, state: &Stored) -> Result<Vec<u8>, ErrorCode> {
+    versioned::encode(state, has_tally(broker).into())
         .map(Vec::from)
         .map_err(|_| ErrorCode::InvalidRequest)
 }

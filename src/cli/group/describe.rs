@@ -30,7 +30,7 @@ pub(crate) struct Options {
 #[derive(Clone, Copy, Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "a flag each")]
 pub(super) struct Sections {
-    /// Show offsets and lag per partition, and the waiting, lent and dead records of a share group (default)
+    /// Show offsets and lag per partition, and the counts of waiting, lent and failed records of a share group (default)
     #[arg(long)]
     pub(super) offsets: bool,
     /// Show the members
@@ -118,6 +118,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
                 one.group.name
             ));
         }
+        if let Some(count @ 1..) = one.counts.and_then(|it| it.incomplete_letters) {
+            say(&format!(
+                "warning: group {}: the record's value is missing from {count} of its dead letters, because the record was too large or had been deleted",
+                one.group.name
+            ));
+        }
         for problem in &one.problems {
             say(&format!("warning: group {}: {problem}", one.group.name));
         }
@@ -195,7 +201,14 @@ async fn describe(client: &mut Client, name: &str) -> Result<Option<GroupDescrip
         counts: shared.map(|shared| Counts {
             waiting: share::total(&shared, |one| one.counts.waiting),
             lent: share::total(&shared, |one| one.counts.lent),
-            dead: share::total(&shared, |one| one.counts.dead),
+            dead: share::total_of_started(&shared, |counts| counts.dead),
+            delayed: share::total_of_started(&shared, |counts| counts.delayed),
+            expired: share::total_of_started(&shared, |counts| counts.expired),
+            redelivered: share::total_of_started(&shared, |counts| counts.redelivered),
+            timed_out: share::total_of_started(&shared, |counts| counts.timed_out),
+            incomplete_letters: share::total_of_started(&shared, |counts| {
+                counts.incomplete_letters
+            }),
         }),
         partitions,
         group,

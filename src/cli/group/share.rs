@@ -27,6 +27,14 @@ pub(crate) struct Counts {
     pub(crate) waiting: Option<i64>,
     pub(super) lent: Option<i64>,
     pub(super) dead: Option<i64>,
+    /// The part of the waiting records whose retry delay has not ended.
+    pub(super) delayed: Option<i64>,
+    /// The offsets that were deleted before the group had finished them.
+    pub(super) expired: Option<i64>,
+    pub(super) redelivered: Option<i64>,
+    /// The deliveries whose lock expired.
+    pub(super) timed_out: Option<i64>,
+    pub(super) incomplete_letters: Option<i64>,
 }
 
 #[derive(Debug)]
@@ -54,6 +62,11 @@ impl SharePartition {
                 waiting: lag.zip(lent).map(|(lag, lent)| (lag - lent).max(0)),
                 lent,
                 dead: known(found.dead),
+                delayed: known(found.delayed),
+                expired: known(found.expired),
+                redelivered: known(found.redelivered),
+                timed_out: known(found.timed_out),
+                incomplete_letters: known(found.incomplete_letters),
             },
             error: found.error_code,
             problem: found
@@ -95,6 +108,19 @@ pub(super) fn total(
 ) -> Option<i64> {
     let values = partitions.values().map(of);
     values.reduce(|sum, value| Some(sum?.saturating_add(value?)))?
+}
+
+/// The same for a count of failures, of which there are none in a partition that the group has not started to read.
+pub(super) fn total_of_started(
+    partitions: &SharePartitions,
+    of: fn(&Counts) -> Option<i64>,
+) -> Option<i64> {
+    let started = partitions
+        .values()
+        .filter(|it| it.start_offset.is_some() || it.error.is_error());
+    started
+        .map(|it| of(&it.counts))
+        .reduce(|sum, value| Some(sum?.saturating_add(value?)))?
 }
 
 pub(super) fn start_offsets(partitions: &SharePartitions) -> CommittedOffsets {

@@ -148,6 +148,10 @@ impl Description {
             "LENT",
             "DEAD",
             "MEMBERS",
+            "DELAYED",
+            "REDELIVERED",
+            "TIMED-OUT",
+            "EXPIRED",
         ]);
         for one in &self.groups {
             for row in &one.partitions {
@@ -165,6 +169,10 @@ impl Description {
                     &optional(counts.lent),
                     &optional(counts.dead),
                     &readers.count(),
+                    &optional(counts.delayed),
+                    &optional(counts.redelivered),
+                    &optional(counts.timed_out),
+                    &optional(counts.expired),
                 ]);
             }
         }

@@ -180,4 +180,9 @@ pub enum FeatureErrorKind {
         "A mirror logs in with OAUTHBEARER or a reference to a secret: give it other credentials, or delete it."
     )]
     HasMirrorLogin,
+    /// Older releases would reject every change to the settings of such a group.
+    #[error(
+        "Share groups would lose their retry delays: unset share.retry.delay.ms and share.retry.delay.max.ms first, or ask for an unsafe downgrade."
+    )]
+    LosesRetryDelays,
 }

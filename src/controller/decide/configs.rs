@@ -169,13 +169,18 @@ fn alter_one(
         ConfigResource::Group(_) => {
             let new = group_keys::check(&new, &settings.consumer_groups)?;
             settings.share_groups.check(&new)?;
-            let (level, needed) = (image.feature_level(), SHARE_GROUPS_SINCE);
-            if level < needed
-                && new
-                    .keys()
-                    .any(|key| share::is_key(key) && !old.contains_key(key))
+            let (level, added) = (
+                image.feature_level(),
+                new.keys().filter(|key| !old.contains_key(*key)),
+            );
+            if let Some(needed) = added.filter_map(|key| share::level_of(key)).max()
+                && level < needed
             {
-                let what = "Settings of share groups";
+                let what = if needed == SHARE_GROUPS_SINCE {
+                    "Settings of share groups"
+                } else {
+                    "Retry delays of share groups"
+                };
                 return Err(AlterConfigsError::Level {
                     what,
                     needed,

@@ -170,14 +170,8 @@ fn update_one(
             }
             records.extend(removals);
             // Below the level of group settings, they are all removed above.
-            if (GROUP_CONFIGS_SINCE..SHARE_GROUPS_SINCE).contains(&wanted) {
-                let (_, mut removals) = beyond(image, |it| matches!(it, ConfigResource::Group(_)));
-                removals
-                    .retain(|it| matches!(it, Record::Config { key, .. } if share::is_key(key)));
-                if !removals.is_empty() && change == FeatureChange::SafeDowngrade {
-                    return Err(FeatureErrorKind::LosesShareGroups);
-                }
-                records.extend(removals);
+            if wanted >= GROUP_CONFIGS_SINCE {
+                records.extend(remove_share_settings(image, wanted, change)?);
             }
             if wanted < KEPT_TOPICS_SINCE {
                 records.extend(purge_all(image, change)?);
@@ -193,6 +187,25 @@ fn update_one(
     }
     records.push(level_of(wanted));
     Ok(records)
+}
+
+/// The facts that remove the settings of share groups which the level `wanted` does not have.
+fn remove_share_settings(
+    image: &MetadataImage,
+    wanted: u16,
+    change: FeatureChange,
+) -> Result<Vec<Record>, FeatureErrorKind> {
+    let (_, mut removals) = beyond(image, |it| matches!(it, ConfigResource::Group(_)));
+    removals.retain(
+        |it| matches!(it, Record::Config { key, .. } if share::level_of(key) > Some(wanted)),
+    );
+    if removals.is_empty() || change != FeatureChange::SafeDowngrade {
+        Ok(removals)
+    } else if wanted < SHARE_GROUPS_SINCE {
+        Err(FeatureErrorKind::LosesShareGroups)
+    } else {
+        Err(FeatureErrorKind::LosesRetryDelays)
+    }
 }
 
 fn check_agreement(image: &MetadataImage) -> Result<(), FeatureErrorKind> {

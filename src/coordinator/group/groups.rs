@@ -398,7 +398,7 @@ impl Groups {
             }
             Request::StoreShare(store) => {
                 let id = store.group.clone();
-                let answer = self.store_share(store, &mut fx);
+                let answer = self.store_share(cx.image, store, &mut fx);
                 fx.answer(ask, Response::StoreShare(answer));
                 id
             }
@@ -716,23 +716,30 @@ impl Groups {
         }
     }
 
-    fn store_share(&mut self, store: StoreShare, fx: &mut Effects) -> Result<Stored, GroupError> {
+    fn store_share(
+        &mut self,
+        image: &MetadataImage,
+        store: StoreShare,
+        fx: &mut Effects,
+    ) -> Result<Stored, GroupError> {
         let StoreShare { group, of, state } = store;
         let is_save = state.progress.is_some();
         let answer = self
             .share(&group, false)
-            .and_then(|share| share.store(of, state, fx));
+            .and_then(|share| share.store(image, of, state, fx));
         // A leader drops its locks when a save is refused. Repeating the stored fact keeps a deposed coordinator from causing that.
         if is_save && answer.is_err() {
-            let stored = self
-                .share(&group, false)
-                .ok()
-                .and_then(|share| share.written(of));
-            write_all(
-                &group,
-                vec![Fact::Share(ShareFact::Partition(of, stored))],
-                fx,
-            );
+            if let Ok(share) = self.share(&group, false)
+                && let Some(stored) = share.written(of)
+            {
+                share.write_state(image, of, &stored, fx);
+            } else {
+                write_all(
+                    &group,
+                    vec![Fact::Share(ShareFact::Partition(of, None))],
+                    fx,
+                );
+            }
         }
         answer
     }

@@ -1,9 +1,7 @@
 //! A share group at its coordinator: its members, their assignment, and its progress in each partition (decision 0041).
 //!
-//! Members share partitions, so a new assignment takes effect with each member's next heartbeat and nothing is revoked first.
-//! The target assignment is not stored. A new coordinator derives it from what the members have.
+//! Every member gets all partitions of its topics, so a member that hangs or is gone keeps no partition from the others.
 
-mod assignor;
 mod members;
 mod messages;
 mod offsets;
@@ -16,9 +14,9 @@ use super::effects::Effects;
 use super::error::GroupError;
 use super::names::{GroupId, MemberId};
 use super::record::{Fact, Record};
-use super::request::{Listed, Partitions};
+use super::request::Listed;
 use crate::core::deadlines::Deadlines;
-use crate::share::Stored;
+use crate::share::Logged;
 
 pub use messages::{
     AlterShareOffsets, DeleteShareOffsets, DescribeShare, FetchShareOffsets, ShareDescribed,
@@ -31,10 +29,9 @@ pub(super) struct ShareGroup {
     id: GroupId,
     value: ShareGroupValue,
     members: BTreeMap<MemberId, ShareMember>,
-    partitions: BTreeMap<SharePartition, Stored>,
-    target: BTreeMap<MemberId, Partitions>,
-    /// Whether members or topics have changed since the target was computed.
-    is_target_stale: bool,
+    partitions: BTreeMap<SharePartition, Logged>,
+    /// Whether topics may have been created since the last heartbeat.
+    has_new_metadata: bool,
     sessions: Deadlines<MemberId>,
 }
 
@@ -48,8 +45,7 @@ impl ShareGroup {
             },
             members: BTreeMap::new(),
             partitions: BTreeMap::new(),
-            target: BTreeMap::new(),
-            is_target_stale: true,
+            has_new_metadata: true,
             sessions: Deadlines::default(),
         }
     }
@@ -60,7 +56,14 @@ impl ShareGroup {
             ShareFact::Group(None) => {}
             ShareFact::Member(id, Some(member)) => drop(self.members.insert(id, member)),
             ShareFact::Member(id, None) => drop(self.members.remove(&id)),
-            ShareFact::Partition(of, Some(stored)) => drop(self.partitions.insert(of, stored)),
+            ShareFact::Partition(of, Some(stored)) => {
+                self.partitions.entry(of).or_default().set_snapshot(stored);
+            }
+            ShareFact::Supplement(of, supplement) => {
+                if let Some(logged) = self.partitions.get_mut(&of) {
+                    logged.set_supplement(supplement);
+                }
+            }
             ShareFact::Partition(of, None) => drop(self.partitions.remove(&of)),
         }
     }
@@ -78,7 +81,7 @@ impl ShareGroup {
     }
 
     pub(super) fn metadata_changed(&mut self) {
-        self.is_target_stale = true;
+        self.has_new_metadata = true;
     }
 
     pub(super) fn next_deadline(&self) -> Option<MonoMillis> {
@@ -95,11 +98,8 @@ impl ShareGroup {
 
     /// The records that delete a group without members.
     pub(super) fn tombstones(&self) -> Vec<Fact> {
-        let partitions = self
-            .partitions
-            .keys()
-            .map(|of| ShareFact::Partition(*of, None));
-        partitions
+        self.partition_tombstones(&|_| true)
+            .into_iter()
             .chain([ShareFact::Group(None)])
             .map(Fact::Share)
             .collect()

@@ -1,5 +1,7 @@
 //! The replicated state of a share group in one partition, and the epochs that fence its writers.
 
+use std::ops::Range;
+
 /// Why a record is not delivered again although nobody has accepted it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
@@ -15,6 +17,8 @@ pub enum Fate {
     /// Its dead letter has to be written.
     Dying(Cause),
     Finished,
+    /// It has to be delivered after its retry delay, which the next leader starts again.
+    Delayed,
 }
 
 /// Neighbouring offsets in the same state.
@@ -25,6 +29,20 @@ pub struct Span {
     pub fate: Fate,
     /// The deliveries that have failed.
     pub failures: i8,
+}
+
+/// What has gone wrong in a partition since the last reset. The coordinator stores it from feature level 17 on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Tally {
+    /// The deliveries that followed a failed one.
+    pub redelivered: i64,
+    /// The deliveries whose lock expired.
+    pub timed_out: i64,
+    /// The offsets that were deleted from the log while they were waiting.
+    pub expired: i64,
+    /// The dead letters that should have a copy of their record and lack it.
+    pub incomplete_letters: i64,
 }
 
 /// How far a group has come in a partition. Locks are not a part of it.
@@ -38,6 +56,7 @@ pub struct Progress {
     pub dead: i64,
     /// The states from `start` on. All later offsets are open.
     pub spans: Vec<Span>,
+    pub tally: Tally,
 }
 
 impl Progress {
@@ -48,20 +67,33 @@ impl Progress {
             log_epoch: -1,
             dead: 0,
             spans: Vec::new(),
+            tally: Tally::default(),
         }
     }
 
     /// The number of unfinished offsets in a log with these bounds.
     pub fn lag(&self, log_start: i64, log_end: i64) -> i64 {
-        let within = |first: i64, end: i64| (end.min(log_end) - first.max(log_start)).max(0);
-        let (mut first, mut lag) = (self.start, 0);
-        for span in &self.spans {
-            if span.fate != Fate::Finished {
-                lag += within(first, span.end);
+        self.count(log_start..log_end, |fate| fate != Fate::Finished)
+    }
+
+    /// The number of offsets in a range, from the start offset on, whose fate is wanted.
+    pub fn count(&self, range: Range<i64>, is_wanted: impl Fn(Fate) -> bool) -> i64 {
+        let spans = self.spans.iter().map(|span| (span.end, span.fate));
+        let (mut first, mut count) = (self.start, 0);
+        for (end, fate) in spans.chain([(range.end, Fate::Open)]) {
+            if is_wanted(fate) {
+                count += (end.min(range.end) - first.max(range.start)).max(0);
             }
-            first = span.end;
+            first = end;
         }
-        lag + within(first, log_end)
+        count
+    }
+
+    /// Whether the leader has something to do even if no member fetches: it must write dead letters or time a retry delay.
+    pub fn has_work(&self) -> bool {
+        self.spans
+            .iter()
+            .any(|span| matches!(span.fate, Fate::Dying(_) | Fate::Delayed))
     }
 }
 

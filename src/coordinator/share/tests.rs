@@ -1,5 +1,7 @@
 //! The rules of a window that the simulator's checks leave open: how much is lent, and which error an acknowledgement gets.
 
+use std::time::Duration;
+
 use ottla_config::share::{ShareGroupConfig, ShareRules};
 use ottla_storage::time::MonoMillis;
 
@@ -33,10 +35,16 @@ impl Queue {
                 is_deliverable: true,
             })
             .collect();
-        let Some(reserved) = self
-            .0
-            .reserve(0, &batches, Appetite { records, is_strict }, &self.1)
-        else {
+        let Some(reserved) = self.0.reserve(
+            0,
+            &batches,
+            Appetite {
+                records,
+                is_strict,
+                has_records: false,
+            },
+            &self.1,
+        ) else {
             return Vec::new();
         };
         self.save();
@@ -73,23 +81,57 @@ fn limits_end_at_a_batch_unless_they_are_strict_and_a_slow_record_stalls_nothing
     assert_eq!(queue.fetch(500, true), [(24, 42, 1)]);
 }
 
+/// With a limit of 2, the whole batch used to die.
 #[test]
 fn c6_a_record_that_crashes_its_consumer_takes_no_neighbour_along() {
-    let mut queue = queue();
-    while let [(first, .., count), ..] = queue.fetch(8, false)[..] {
-        let last = first + queue.0.lent_count() - 1;
-        assert!(count < 5 || first == last);
-        let verdict = if (first..=last).contains(&2) { 2 } else { 1 };
-        queue.ack(&[(first, last, &[verdict])]).unwrap();
-    }
-    assert_eq!(
-        queue.0.dead_letters().1,
-        [DeadLetters {
+    for limit in 2..=25 {
+        let mut queue = queue();
+        queue.1.delivery_limit = limit;
+        while let lent @ [_, ..] = &queue.fetch(500, false)[..] {
+            let is_bad = lent.iter().any(|it| (it.0..=it.1).contains(&2));
+            for &(first, last, _) in lent {
+                queue
+                    .ack(&[(first, last, &[if is_bad { 2 } else { 1 }])])
+                    .unwrap();
+            }
+        }
+        let bad = DeadLetters {
             offsets: 2..3,
-            delivery_count: 5,
-            cause: Cause::DeliveryLimit
-        }]
-    );
+            delivery_count: limit,
+            cause: Cause::DeliveryLimit,
+        };
+        assert_eq!(queue.0.dead_letters().1, [bad]);
+        assert_eq!(queue.save().lag(0, 80), 1);
+    }
+}
+
+#[test]
+fn a_retry_delay_doubles_up_to_its_maximum_and_outlasts_the_leader() {
+    let mut queue = queue();
+    (queue.1.retry_delay, queue.1.retry_delay_max) =
+        (Duration::from_secs(1), Duration::from_secs(5));
+    for (count, delay) in (1..).zip([1000, 2000, 4000, 5000]) {
+        assert_eq!(queue.fetch(1, true), [(0, 0, count)]);
+        queue.ack(&[(0, 0, &[2])]).unwrap();
+        queue.0 = Window::new(Claim::default(), &queue.save(), 80);
+        for (millis, next) in [(0, 1), (delay - 1, 1), (delay, 0)] {
+            queue.0.expire(MonoMillis::from_millis(millis), &queue.1);
+            assert_eq!(queue.0.next_offset(&queue.1), Some(next));
+        }
+    }
+    let progress = queue.save();
+    assert!(!progress.has_work(), "the next leader must not wait again");
+    assert_eq!(progress.tally.redelivered, 3);
+}
+
+#[test]
+fn delayed_records_do_not_hold_up_new_ones() {
+    let mut queue = queue();
+    queue.1.retry_delay = Duration::from_secs(1);
+    assert_eq!(queue.fetch(500, true), [(0, 19, 1)]);
+    queue.0.expire(queue.0.next_deadline().unwrap(), &queue.1);
+    assert_eq!(queue.save().tally.timed_out, 20);
+    assert_eq!(queue.fetch(500, true), [(20, 39, 1)]);
 }
 
 #[test]

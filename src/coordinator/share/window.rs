@@ -8,20 +8,27 @@
 use std::ops::Range;
 
 use ottla_config::share::ShareRules;
+use ottla_storage::pace::Backoff;
 use ottla_storage::time::MonoMillis;
 
 use super::acknowledgements::{AckError, Acknowledgements, Verdict};
-use super::progress::{Cause, Claim, Fate, Progress, Revision, Span, Stored};
+use super::progress::{Cause, Claim, Fate, Progress, Revision, Span, Stored, Tally};
 use crate::group::names::MemberId;
 
 /// How many records a fetch may get beyond its limits, so that it ends with a whole batch.
 const OVERSHOOT_MAX: i64 = 10_000;
+/// This many delayed records do not count towards the limit on locks, so that they do not hold up new records.
+const DELAYED_MAX: i64 = 10_000;
+/// How many records are lent together in the delivery before they are lent alone.
+const SMALL_RATION: i64 = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
     Available,
     Reserved(Revision),
     Lent(MemberId, MonoMillis),
+    /// The record has waited for its retry delay since this time. The next [`Window::expire`] fills in a missing time.
+    Delayed(Option<MonoMillis>),
     Dying(Cause),
     Finished,
 }
@@ -56,11 +63,32 @@ impl Run {
 
     fn fail(&mut self, rules: &ShareRules) {
         self.failures = self.failures.saturating_add(1);
-        self.state = if self.failures < rules.delivery_limit {
+        self.state = if self.failures >= rules.delivery_limit {
+            State::Dying(Cause::DeliveryLimit)
+        } else if rules.retry_delay.is_zero() {
             State::Available
         } else {
-            State::Dying(Cause::DeliveryLimit)
+            State::Delayed(None)
         };
+    }
+
+    /// When the retry delay ends. It follows the current rules, so that an operator can shorten it.
+    fn retry_time(&self, rules: &ShareRules) -> Option<MonoMillis> {
+        let State::Delayed(since) = self.state else {
+            return None;
+        };
+        let mut backoff = Backoff::new(rules.retry_delay, rules.retry_delay_max);
+        for _ in 1..self.failures {
+            backoff.fail();
+        }
+        Some(since?.saturating_add(backoff.pause()))
+    }
+
+    fn overdue_holder(&self, now: MonoMillis) -> Option<&MemberId> {
+        match &self.state {
+            State::Lent(holder, until) if *until <= now => Some(holder),
+            _ => None,
+        }
     }
 }
 
@@ -78,6 +106,8 @@ pub struct Appetite {
     pub records: i64,
     /// Whether the limit also holds in the middle of a batch.
     pub is_strict: bool,
+    /// Whether the fetch already has records of another partition. It then gets no rationed ones.
+    pub has_records: bool,
 }
 
 /// Records that are set aside for a fetch, until [`Window::hand_over`] or [`Window::cancel`].
@@ -87,6 +117,8 @@ pub struct Reservation {
     /// From the first reserved offset to the last.
     pub offsets: Range<i64>,
     pub count: i64,
+    /// Whether these records have failed so often that the fetch must get no others, from any partition.
+    pub is_rationed: bool,
 }
 
 /// Records that a member has received.
@@ -111,6 +143,7 @@ pub struct Window {
     start: i64,
     runs: Vec<Run>,
     dead: i64,
+    tally: Tally,
     revision: Revision,
     saved: Revision,
 }
@@ -126,6 +159,7 @@ impl Window {
         for span in &progress.spans {
             let state = match span.fate {
                 Fate::Open => State::Available,
+                Fate::Delayed => State::Delayed(None),
                 Fate::Dying(cause) => State::Dying(cause),
                 Fate::Finished => State::Finished,
             };
@@ -144,6 +178,7 @@ impl Window {
             start,
             runs,
             dead: progress.dead,
+            tally: progress.tally,
             revision: Revision(0),
             saved: Revision(0),
         }
@@ -165,6 +200,7 @@ impl Window {
             count += (run.offsets.end.min(log_start) - run.offsets.start).max(0);
         }
         if count > 0 {
+            self.tally.expired = self.tally.expired.saturating_add(count);
             self.touch();
             let deleted = self.start..log_start;
             self.take_available(&[(deleted, None)]);
@@ -187,7 +223,8 @@ impl Window {
         let mut available = runs.filter(|run| run.state == State::Available).peekable();
         let overshoot = if appetite.is_strict { 0 } else { OVERSHOOT_MAX };
         let (mut room, mut count, mut at) = (self.room(rules), 0, from.max(self.start));
-        let mut edits = Vec::new();
+        // All records of a fetch have the same ration, which the first one decides.
+        let (mut edits, mut fetch_ration) = (Vec::new(), None);
         'batches: for Extent {
             offsets,
             is_deliverable,
@@ -225,15 +262,19 @@ impl Window {
                     };
                     room -= taken;
                 }
-                let ration = ration(run.failures, offsets.end - offsets.start, rules);
-                if let Some(ration) = ration {
-                    taken = if count == 0 { taken.min(ration) } else { 0 };
+                let ration = ration(run.failures, rules);
+                if count == 0 && !appetite.has_records {
+                    fetch_ration = ration;
                 }
+                if ration != fetch_ration {
+                    break 'batches;
+                }
+                taken = ration.map_or(taken, |ration| taken.min(ration - count));
                 if taken > 0 {
                     edits.push((at..at + taken, Some(revision)));
                     (at, count) = (at + taken, count + taken);
                 }
-                if taken < whole || ration.is_some() {
+                if taken < whole {
                     break 'batches;
                 }
             }
@@ -251,6 +292,7 @@ impl Window {
             revision,
             offsets,
             count,
+            is_rationed: fetch_ration.is_some(),
         })
     }
 
@@ -271,6 +313,13 @@ impl Window {
                     delivery_count: run.failures.saturating_add(1),
                 });
             }
+        }
+        for Lent { offsets, .. } in lent.iter().filter(|it| it.delivery_count > 1) {
+            self.tally.redelivered = self
+                .tally
+                .redelivered
+                .saturating_add(offsets.end - offsets.start);
+            self.touch();
         }
         self.cancel(reservation);
         lent
@@ -337,15 +386,58 @@ impl Window {
 
     /// Takes back everything that a member holds.
     pub fn release(&mut self, member: &MemberId, rules: &ShareRules) {
-        self.fail_where(&|run| run.is_held_by(member), rules);
+        if self.runs.iter().any(|run| run.is_held_by(member)) {
+            for run in self.runs.iter_mut().filter(|run| run.is_held_by(member)) {
+                run.fail(rules);
+            }
+            self.touch();
+            self.tidy();
+        }
     }
 
-    /// Takes back the records whose locks have expired.
+    /// Takes back the records whose locks have expired, and starts and ends retry delays. It must be called after every change.
     pub fn expire(&mut self, now: MonoMillis, rules: &ShareRules) {
-        self.fail_where(
-            &|run| matches!(run.state, State::Lent(_, until) if until <= now),
-            rules,
-        );
+        let mut has_changed = false;
+        for run in &mut self.runs {
+            if run.overdue_holder(now).is_some() {
+                self.tally.timed_out = self.tally.timed_out.saturating_add(run.len());
+                run.fail(rules);
+                has_changed = true;
+            }
+            if run.state == State::Delayed(None) {
+                run.state = State::Delayed(Some(now));
+            }
+            if run.retry_time(rules).is_some_and(|at| at <= now) {
+                run.state = State::Available;
+                has_changed = true;
+            }
+        }
+        if has_changed {
+            self.touch();
+            self.tidy();
+        }
+    }
+
+    /// A member from which [`Window::expire`] would take records back, with the first of their offsets.
+    pub fn overdue(&self, now: MonoMillis) -> Option<(MemberId, i64)> {
+        self.runs
+            .iter()
+            .find_map(|run| Some((run.overdue_holder(now)?.clone(), run.offsets.start)))
+    }
+
+    /// Whether a member holds a record that is lent alone.
+    pub fn isolates(&self, member: &MemberId, rules: &ShareRules) -> bool {
+        self.runs
+            .iter()
+            .any(|run| run.is_held_by(member) && ration(run.failures, rules) == Some(1))
+    }
+
+    /// When the next retry delay ends.
+    pub fn next_retry(&self, rules: &ShareRules) -> Option<MonoMillis> {
+        self.runs
+            .iter()
+            .filter_map(|run| run.retry_time(rules))
+            .min()
     }
 
     /// When the next lock expires.
@@ -384,6 +476,11 @@ impl Window {
         self.touch();
     }
 
+    /// Counts letters that were written without the copy of their record. The save after [`Window::bury`] stores the count.
+    pub fn count_incomplete_letters(&mut self, count: i64) {
+        self.tally.incomplete_letters = self.tally.incomplete_letters.saturating_add(count);
+    }
+
     /// How many records the members hold.
     pub fn lent_count(&self) -> i64 {
         self.runs
@@ -417,6 +514,7 @@ impl Window {
         for run in &self.runs {
             let fate = match run.state {
                 State::Available | State::Reserved(_) | State::Lent(..) => Fate::Open,
+                State::Delayed(_) => Fate::Delayed,
                 State::Dying(cause) => Fate::Dying(cause),
                 State::Finished => Fate::Finished,
             };
@@ -431,6 +529,7 @@ impl Window {
             start: self.start,
             log_epoch: self.claim.leader_epoch,
             dead: self.dead,
+            tally: self.tally,
             spans,
         };
         Some(Stored {
@@ -455,17 +554,12 @@ impl Window {
 
     fn room(&self, rules: &ShareRules) -> i64 {
         let unfinished = self.runs.iter().filter(|run| run.state != State::Finished);
-        rules.locks_max - unfinished.map(Run::len).sum::<i64>()
-    }
-
-    fn fail_where(&mut self, has_failed: &dyn Fn(&Run) -> bool, rules: &ShareRules) {
-        if self.runs.iter().any(has_failed) {
-            for run in self.runs.iter_mut().filter(|run| has_failed(run)) {
-                run.fail(rules);
-            }
-            self.touch();
-            self.tidy();
-        }
+        let delayed = self
+            .runs
+            .iter()
+            .filter(|run| matches!(run.state, State::Delayed(_)));
+        let exempt = delayed.map(Run::len).sum::<i64>().min(DELAYED_MAX);
+        rules.locks_max + exempt - unfinished.map(Run::len).sum::<i64>()
     }
 
     /// Reserves the available offsets in the ranges that have a revision, and finishes those in the others.
@@ -527,16 +621,16 @@ impl Window {
     }
 }
 
-/// How many records of a batch are lent together, and without any others, after this many failures. The groups get smaller, so
-/// that a record which crashes its consumer does not use up the deliveries of its neighbours.
-fn ration(failures: i8, batch_len: i64, rules: &ShareRules) -> Option<i64> {
+/// How many records are lent together, and without any others, after this many failures. The groups get smaller, so that a record
+/// which crashes its consumer does not use up the deliveries of its neighbours.
+///
+/// If the limit leaves room for it, a record is alone twice, because a client may merge the responses of two brokers into one poll.
+fn ration(failures: i8, rules: &ShareRules) -> Option<i64> {
     let limit = rules.delivery_limit;
-    let threshold = (limit - limit / 2).max(2);
-    if failures < threshold {
-        None
-    } else if failures >= limit - 1 {
+    let alone_from = if limit > 3 { limit - 2 } else { limit - 1 };
+    if failures >= alone_from {
         Some(1)
     } else {
-        Some((batch_len >> (failures - threshold + 1)).max(1))
+        (failures > 0 && failures == alone_from - 1).then_some(SMALL_RATION)
     }
 }

@@ -180,6 +180,11 @@ pub struct DescribeShareGroupOffsetsResponsePartition<'a> {
     pub end_offset: i64,
     pub lent: i64,
     pub dead: i64,
+    pub delayed: i64,
+    pub redelivered: i64,
+    pub timed_out: i64,
+    pub expired: i64,
+    pub incomplete_letters: i64,
 }
 
 impl Default for DescribeShareGroupOffsetsResponsePartition<'_> {
@@ -194,6 +199,11 @@ impl Default for DescribeShareGroupOffsetsResponsePartition<'_> {
             end_offset: -1,
             lent: -1,
             dead: -1,
+            delayed: -1,
+            redelivered: -1,
+            timed_out: -1,
+            expired: -1,
+            incomplete_letters: -1,
         }
     }
 }
@@ -214,6 +224,11 @@ impl<'a> DescribeShareGroupOffsetsResponsePartition<'a> {
                 31000 if v >= 1 => m.end_offset = r.i64()?,
                 31001 if v >= 1 => m.lent = r.i64()?,
                 31002 if v >= 1 => m.dead = r.i64()?,
+                31003 if v >= 1 => m.delayed = r.i64()?,
+                31004 if v >= 1 => m.redelivered = r.i64()?,
+                31005 if v >= 1 => m.timed_out = r.i64()?,
+                31006 if v >= 1 => m.expired = r.i64()?,
+                31007 if v >= 1 => m.incomplete_letters = r.i64()?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -233,7 +248,12 @@ impl<'a> DescribeShareGroupOffsetsResponsePartition<'a> {
         let has_end_offset = v >= 1 && self.end_offset != -1;
         let has_lent = v >= 1 && self.lent != -1;
         let has_dead = v >= 1 && self.dead != -1;
-        w.tag_count(&[has_end_offset, has_lent, has_dead]);
+        let has_delayed = v >= 1 && self.delayed != -1;
+        let has_redelivered = v >= 1 && self.redelivered != -1;
+        let has_timed_out = v >= 1 && self.timed_out != -1;
+        let has_expired = v >= 1 && self.expired != -1;
+        let has_incomplete_letters = v >= 1 && self.incomplete_letters != -1;
+        w.tag_count(&[has_end_offset, has_lent, has_dead, has_delayed, has_redelivered, has_timed_out, has_expired, has_incomplete_letters]);
         if has_end_offset {
             w.tag(31000, |w| w.i64(self.end_offset));
         }
@@ -242,6 +262,21 @@ impl<'a> DescribeShareGroupOffsetsResponsePartition<'a> {
         }
         if has_dead {
             w.tag(31002, |w| w.i64(self.dead));
+        }
+        if has_delayed {
+            w.tag(31003, |w| w.i64(self.delayed));
+        }
+        if has_redelivered {
+            w.tag(31004, |w| w.i64(self.redelivered));
+        }
+        if has_timed_out {
+            w.tag(31005, |w| w.i64(self.timed_out));
+        }
+        if has_expired {
+            w.tag(31006, |w| w.i64(self.expired));
+        }
+        if has_incomplete_letters {
+            w.tag(31007, |w| w.i64(self.incomplete_letters));
         }
     }
 }

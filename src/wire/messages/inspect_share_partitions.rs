@@ -38,6 +38,7 @@ impl<'a> InspectSharePartitionsRequest<'a> {
 pub struct WantedPartition {
     pub topic_id: Uuid,
     pub partition: i32,
+    pub has_work: bool,
 }
 
 impl WantedPartition {
@@ -45,14 +46,24 @@ impl WantedPartition {
         let mut m = Self::default();
         m.topic_id = r.uuid()?;
         m.partition = r.i32()?;
-        r.skip_tags()?;
+        r.tags(|r, tag| {
+            match tag {
+                0 => m.has_work = r.bool()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(m)
     }
 
     fn encode(&self, w: &mut Writer, v: i16) {
         w.uuid(self.topic_id);
         w.i32(self.partition);
-        w.no_tags();
+        let has_has_work = self.has_work;
+        w.tag_count(&[has_has_work]);
+        if has_has_work {
+            w.tag(0, |w| w.bool(self.has_work));
+        }
     }
 }
 

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use ottla::config::GroupConfig;
 use ottla::coordinator::batch::{self, LogRecord as _};
 use ottla::coordinator::core::{AskId, Cx, Event};
-use ottla::coordinator::group::record::Record;
+use ottla::coordinator::group::record::{Fact, Record};
 use ottla::coordinator::group::request::{Request, Response};
+use ottla::coordinator::group::share::ShareFact;
 use ottla::coordinator::{GroupMachine, Machine as _, Output};
 use ottla::metadata::MetadataImage;
+use ottla::metadata::record::{self, Entry, FEATURE, FEATURE_MAX};
 use ottla_storage::Offset;
 use ottla_storage::batch::BatchView;
 use ottla_storage::time::{MonoMillis, WallMillis};
@@ -38,6 +40,23 @@ fn offset(count: usize) -> Offset {
 }
 
 impl Coordinator {
+    pub(super) fn new() -> Self {
+        let records = vec![record::Record::FeatureLevel {
+            name: FEATURE.to_owned(),
+            level: FEATURE_MAX,
+        }];
+        let image = MetadataImage::default()
+            .apply(&Entry {
+                decided_on: 0,
+                records,
+            })
+            .image;
+        Self {
+            image,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn has_deposed(&self) -> bool {
         self.deposed.is_some()
     }
@@ -85,7 +104,7 @@ impl Coordinator {
         self.log.truncate(kept);
         if rng.chance(50) {
             ledger.note("compacted load", 0);
-            self.compact()?;
+            self.compact(ledger)?;
         }
         self.committed = self.log.len();
         self.deposed = Some(std::mem::take(&mut self.current));
@@ -97,7 +116,7 @@ impl Coordinator {
         Ok(())
     }
 
-    fn compact(&mut self) -> Checked {
+    fn compact(&mut self, ledger: &mut Ledger) -> Checked {
         let mut records: Vec<Record> = Vec::new();
         for bytes in &self.log {
             batch::replay(
@@ -105,6 +124,13 @@ impl Coordinator {
                 &mut |record| records.push(record),
             )
             .map_err(malformed)?;
+        }
+        let is_supplement = |it: &Record| matches!(it.fact, Fact::Share(ShareFact::Supplement(..)));
+        if records
+            .last_chunk::<2>()
+            .is_some_and(|last| last.iter().all(is_supplement))
+        {
+            ledger.note("load of changes since a snapshot", 0);
         }
         let mut last = BTreeMap::new();
         for (position, record) in records.into_iter().enumerate() {

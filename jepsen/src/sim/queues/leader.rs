@@ -69,6 +69,12 @@ impl Lender {
         };
         self.fetches.push((reserved.revision, member, ledger.now));
         require(
+            !(appetite.has_records && reserved.is_rationed),
+            "delivery",
+            from,
+            "is rationed, but joins the records of another partition",
+        )?;
+        require(
             !appetite.is_strict || reserved.count <= appetite.records,
             "delivery",
             from,
@@ -140,7 +146,20 @@ impl Lender {
             if lent.is_empty() {
                 ledger.note("fetch given up", 0);
             }
+            let count: i64 = lent
+                .iter()
+                .map(|it| it.offsets.end - it.offsets.start)
+                .sum();
             for range in lent {
+                if range.delivery_count == ledger.rules.delivery_limit {
+                    ledger.note("last delivery", range.offsets.start);
+                    require(
+                        count == 1,
+                        "delivery",
+                        range.offsets.start,
+                        "is not alone in its last delivery",
+                    )?;
+                }
                 for offset in range.offsets {
                     ledger.lent(self.term, offset, member, range.delivery_count, asked_at)?;
                     held[member].push(offset);

@@ -53,6 +53,7 @@ pub(super) struct Ledger {
     pub(super) story: Option<Vec<String>>,
     lives: BTreeMap<(usize, i64), Life>,
     locks: BTreeMap<(Term, i64), (usize, MonoMillis)>,
+    releases: BTreeMap<(Term, i64), MonoMillis>,
 }
 
 pub(super) fn require(holds: bool, rule: &'static str, offset: i64, text: &str) -> Checked {
@@ -75,6 +76,7 @@ impl Ledger {
             story: is_told.then(Vec::new),
             lives: BTreeMap::new(),
             locks: BTreeMap::new(),
+            releases: BTreeMap::new(),
         }
     }
 
@@ -169,6 +171,18 @@ impl Ledger {
             offset,
             "is lent beyond the delivery limit",
         )?;
+        if let Some(at) = self.releases.remove(&(term, offset))
+            && !self.rules.retry_delay.is_zero()
+        {
+            self.note("record lent after a delay", offset);
+            let delay = (self.rules.retry_delay * (1 << count) / 4).min(self.rules.retry_delay_max);
+            require(
+                self.now.since(at) >= delay,
+                "delivery",
+                offset,
+                "is lent before its retry delay has ended",
+            )?;
+        }
         self.lock(term, offset, member);
         let life = self.life(term, offset);
         life.deliveries += 1;
@@ -204,7 +218,10 @@ impl Ledger {
         };
         match kind {
             ACCEPT => self.life(term, offset).is_accepted = true,
-            RELEASE => self.note("record released", offset),
+            RELEASE => {
+                self.note("record released", offset);
+                self.releases.insert((term, offset), self.now);
+            }
             REJECT => {
                 self.note("record rejected", offset);
                 self.life(term, offset).is_rejected = true;

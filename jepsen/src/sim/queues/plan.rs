@@ -85,6 +85,9 @@ impl Simulated for Plan {
         "batch compacted away",
         "marker or aborted batch",
         "start offset reset",
+        "record lent after a delay",
+        "last delivery",
+        "load of changes since a snapshot",
     ];
 
     fn draw(seed: u64, events: usize) -> Self {
@@ -93,6 +96,8 @@ impl Simulated for Plan {
             lock_duration: Duration::from_secs(1),
             delivery_limit: [2, 3, 5][rng.index(3)],
             locks_max: [5, 20, 100][rng.index(3)],
+            retry_delay: Duration::from_millis([0, 0, 50, 2000][rng.index(4)]),
+            retry_delay_max: Duration::from_secs(5),
             ..ShareGroupConfig::default().rules(None)
         };
         let mut urn = Vec::new();

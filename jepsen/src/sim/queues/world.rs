@@ -58,7 +58,7 @@ impl World {
             pace: plan.pace,
             steps: 0,
             log: Log::default(),
-            coordinator: Coordinator::default(),
+            coordinator: Coordinator::new(),
             leaders: vec![Leader::default()],
             held: vec![Vec::new(); MEMBER_COUNT],
             requests: Vec::new(),
@@ -208,6 +208,7 @@ impl World {
         let appetite = Appetite {
             records: 1 + self.below(12),
             is_strict: self.rng.chance(50),
+            has_records: self.rng.chance(10),
         };
         let behind = (self.below(20) - 14).max(0);
         let Some(lender) = &mut self.leaders[at].lender else {
@@ -263,8 +264,11 @@ impl World {
         self.ledger.now = now;
         self.ledger.expire();
         for lender in self.leaders.iter_mut().filter_map(|it| it.lender.as_mut()) {
-            if lender.window.next_deadline().is_some_and(|at| at <= now) {
-                lender.window.expire(now, &self.ledger.rules);
+            let rules = &self.ledger.rules;
+            if !rules.retry_delay.is_zero()
+                || lender.window.next_deadline().is_some_and(|at| at <= now)
+            {
+                lender.window.expire(now, rules);
             }
         }
     }

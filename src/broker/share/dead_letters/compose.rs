@@ -1,16 +1,20 @@
-//! Builds a batch of dead letters, with Kafka's headers.
+//! Builds a batch of dead letters, with Kafka's headers after the record's own.
+//!
+//! Every letter is made to suit its topic, because one that the topic refuses would hold up all later ones.
 
 use std::sync::Arc;
 
+use ottla_config::share::letter::{HEADERS, KEY_ADDED, TOO_LARGE, UNREADABLE, VALUE_ADDED};
 use ottla_coordinator::group::names::GroupId;
 use ottla_coordinator::share::{Cause, DeadLetters};
-use ottla_storage::batch::{BatchBuilder, Batches, HEADER_SIZE, NewRecord, Record};
+use ottla_storage::batch::{BatchBuilder, Batches, Compression, HEADER_SIZE, NewRecord, Record};
 use ottla_storage::time::WallMillis;
+use ottla_storage::validate::Policy;
 
 /// The records of a batch that decompresses to more than this are not copied.
 const UNPACKED_BYTES_MAX: usize = 128 << 20;
-/// More than a letter needs besides its key, its value, and the names of its group and topic.
-const LETTER_BYTES: usize = 384;
+/// Limits the memory for the headers of one record. A record with more counts as too large.
+const HEADERS_MAX: u32 = 1 << 19;
 /// A batch of several letters is no larger than this, whatever the topic allows.
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -23,15 +27,59 @@ pub(super) struct Draft {
     pub(super) partition: i32,
     pub(super) letters: Vec<DeadLetters>,
     pub(super) copies_record: bool,
-    /// The largest batch that the dead-letter topic accepts.
-    pub(super) bytes_max: usize,
+    /// What the dead-letter topic accepts.
+    pub(super) policy: Policy,
     pub(super) now: WallMillis,
 }
 
+#[derive(Debug)]
+pub(super) struct Composed {
+    pub(super) batch: Vec<u8>,
+    /// The batch has the letters below this offset.
+    pub(super) end: i64,
+    /// The offsets whose letters lack the copy that the group asks for.
+    pub(super) incomplete: Vec<i64>,
+}
+
+/// How much of its record a letter contains.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Content {
+    Nothing,
+    Key,
+    KeyAndHeaders,
+    Whole,
+}
+
+#[derive(Clone, Copy)]
+struct Letter<'a> {
+    offset: i64,
+    death: &'a DeadLetters,
+    record: Option<&'a Record<'a>>,
+}
+
+/// The batch that is being filled.
+struct Filling {
+    builder: BatchBuilder,
+    incomplete: Vec<i64>,
+}
+
+impl Filling {
+    fn finish(self, end: i64) -> Result<Composed, Error> {
+        Ok(Composed {
+            batch: self.builder.build()?,
+            end,
+            incomplete: self.incomplete,
+        })
+    }
+}
+
 impl Draft {
-    /// Returns a batch with the letters below an offset, and that offset. A record that `source` lacks gets headers only.
-    pub(super) fn compose(&self, source: &[u8]) -> Result<(Vec<u8>, i64), Error> {
-        let mut builder = BatchBuilder::new();
+    /// Builds a batch with as many letters as fit. A record that `source` lacks gets a letter without a copy.
+    pub(super) fn compose(&self, source: &[u8]) -> Result<Composed, Error> {
+        let mut filling = Filling {
+            builder: BatchBuilder::new(),
+            incomplete: Vec::new(),
+        };
         let mut pending = self
             .letters
             .iter()
@@ -45,67 +93,162 @@ impl Draft {
             }
             let unpacked = batch.records(UNPACKED_BYTES_MAX).ok();
             let mut records = unpacked.iter().flatten().map_while(Result::ok).peekable();
-            while let Some((offset, letter)) = pending.next_if(|(offset, _)| *offset < end) {
+            while let Some((offset, death)) = pending.next_if(|(offset, _)| *offset < end) {
                 while records.next_if(|it| it.offset.get() < offset).is_some() {}
                 let record = records.peek().filter(|it| it.offset.get() == offset);
-                if !self.append(&mut builder, offset, letter, record)? {
-                    return Ok((builder.build()?, offset));
+                if !self.add(
+                    &mut filling,
+                    Letter {
+                        offset,
+                        death,
+                        record,
+                    },
+                )? {
+                    return filling.finish(offset);
                 }
             }
         }
-        for (offset, letter) in pending {
-            if !self.append(&mut builder, offset, letter, None)? {
-                return Ok((builder.build()?, offset));
+        for (offset, death) in pending {
+            if !self.add(
+                &mut filling,
+                Letter {
+                    offset,
+                    death,
+                    record: None,
+                },
+            )? {
+                return filling.finish(offset);
             }
         }
-        Ok((builder.build()?, i64::MAX))
+        filling.finish(i64::MAX)
     }
 
     /// Returns false if the letter has to wait for the next batch.
+    fn add(&self, filling: &mut Filling, letter: Letter<'_>) -> Result<bool, Error> {
+        let mut content = match letter.record {
+            Some(record) if record.headers.count() > HEADERS_MAX => Content::Key,
+            Some(_) => Content::Whole,
+            None => Content::Nothing,
+        };
+        if filling.builder.record_count() == 0 {
+            (filling.builder, content) = self.begin_batch(letter, content)?;
+        } else {
+            let size = self.alone(letter, content)?.size_uncompressed();
+            // The margin allows for a topic that compresses the batch and thereby enlarges it.
+            let size_max = (self.batch_size_max() / 8 * 7)
+                .min(self.policy.record_size_max)
+                .min(BATCH_BYTES);
+            if filling.builder.size_uncompressed() + size > size_max {
+                return Ok(false);
+            }
+            self.append(&mut filling.builder, letter, content)?;
+        }
+        if self.copies_record && content != Content::Whole {
+            filling.incomplete.push(letter.offset);
+        }
+        Ok(true)
+    }
+
+    fn batch_size_max(&self) -> usize {
+        self.policy
+            .message_size_max
+            .min(self.policy.segment_size_max)
+    }
+
+    /// Starts a batch with as much of the record as the topic accepts, and compresses it if that makes more of it fit.
+    fn begin_batch(
+        &self,
+        letter: Letter<'_>,
+        most: Content,
+    ) -> Result<(BatchBuilder, Content), Error> {
+        let policy = &self.policy;
+        let codecs = match &policy.compression {
+            Some(codec) => std::slice::from_ref(codec),
+            None => &[Compression::None, Compression::Zstd],
+        };
+        let contents = [Content::Whole, Content::KeyAndHeaders, Content::Key];
+        for content in contents.into_iter().filter(|it| *it <= most) {
+            let plain = self.alone(letter, content)?;
+            if plain.size_uncompressed() - HEADER_SIZE
+                > policy.record_size_max.min(policy.decompressed_size_max)
+            {
+                continue;
+            }
+            for codec in codecs {
+                let builder = plain.clone().compression(*codec, policy.levels);
+                if builder.clone().build()?.len() <= self.batch_size_max() {
+                    return Ok((builder, content));
+                }
+            }
+        }
+        Ok((self.alone(letter, Content::Nothing)?, Content::Nothing))
+    }
+
+    fn alone(&self, letter: Letter<'_>, content: Content) -> Result<BatchBuilder, Error> {
+        let mut builder = BatchBuilder::new();
+        self.append(&mut builder, letter, content)?;
+        Ok(builder)
+    }
+
     fn append(
         &self,
         builder: &mut BatchBuilder,
-        offset: i64,
-        letter: &DeadLetters,
-        record: Option<&Record<'_>>,
-    ) -> Result<bool, Error> {
-        let mut message = match letter.cause {
+        letter: Letter<'_>,
+        content: Content,
+    ) -> Result<(), Error> {
+        let Letter {
+            offset,
+            death,
+            record,
+        } = letter;
+        let mut message = match death.cause {
             Cause::Rejected => "Offset rejected by client.",
             Cause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
         }
         .to_owned();
-        let mut copy = record.map_or([None, None], |it| [it.key, it.value]);
-        let bare = HEADER_SIZE + LETTER_BYTES + self.group.as_str().len() + self.topic.len();
-        let size = bare + copy.iter().flatten().map(|it| it.len()).sum::<usize>();
-        if builder.record_count() > 0
-            && builder.size_uncompressed() + size > self.bytes_max.min(BATCH_BYTES)
-        {
-            return Ok(false);
+        if self.copies_record && content != Content::Whole {
+            message.push_str(if record.is_some() {
+                TOO_LARGE
+            } else {
+                UNREADABLE
+            });
         }
-        if size > self.bytes_max && record.is_some() {
-            copy = [None, None];
-            message.push_str(" The record is too large to be copied to this topic.");
-        } else if self.copies_record && record.is_none() {
-            message.push_str(" The record was deleted or is unreadable, so it is not copied.");
+        let record_for = |part| record.filter(|_| content >= part);
+        let mut key = record_for(Content::Key).and_then(|it| it.key);
+        let mut value = record_for(Content::Whole).and_then(|it| it.value);
+        let unique_key;
+        if self.policy.is_compacted && key.is_none() {
+            unique_key = format!("{}:{}:{}:{offset}", self.group, self.topic, self.partition);
+            key = Some(unique_key.as_bytes());
+            message.push_str(KEY_ADDED);
+        }
+        if self.policy.is_compacted && value.is_none() {
+            value = Some(&[]);
+            message.push_str(VALUE_ADDED);
         }
         let [partition, offset, count] =
-            [self.partition.into(), offset, letter.delivery_count.into()].map(|it| it.to_string());
-        let headers = [
-            ("__dlq.errors.topic", &*self.topic),
-            ("__dlq.errors.partition", &partition),
-            ("__dlq.errors.offset", &offset),
-            ("__dlq.errors.group", self.group.as_str()),
-            ("__dlq.errors.delivery.count", &count),
-            ("__dlq.errors.message", &message),
+            [self.partition.into(), offset, death.delivery_count.into()].map(|it| it.to_string());
+        let texts = [
+            &*self.topic,
+            &partition,
+            &offset,
+            self.group.as_str(),
+            &count,
+            &message,
         ];
-        let headers = headers.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes())));
-        let [key, value] = copy;
-        builder.append(&NewRecord {
+        let added = HEADERS
+            .into_iter()
+            .zip(texts)
+            .map(|(key, text)| (key.as_bytes(), Some(text.as_bytes())));
+        let own = record_for(Content::KeyAndHeaders)
+            .into_iter()
+            .flat_map(|it| it.headers);
+        let headers: Vec<_> = own.map(|it| (it.key, it.value)).chain(added).collect();
+        Ok(builder.append(&NewRecord {
             timestamp: self.now,
             key,
             value,
             headers: &headers,
-        })?;
-        Ok(true)
+        })?)
     }
 }

@@ -3,6 +3,7 @@
 use ottla_config::group_keys::GroupConfigError;
 use ottla_metadata::record::{
     CLIENT_METRICS_SINCE, FEATURE, FEATURE_MAX, GROUP_CONFIGS_SINCE, SHARE_GROUPS_SINCE,
+    SHARE_RETRIES_SINCE,
 };
 use ottla_metadata::snapshot;
 
@@ -190,11 +191,8 @@ fn subscriptions_need_their_level_and_go_only_with_an_unsafe_downgrade() {
 
 #[test]
 fn settings_of_share_groups_need_their_level_and_go_only_with_an_unsafe_downgrade() {
-    let configure = |world: &mut World| {
-        let ops = vec![(
-            "share.delivery.count.limit".to_owned(),
-            ConfigOp::Set(Some("3".to_owned())),
-        )];
+    let configure = |world: &mut World, key: &str| {
+        let ops = vec![(key.to_owned(), ConfigOp::Set(Some("3".to_owned())))];
         let resources = vec![AlterResource {
             resource: NamedResource::Group("g".to_owned()),
             change: ConfigChange::Incremental(ops),
@@ -207,10 +205,16 @@ fn settings_of_share_groups_need_their_level_and_go_only_with_an_unsafe_downgrad
     };
     let mut world = World::with_brokers(settings(), 1);
     configure_group(&mut world).unwrap();
-    assert_eq!(configure(&mut world), 2);
+    assert_eq!(configure(&mut world, "share.delivery.count.limit"), 2);
+    assert_eq!(configure(&mut world, "share.retry.delay.ms"), 3);
+    let lower = SHARE_RETRIES_SINCE - 1;
+    let refused = update(&mut world, lower, FeatureChange::SafeDowngrade).unwrap_err();
+    assert!(refused.contains("retry delays"), "{refused}");
+    update(&mut world, lower, FeatureChange::UnsafeDowngrade).unwrap();
+    assert_eq!(configure(&mut world, "share.retry.delay.ms"), 2);
     let lower = SHARE_GROUPS_SINCE - 1;
     let refused = update(&mut world, lower, FeatureChange::SafeDowngrade).unwrap_err();
     assert!(refused.contains("Share groups"), "{refused}");
     update(&mut world, lower, FeatureChange::UnsafeDowngrade).unwrap();
-    assert_eq!(configure(&mut world), 1);
+    assert_eq!(configure(&mut world, "share.delivery.count.limit"), 1);
 }

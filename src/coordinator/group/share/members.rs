@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_config::share::ShareRules;
+use ottla_metadata::MetadataImage;
 
-use super::{ShareFact, ShareGroup, ShareHeartbeat, ShareMember, assignor};
+use super::{ShareFact, ShareGroup, ShareHeartbeat, ShareMember};
 use crate::group::effects::{Cx, Effects};
 use crate::group::error::GroupError;
 use crate::group::names::MemberId;
@@ -50,9 +51,8 @@ impl ShareGroup {
     /// Starts the members' sessions after the log was replayed.
     pub(in crate::group) fn start(&mut self, cx: &Cx<'_>) {
         let until = cx.now.saturating_add(self.rules(cx).session_timeout);
-        for (id, member) in &self.members {
+        for id in self.members.keys() {
             self.sessions.set(id.clone(), until);
-            self.target.insert(id.clone(), member.assigned.clone());
         }
     }
 
@@ -115,26 +115,20 @@ impl ShareGroup {
         };
         let wants_assignment = topics.is_some() || epoch != member.epoch;
         member.rack = rack.or(member.rack);
-        let mut is_new_epoch = self.is_target_stale && self.adopt_awaited(cx.image);
+        let mut is_new_epoch =
+            std::mem::take(&mut self.has_new_metadata) && self.adopt_awaited(cx.image);
         if let Some(topics) = topics.filter(|topics| *topics != member.topics) {
-            member.topics = topics;
-            self.members.insert(id.clone(), member.clone());
-            (self.is_target_stale, is_new_epoch) = (true, true);
+            (member.topics, is_new_epoch) = (topics, true);
         }
-        if std::mem::take(&mut self.is_target_stale) {
-            let target = assignor::assign(cx.image, &self.members, &self.target);
-            // An epoch that no member has heard of yet can still get another target.
-            is_new_epoch |= target != self.target
-                && self.members.values().any(|it| it.epoch == self.value.epoch);
-            for topic in target.values().flat_map(Partitions::keys) {
-                is_new_epoch |= self.adopt(cx.image, *topic);
-            }
-            self.target = target;
+        let target = subscribed_partitions(cx.image, &member);
+        // An epoch that the member has not heard of yet can still bring another assignment.
+        is_new_epoch |= target != member.assigned && member.epoch == self.value.epoch;
+        for topic in target.keys() {
+            is_new_epoch |= self.adopt(cx.image, *topic);
         }
         if is_new_epoch {
             self.raise_epoch(fx);
         }
-        let target = self.target.get(&id).cloned().unwrap_or_default();
         let assignment = (wants_assignment || target != member.assigned).then(|| target.clone());
         if member.epoch != self.value.epoch {
             (member.previous_epoch, member.epoch) = (epoch, self.value.epoch);
@@ -156,8 +150,6 @@ impl ShareGroup {
 
     fn remove(&mut self, id: &MemberId, fx: &mut Effects) {
         self.sessions.cancel(id);
-        self.target.remove(id);
-        self.is_target_stale = true;
         self.write(ShareFact::Member(id.clone(), None), fx);
         self.raise_epoch(fx);
     }
@@ -166,4 +158,20 @@ impl ShareGroup {
         self.value.epoch = self.value.epoch.checked_add(1).unwrap_or(1);
         self.write_value(fx);
     }
+}
+
+fn subscribed_partitions(image: &MetadataImage, member: &ShareMember) -> Partitions {
+    let topics = member
+        .topics
+        .iter()
+        .filter_map(|name| image.topics().by_name(name));
+    topics
+        .filter(|topic| topic.partition_count() > 0)
+        .map(|topic| {
+            (
+                topic.id(),
+                topic.partitions().map(|(index, _)| index).collect(),
+            )
+        })
+        .collect()
 }

@@ -7,7 +7,7 @@ use ottla_metadata::{PartitionIndex, TopicId};
 
 use crate::group::names::{GroupId, MemberId};
 use crate::group::request::{Client, FIELD_BYTES, Partitions, RECORD_BYTES};
-use crate::share::Stored;
+use crate::share::{Stored, Supplement};
 
 /// Progress is stored by topic id, so it follows a topic that is deleted and restored.
 pub type SharePartition = (TopicId, PartitionIndex);
@@ -71,6 +71,7 @@ pub enum ShareFact {
     Group(Option<ShareGroupValue>),
     Member(MemberId, Option<ShareMember>),
     Partition(SharePartition, Option<Stored>),
+    Supplement(SharePartition, Option<Supplement>),
 }
 
 /// The group's epoch and topics.
@@ -111,10 +112,14 @@ impl Stored {
 }
 
 impl ShareFact {
+    /// Whether the fact shows that its group exists. A supplement does not, because an older release deletes a group without it.
     pub(in crate::group) fn is_set(&self) -> bool {
         !matches!(
             self,
-            Self::Group(None) | Self::Member(_, None) | Self::Partition(_, None)
+            Self::Group(None)
+                | Self::Member(_, None)
+                | Self::Partition(_, None)
+                | Self::Supplement(..)
         )
     }
 
@@ -128,6 +133,7 @@ impl ShareFact {
                     + assigned
             }
             Self::Partition(_, Some(stored)) => stored.bytes(),
+            Self::Supplement(_, Some(it)) => FIELD_BYTES + it.state.bytes() + 8 * it.removed.len(),
             _ => 0,
         }
     }

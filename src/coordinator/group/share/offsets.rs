@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_metadata::record::SHARE_RETRIES_SINCE;
 use ottla_metadata::{MetadataImage, TopicId};
 
 use super::{ShareFact, ShareGroup, ShareOffsets, SharePartition};
@@ -9,7 +10,7 @@ use crate::core::TopicPartition;
 use crate::group::effects::Effects;
 use crate::group::error::GroupError;
 use crate::group::kept;
-use crate::share::{Progress, Stored};
+use crate::share::{Logged, Progress, Stored};
 
 impl ShareGroup {
     /// Adds a topic to the group's value, and returns whether it is new. The caller then writes the value.
@@ -42,11 +43,12 @@ impl ShareGroup {
             progress: is_added.then(|| Progress::at(0)),
             ..Stored::default()
         };
-        Some(self.partitions.get(&of).cloned().unwrap_or_else(initial))
+        Some(self.written(of).unwrap_or_else(initial))
     }
 
     pub(in crate::group) fn store(
         &mut self,
+        image: &MetadataImage,
         of: SharePartition,
         request: Stored,
         fx: &mut Effects,
@@ -54,18 +56,49 @@ impl ShareGroup {
         let is_load = request.progress.is_none();
         let stored = self.stored(of).ok_or(GroupError::GroupIdNotFound)?;
         let next = stored.after(request).ok_or(GroupError::FencedStateEpoch)?;
-        let answer = if is_load {
-            next.clone()
-        } else {
-            Stored::default()
-        };
-        self.write(ShareFact::Partition(of, Some(next)), fx);
-        Ok(answer)
+        self.write_state(image, of, &next, fx);
+        Ok(if is_load { next } else { Stored::default() })
     }
 
     /// What the log says about a partition.
     pub(in crate::group) fn written(&self, of: SharePartition) -> Option<Stored> {
-        self.partitions.get(&of).cloned()
+        self.partitions.get(&of).map(Logged::current)
+    }
+
+    pub(in crate::group) fn write_state(
+        &mut self,
+        image: &MetadataImage,
+        of: SharePartition,
+        state: &Stored,
+        fx: &mut Effects,
+    ) {
+        let logged = self.partitions.entry(of).or_default();
+        let had_supplement = logged.has_supplement();
+        let (snapshot, supplement) =
+            logged.plan(state, image.feature_level() >= SHARE_RETRIES_SINCE);
+        if snapshot.is_some() {
+            self.write(ShareFact::Partition(of, snapshot), fx);
+        }
+        if supplement.is_some() || had_supplement {
+            self.write(ShareFact::Supplement(of, supplement), fx);
+        }
+    }
+
+    /// The facts that delete the progress in the topics that `is_doomed` selects.
+    pub(super) fn partition_tombstones(
+        &self,
+        is_doomed: &dyn Fn(TopicId) -> bool,
+    ) -> Vec<ShareFact> {
+        let mut facts = Vec::new();
+        for (of, logged) in self.partitions.iter().filter(|(of, _)| is_doomed(of.0)) {
+            facts.push(ShareFact::Partition(*of, None));
+            facts.extend(
+                logged
+                    .has_supplement()
+                    .then_some(ShareFact::Supplement(*of, None)),
+            );
+        }
+        facts
     }
 
     pub(in crate::group) fn offsets(&self, image: &MetadataImage) -> ShareOffsets {
@@ -111,7 +144,7 @@ impl ShareGroup {
         for (of, start) in starts {
             self.adopt(image, of.0);
             let reset = self.written(of).unwrap_or_default().reset(start);
-            self.write(ShareFact::Partition(of, Some(reset)), fx);
+            self.write_state(image, of, &reset, fx);
         }
         self.write_value(fx);
         Ok(())
@@ -131,14 +164,8 @@ impl ShareGroup {
             .filter(|id| is_doomed(*id))
             .collect();
         if !topics.is_empty() {
-            let partitions: Vec<_> = self
-                .partitions
-                .keys()
-                .copied()
-                .filter(|of| topics.contains(&of.0))
-                .collect();
-            for of in partitions {
-                self.write(ShareFact::Partition(of, None), fx);
+            for fact in self.partition_tombstones(&|id| topics.contains(&id)) {
+                self.write(fact, fx);
             }
             self.value.topics.retain(|id, _| !topics.contains(id));
             self.write_value(fx);

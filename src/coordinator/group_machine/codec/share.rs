@@ -15,11 +15,14 @@ use crate::batch::CodecError;
 use crate::group::names::GroupId;
 use crate::group::record::{Fact, Record};
 use crate::group::share::{ShareFact, ShareGroupValue, ShareMember};
-use crate::share::{Cause, Claim, Fate, Progress, Revision, Span, Stored};
+use crate::share::{Cause, Claim, Fate, Progress, Revision, Span, Stored, Supplement, Tally};
 
 const GROUP: i16 = 31_000;
 const MEMBER: i16 = 31_001;
 const PARTITION: i16 = 31_002;
+const SUPPLEMENT: i16 = 31_003;
+/// The version of a progress that has a tally. A snapshot in the log keeps version 0, which older releases can read.
+const WITH_TALLY: i16 = 1;
 const VERSIONS: Versions = Versions { min: 0, max: 0 };
 
 pub(super) fn key(group: &str, fact: &ShareFact) -> Result<Bytes, EncodeError> {
@@ -33,8 +36,9 @@ pub(super) fn key(group: &str, fact: &ShareFact) -> Result<Bytes, EncodeError> {
             w.string(group);
             w.string(id.as_str());
         }
-        ShareFact::Partition((topic, index), _) => {
-            w.i16(PARTITION);
+        ShareFact::Partition((topic, index), _) | ShareFact::Supplement((topic, index), _) => {
+            let is_snapshot = matches!(fact, ShareFact::Partition(..));
+            w.i16(if is_snapshot { PARTITION } else { SUPPLEMENT });
             w.string(group);
             w.uuid(topic.uuid());
             w.i32(index.get());
@@ -47,6 +51,7 @@ pub(super) fn value(fact: &ShareFact) -> Option<Result<Bytes, EncodeError>> {
         ShareFact::Group(value) => versioned::encode(value.as_ref()?, 0),
         ShareFact::Member(_, value) => versioned::encode(value.as_ref()?, 0),
         ShareFact::Partition(_, value) => versioned::encode(value.as_ref()?, 0),
+        ShareFact::Supplement(_, value) => versioned::encode(value.as_ref()?, 0),
     })
 }
 
@@ -55,7 +60,7 @@ pub(super) fn decode(
     key: UnknownKey<'_>,
     value: Option<&[u8]>,
 ) -> Result<Option<Record>, CodecError> {
-    if !(GROUP..=PARTITION).contains(&key.record_type) {
+    if !(GROUP..=SUPPLEMENT).contains(&key.record_type) {
         return Ok(None);
     }
     let mut r = Reader::new(key.body);
@@ -72,7 +77,11 @@ pub(super) fn decode(
             else {
                 return Ok(None);
             };
-            ShareFact::Partition((topic, index), value.map(versioned::decode).transpose()?)
+            if key.record_type == PARTITION {
+                ShareFact::Partition((topic, index), value.map(versioned::decode).transpose()?)
+            } else {
+                ShareFact::Supplement((topic, index), value.map(versioned::decode).transpose()?)
+            }
         }
     };
     r.finish()?;
@@ -138,9 +147,12 @@ impl Versioned<'_> for ShareMember {
 
 impl Versioned<'_> for Stored {
     const NAME: &'static str = "ShareProgress";
-    const VERSIONS: Versions = VERSIONS;
+    const VERSIONS: Versions = Versions {
+        min: 0,
+        max: WITH_TALLY,
+    };
 
-    fn decode(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
+    fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         let claim = Claim {
             leader_epoch: r.i32()?,
             broker_epoch: r.i64()?,
@@ -161,6 +173,7 @@ impl Versioned<'_> for Stored {
                 1 => Fate::Finished,
                 2 => Fate::Dying(Cause::Rejected),
                 3 => Fate::Dying(Cause::DeliveryLimit),
+                4 => Fate::Delayed,
                 _ => Fate::Open,
             };
             Ok(Span {
@@ -169,6 +182,16 @@ impl Versioned<'_> for Stored {
                 failures: r.i8()?,
             })
         })?;
+        let tally = if version >= WITH_TALLY {
+            Tally {
+                redelivered: r.i64()?,
+                timed_out: r.i64()?,
+                expired: r.i64()?,
+                incomplete_letters: r.i64()?,
+            }
+        } else {
+            Tally::default()
+        };
         Ok(Self {
             claim,
             revision,
@@ -177,11 +200,12 @@ impl Versioned<'_> for Stored {
                 log_epoch,
                 dead,
                 spans,
+                tally,
             }),
         })
     }
 
-    fn encode(&self, w: &mut Writer, _: i16) {
+    fn encode(&self, w: &mut Writer, version: i16) {
         w.i32(self.claim.leader_epoch);
         w.i64(self.claim.broker_epoch);
         w.i64(self.claim.serial);
@@ -199,8 +223,34 @@ impl Versioned<'_> for Stored {
                 Fate::Finished => 1,
                 Fate::Dying(Cause::Rejected) => 2,
                 Fate::Dying(Cause::DeliveryLimit) => 3,
+                Fate::Delayed => 4,
             });
             w.i8(span.failures);
         });
+        if version >= WITH_TALLY {
+            w.i64(progress.tally.redelivered);
+            w.i64(progress.tally.timed_out);
+            w.i64(progress.tally.expired);
+            w.i64(progress.tally.incomplete_letters);
+        }
+    }
+}
+
+impl Versioned<'_> for Supplement {
+    const NAME: &'static str = "ShareSupplement";
+    const VERSIONS: Versions = VERSIONS;
+
+    fn decode(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
+        Ok(Self {
+            base: Revision(r.i64()?),
+            removed: r.array(Reader::i64)?,
+            state: Stored::decode(r, WITH_TALLY)?,
+        })
+    }
+
+    fn encode(&self, w: &mut Writer, _: i16) {
+        w.i64(self.base.0);
+        w.array(&self.removed, |w, end| w.i64(*end));
+        self.state.encode(w, WITH_TALLY);
     }
 }

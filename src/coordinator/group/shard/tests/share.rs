@@ -9,7 +9,7 @@ use crate::batch::LogRecord as _;
 use crate::group::record::Fact;
 use crate::group::request::{DeleteGroup, Describe, Question};
 use crate::group::share::{DescribeShare, ShareFact, ShareGroupValue, ShareHeartbeat, ShareMember};
-use crate::share::{Cause, Claim, Fate, Progress, Revision, Span, Stored};
+use crate::share::{Cause, Claim, Fate, Progress, Revision, Span, Stored, Supplement, Tally};
 
 fn call<Q: Question>(world: &mut World, question: Q) -> Result<Q::Answer, GroupError> {
     let ask = world.ask(question.into_request());
@@ -115,13 +115,32 @@ fn records_have_the_documented_bytes() {
             log_epoch: 6,
             dead: 7,
             spans,
+            tally: Tally::default(),
         }),
+    };
+    let mut state = stored.clone();
+    let progress = state.progress.as_mut().unwrap();
+    progress.spans[0].fate = Fate::Delayed;
+    progress.tally = Tally {
+        redelivered: 10,
+        timed_out: 11,
+        expired: 12,
+        incomplete_letters: 13,
+    };
+    let supplement = Supplement {
+        base: Revision(2),
+        removed: vec![9],
+        state,
     };
     let golden = [
         "7918 000167 0000 00000002 00000001 ID 00000003",
         "7919 000167 00016d 0000 00000002 00000001 0000 000163 000168 00000001 000174 00000001 ID 00000001 00000000",
         "791a 000167 ID 00000000 0000 00000001 0000000000000002 0000000000000003 0000000000000004 \
          0000000000000005 00000006 0000000000000007 00000001 0000000000000008 02 01",
+        "791b 000167 ID 00000000 0000 0000000000000002 00000001 0000000000000009 \
+         00000001 0000000000000002 0000000000000003 0000000000000004 \
+         0000000000000005 00000006 0000000000000007 00000001 0000000000000008 04 01 \
+         000000000000000a 000000000000000b 000000000000000c 000000000000000d",
     ];
     let facts = [
         ShareFact::Group(Some(ShareGroupValue {
@@ -130,6 +149,7 @@ fn records_have_the_documented_bytes() {
         })),
         ShareFact::Member("m".into(), Some(member)),
         ShareFact::Partition((topic, index), Some(stored)),
+        ShareFact::Supplement((topic, index), Some(supplement)),
     ];
     for (fact, golden) in facts.into_iter().zip(golden) {
         let record = Record {

@@ -1,0 +1,68 @@
+//! Has dead letters written and retry delays timed while no member fetches.
+//!
+//! A new leader does not know which groups read its partitions. Their coordinators do, so they tell it where work is left.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_coordinator::group::names::GroupId;
+use ottla_coordinator::group::share::FetchShareOffsets;
+use ottla_coordinator::share::Progress;
+use ottla_wire::api::ApiKey;
+
+use super::{inspect, problems, rules};
+use crate::Broker;
+use crate::context::Context;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+
+impl Broker {
+    /// Looks for unattended work in the share groups that this broker coordinates, until the future is dropped.
+    pub async fn attend_share_groups(self: Arc<Self>) {
+        let (mut version, mut groups) = (None, Vec::new());
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let image = self.metadata.image();
+            if version.replace(image.version()) != Some(image.version()) {
+                groups = problems::configured_groups(&self, &image)
+                    .map(GroupId::from)
+                    .collect();
+                groups.retain(|group| {
+                    let rules = rules(&self, group);
+                    rules.has_dead_letters || !rules.retry_delay.is_zero()
+                });
+            }
+            for group in &groups {
+                attend(&self, group.clone()).await;
+            }
+        }
+    }
+}
+
+/// After a failure, the next round tries again.
+async fn attend(broker: &Arc<Broker>, group: GroupId) -> Option<()> {
+    let (partition, _) = broker
+        .coordinators
+        .locate(&broker.metadata.load(), group.as_str())?;
+    let asked = broker
+        .coordinators
+        .ask(partition, FetchShareOffsets(group.clone()));
+    let mut offsets = tokio::time::timeout(INTERVAL, asked.answer())
+        .await
+        .ok()?
+        .ok()?;
+    offsets.retain(|_, it| it.progress.as_ref().is_some_and(Progress::has_work));
+    if offsets.is_empty() {
+        return Some(());
+    }
+    let keys = offsets
+        .keys()
+        .map(|(topic, index)| (topic.uuid(), index.get()))
+        .collect();
+    let own = broker.clone();
+    let work = move |core| async move {
+        let cx = Context::of_node(own, core, ApiKey::InspectSharePartitions);
+        inspect::everywhere(&cx, &group, keys, false, &|_| true).await;
+    };
+    broker.aside.run(work).await
+}

@@ -1,0 +1,92 @@
+//! Warns of records that fail. A broker logs each kind of warning once a minute for a group, and the group's counts have the totals.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ottla_coordinator::group::names::{GroupId, MemberId};
+use ottla_coordinator::share::{Cause, DeadLetters};
+use ottla_security::shortened;
+use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
+
+use super::lender::Lender;
+use super::lock;
+use crate::Broker;
+
+const PERIOD: Duration = Duration::from_mins(1);
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    LockExpired,
+    RecordDropped,
+    LetterIncomplete,
+}
+
+/// The warnings of the current period.
+#[derive(Debug, Default)]
+pub(super) struct Recent {
+    since: Option<MonoMillis>,
+    logged: BTreeSet<(GroupId, Kind)>,
+}
+
+/// Returns the names of the group and of the partition if the warning is due.
+fn admit(broker: &Broker, lender: &Lender, kind: Kind) -> Option<(String, String)> {
+    let (mut recent, now) = (lock(&broker.shares.warned), clock::mono());
+    if recent.since.is_none_or(|since| now.since(since) >= PERIOD) {
+        recent.since = Some(now);
+        recent.logged.clear();
+    }
+    let (topic, index) = (lender.replica.topic(), lender.replica.key().partition.get());
+    let names = || {
+        (
+            shortened(lender.group.as_str()).to_owned(),
+            format!("{topic}-{index}"),
+        )
+    };
+    recent
+        .logged
+        .insert((lender.group.clone(), kind))
+        .then(names)
+}
+
+pub(super) fn lock_expired(broker: &Broker, lender: &Lender, member: &MemberId, offset: i64) {
+    if let Some((group, partition)) = admit(broker, lender, Kind::LockExpired) {
+        tracing::warn!(
+            group,
+            partition,
+            offset,
+            member = member.as_str(),
+            "a member of a share group did not acknowledge its records before their lock expired, so their delivery has failed. \
+             Check whether the member hangs, let it fetch fewer records, or raise share.record.lock.duration.ms"
+        );
+    }
+}
+
+pub(super) fn record_dropped(broker: &Broker, lender: &Lender, first: &DeadLetters) {
+    if let Some((group, partition)) = admit(broker, lender, Kind::RecordDropped) {
+        let reason = match first.cause {
+            Cause::Rejected => "a member rejected the record",
+            Cause::DeliveryLimit => "the record reached share.delivery.count.limit",
+        };
+        tracing::warn!(
+            group,
+            partition,
+            offset = first.offsets.start,
+            reason,
+            "a share group without a dead-letter topic has dropped records that no member accepted. \
+             `ottla group describe` counts them. To keep such records, set errors.deadletterqueue.topic.name"
+        );
+    }
+}
+
+pub(super) fn letter_incomplete(broker: &Broker, lender: &Lender, offset: i64) {
+    if let Some((group, partition)) = admit(broker, lender, Kind::LetterIncomplete) {
+        tracing::warn!(
+            group,
+            partition,
+            offset,
+            "a dead letter lacks the value of its record, because the record is too large for the dead-letter topic or was deleted. \
+             Raise max.message.bytes of that topic. `ottla group redrive` can send the record back while its own topic retains it"
+        );
+    }
+}

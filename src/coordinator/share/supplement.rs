@@ -1,0 +1,186 @@
+//! Splits a partition's state into the two records that the coordinator logs: a snapshot, and a supplement to it.
+//!
+//! - A supplement holds all changes since its snapshot, so compaction needs to keep only the latest record of each kind.
+//! - A supplement follows its snapshot in the log and names it. A new snapshot therefore voids it, whichever release writes that.
+
+use super::progress::{Revision, Span, Stored, Tally};
+
+/// A supplement replaces a snapshot only if that saves more than this many spans.
+const SAVING_MIN: usize = 16;
+
+/// The tally of a partition, and the changes to its progress since a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Supplement {
+    /// The revision of the snapshot. Both have the same claim.
+    pub(crate) base: Revision,
+    /// The ascending ends of the snapshot's spans that no longer apply.
+    pub(crate) removed: Vec<i64>,
+    /// The current state, with only those spans that the snapshot lacks.
+    pub(crate) state: Stored,
+}
+
+fn spans_of(state: &Stored) -> &[Span] {
+    state.progress.as_ref().map_or(&[], |it| &it.spans)
+}
+
+/// The spans of `one` that `other` lacks.
+fn difference<'a>(one: &'a Stored, other: &'a Stored) -> impl Iterator<Item = &'a Span> {
+    let mut others = spans_of(other).iter().peekable();
+    spans_of(one).iter().filter(move |span| {
+        while others.next_if(|it| it.end < span.end).is_some() {}
+        others.peek() != Some(span)
+    })
+}
+
+impl Supplement {
+    fn between(snapshot: &Stored, next: &Stored) -> Self {
+        let mut state = next.clone();
+        if let Some(progress) = &mut state.progress {
+            progress.spans = difference(next, snapshot).copied().collect();
+        }
+        Self {
+            base: snapshot.revision,
+            removed: difference(snapshot, next).map(|it| it.end).collect(),
+            state,
+        }
+    }
+
+    fn span_count(&self) -> usize {
+        self.removed.len() + spans_of(&self.state).len()
+    }
+}
+
+/// What the log holds about a partition.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Logged {
+    snapshot: Stored,
+    supplement: Option<Supplement>,
+    /// The spans in all supplements since the snapshot. Once they have cost as much as a snapshot, a new one is written.
+    spent: usize,
+}
+
+impl Logged {
+    pub(crate) fn set_snapshot(&mut self, snapshot: Stored) {
+        (self.snapshot, self.spent) = (snapshot, 0);
+    }
+
+    pub(crate) fn set_supplement(&mut self, supplement: Option<Supplement>) {
+        self.spent += supplement.as_ref().map_or(0, Supplement::span_count);
+        self.supplement = supplement;
+    }
+
+    pub(crate) fn has_supplement(&self) -> bool {
+        self.supplement.is_some()
+    }
+
+    pub(crate) fn current(&self) -> Stored {
+        let name = (self.snapshot.claim, self.snapshot.revision);
+        let Some(supplement) = self
+            .supplement
+            .as_ref()
+            .filter(|it| (it.state.claim, it.base) == name)
+        else {
+            return self.snapshot.clone();
+        };
+        let mut state = supplement.state.clone();
+        if let Some(progress) = &mut state.progress {
+            let is_kept = |span: &&Span| supplement.removed.binary_search(&span.end).is_err();
+            progress
+                .spans
+                .extend(spans_of(&self.snapshot).iter().filter(is_kept));
+            progress.spans.sort_by_key(|span| span.end);
+        }
+        state
+    }
+
+    /// The new snapshot, if one is due, and the supplement that together make `next` the current state. Unless the feature level
+    /// allows a supplement, the tally is dropped.
+    pub(crate) fn plan(
+        &self,
+        next: &Stored,
+        may_supplement: bool,
+    ) -> (Option<Stored>, Option<Supplement>) {
+        let budget = spans_of(next).len().saturating_sub(self.spent + SAVING_MIN);
+        if may_supplement && budget > 0 && next.claim == self.snapshot.claim {
+            let supplement = Supplement::between(&self.snapshot, next);
+            if supplement.span_count() < budget {
+                return (None, Some(supplement));
+            }
+        }
+        let mut snapshot = next.clone();
+        let tally = snapshot
+            .progress
+            .as_mut()
+            .map(|it| std::mem::take(&mut it.tally));
+        let is_needed = may_supplement && tally.is_some_and(|it| it != Tally::default());
+        (
+            Some(snapshot),
+            is_needed.then(|| Supplement::between(next, next)),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::share::{Fate, Progress};
+
+    /// Each number but 0 is the failure count of a span that ends at its position.
+    fn state(revision: i64, failures: &[i8]) -> Stored {
+        let mut progress = Progress::at(0);
+        let spans = (1..).zip(failures).filter(|it| *it.1 > 0);
+        progress.spans.extend(spans.map(|(end, &failures)| Span {
+            end,
+            fate: Fate::Open,
+            failures,
+        }));
+        progress.tally.expired = revision;
+        Stored {
+            revision: Revision(revision),
+            progress: Some(progress),
+            ..Stored::default()
+        }
+    }
+
+    /// Returns the number of spans that were written.
+    fn save(logged: &mut Logged, next: &Stored) -> usize {
+        let (snapshot, supplement) = logged.plan(next, true);
+        let mut count = supplement.as_ref().map_or(0, Supplement::span_count);
+        if let Some(snapshot) = snapshot {
+            count += spans_of(&snapshot).len();
+            logged.set_snapshot(snapshot);
+        }
+        logged.set_supplement(supplement);
+        count
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(16))]
+
+        /// Every save used to write all spans.
+        #[test]
+        fn small_changes_to_a_large_state_are_cheap_and_lose_nothing(edits in prop::collection::vec((0..1000_usize, 0..3_i8), 100)) {
+            let (mut logged, mut failures, mut written) = (Logged::default(), [1; 1000], 0);
+            for (revision, (at, value)) in (1..).zip(edits) {
+                failures[at] = value;
+                let next = state(revision, &failures);
+                written += save(&mut logged, &next);
+                prop_assert_eq!(logged.current(), next);
+            }
+            prop_assert!(written < 100 * 100);
+        }
+    }
+
+    #[test]
+    fn a_lower_level_writes_only_snapshots_and_they_void_a_supplement() {
+        let mut logged = Logged::default();
+        save(&mut logged, &state(1, &[1; 100]));
+        let (Some(snapshot), None) = logged.plan(&state(2, &[1; 99]), false) else {
+            panic!("the level has no supplements");
+        };
+        logged.set_snapshot(snapshot.clone());
+        assert_eq!(logged.current(), snapshot);
+    }
+}

@@ -1,0 +1,140 @@
+//! Jobs and workers that fail: isolation, retry delays, counts, and work that is left after a restart.
+
+use ottla::wire::messages::share_fetch::FetchPartition;
+use serde_json::{Value, json};
+
+use super::member::{Member, beat, configure};
+use super::{ACCEPT, DEAD_LETTERS, EARLIEST, REJECT, RELEASE, await_counts, lab, write};
+use crate::lab::{Lab, PATIENCE, until_answer};
+
+#[track_caller]
+fn await_figures(lab: &Lab, expected: &Value) {
+    until_answer(
+        || lab.json("group describe g")["groups"][0].clone(),
+        |group| {
+            expected
+                .as_object()
+                .unwrap()
+                .iter()
+                .all(|(name, value)| group[name] == *value)
+        },
+    );
+}
+
+/// A fetch used to take a last delivery from each partition, and all of them died with the bad one.
+#[test]
+fn a_last_delivery_shares_its_member_with_no_record_of_any_partition() {
+    let lab = lab(&[EARLIEST, ("share.delivery.count.limit", "2")], &["a"]);
+    lab.run("topic alter t --partitions 3", "");
+    lab.run("produce t -p 1", "b\n");
+    let join = |id| {
+        let mut member = Member::join(&lab, 1, id);
+        let partitions = (0..3).map(|partition_index| FetchPartition {
+            partition_index,
+            ..FetchPartition::default()
+        });
+        member.request.topics[0].partitions = partitions.collect();
+        member.request.max_bytes = 1 << 20;
+        member
+    };
+    let (mut crashing, mut one, mut two) = (join("crashing"), join("one"), join("two"));
+    crashing.take(2);
+    assert!(one.fetch(9, 0).records.is_empty());
+    drop(crashing);
+    await_figures(&lab, &json!({"waiting": 2}));
+    lab.run("produce t -p 2", "c\n");
+    assert_eq!(two.fetch(9, i32::MAX).records, ["a2"]);
+    assert!(
+        two.fetch(9, 0).records.is_empty(),
+        "a client must not fetch ahead"
+    );
+    two.acknowledge(0, &[ACCEPT]);
+    assert_eq!(two.fetch(9, i32::MAX).records, ["b2"]);
+    assert_eq!(one.take(1), "c1");
+}
+
+/// Each partition used to have one member, whether or not that member fetched.
+#[test]
+fn an_idle_member_gets_the_jobs_of_one_that_hangs_and_they_are_counted() {
+    let mut lab = lab(
+        &[EARLIEST, ("share.record.lock.duration.ms", "1000")],
+        &["a", "b"],
+    );
+    lab.run("topic alter t --partitions 2", "");
+    let mut hanging = Member::join(&lab, 1, "hanging");
+    hanging.take(2);
+    configure(&lab, &[("share.record.lock.duration.ms", "60000")]);
+    assert_eq!(beat(&lab, "idle", 0).1, [0, 1]);
+    let mut idle = Member::join(&lab, 1, "idle");
+    assert_eq!(idle.take(2), "a2 b2");
+    idle.acknowledge(0, &[ACCEPT, REJECT]);
+    for words in ["their lock expired", "has dropped records"] {
+        assert!(lab.node(1).says(&[words], PATIENCE), "{words}");
+    }
+    lab.crash_and_restart(1);
+    await_figures(&lab, &json!({"timed_out": 2, "redelivered": 2, "dead": 1}));
+}
+
+#[test]
+fn a_released_job_waits_for_its_delay_while_later_ones_are_delivered() {
+    let mut lab = lab(
+        &[EARLIEST, ("share.retry.delay.ms", "3600000")],
+        &["a", "b"],
+    );
+    let mut one = Member::join(&lab, 1, "one");
+    one.take(1);
+    one.acknowledge(0, &[RELEASE]);
+    lab.crash_and_restart(1);
+    let mut one = Member::join(&lab, 1, "one");
+    assert_eq!(one.take(1), "b1");
+    await_figures(&lab, &json!({"waiting": 1, "delayed": 1}));
+    configure(&lab, &[("share.retry.delay.ms", "50")]);
+    assert_eq!(one.take(1), "a2");
+    one.acknowledge(0, &[RELEASE]);
+    assert_eq!(one.take(1), "a3");
+}
+
+/// They used to look finished.
+#[test]
+fn deleted_jobs_are_counted_once_with_or_without_a_member() {
+    let mut lab = lab(&[], &["a", "b", "c", "d"]);
+    lab.run("consume t --queue g --from-beginning -n 1", "");
+    lab.run("topic trim t -p 0 --to-offset 3 --yes", "");
+    await_figures(&lab, &json!({"expired": 2, "lag": 1}));
+    lab.run("consume t --queue g -n 1", "");
+    lab.crash_and_restart(1);
+    await_figures(&lab, &json!({"expired": 2, "lag": 0}));
+}
+
+/// Every save used to repeat all kept records, and after a restart their letters waited for a fetch.
+#[test]
+fn kept_records_cost_little_and_get_their_letters_after_a_restart_without_members() {
+    let mut lab = lab(&[EARLIEST, DEAD_LETTERS[0]], &["a"; 1000]);
+    lab.run(
+        "topic create dlq.t -p 1 -c errors.deadletterqueue.group.enable=true",
+        "",
+    );
+    lab.run("produce dlq.t", "earlier\n");
+    lab.run("topic delete dlq.t --yes", "");
+    let mut one = Member::join(&lab, 1, "one");
+    one.take(1000);
+    one.acknowledge(0, &[REJECT, ACCEPT].repeat(500));
+    write(&lab, &["b"; 10]);
+    let segment = lab
+        .data(1)
+        .join("__consumer_offsets-0/00000000000000000000.log");
+    let before = segment.metadata().unwrap().len();
+    for offset in 1000..1010 {
+        one.take(1);
+        one.acknowledge(offset, &[ACCEPT]);
+    }
+    assert!(segment.metadata().unwrap().len() - before < 40_000);
+
+    lab.crash_and_restart(1);
+    let said = lab.try_run("group describe g", "").stderr();
+    assert!(said.contains("ottla topic restore dlq.t"), "{said}");
+    lab.stop_and_restart(1);
+    lab.run("topic restore dlq.t", "");
+    lab.run("consume dlq.t --from-beginning -n 501", "");
+    await_counts(&lab, [1010, 0, 0, 500]);
+}
