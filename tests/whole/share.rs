@@ -2,6 +2,7 @@
 
 mod failures;
 mod member;
+mod redrive;
 
 use std::io::Write as _;
 

@@ -1,0 +1,287 @@
+//! `ottla group redrive`: writes the records of a share group's dead letters to their topics again.
+//!
+//! - The bookmark passes a letter only after its record is replicated, so a failure can repeat a record but not lose it.
+//! - A run stops at the letters that existed when it began, so a record that dies again does not go round in circles.
+
+mod bookmark;
+mod letter;
+mod logs;
+mod readers;
+mod report;
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use ottla_client::{Client, printable};
+use ottla_config::share::DEAD_LETTER_TOPIC;
+
+use self::bookmark::Bookmark;
+use self::letter::Letter;
+use self::logs::{Logs, Place, Record};
+use self::report::Redriven;
+use super::inspect::{inspect, no_such_group};
+use super::share::{self, SharePartitions};
+use crate::configs::{self, Kind};
+use crate::output::print;
+use crate::stops::Stops;
+use crate::{Reporting, embedded, message, say};
+
+/// The bookmark is saved after this many letters. A run that is killed repeats at most this many.
+const LETTERS_PER_SAVE: usize = 100;
+/// A run remembers this many letters, to recognize those that a failover has written twice.
+const REMEMBERED_MAX: usize = 100_000;
+/// A run in the console stops after this time, well before the node would cancel it.
+const CONSOLE_TIME: Duration = Duration::from_secs(5);
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The share group
+    #[arg(value_name = "GROUP")]
+    group: String,
+    /// Send the records. Without this flag, the command only shows what it would send
+    #[arg(long)]
+    execute: bool,
+    /// Stop after this many records
+    #[arg(short = 'n', long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
+    max_messages: Option<u64>,
+    /// Read the letters from this topic instead of the group's current dead-letter topic
+    #[arg(long, value_name = "TOPIC")]
+    from: Option<String>,
+    /// Write the records to this topic instead of their own, for example because other groups must not see them again
+    #[arg(long, value_name = "TOPIC")]
+    to: Option<String>,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+struct Redrive<'a> {
+    options: &'a Options,
+    logs: Logs,
+    bookmark: Bookmark,
+    /// The partitions that the group reads.
+    partitions: SharePartitions,
+    seen: BTreeSet<(Place, i64, u64)>,
+    report: Redriven,
+    is_stopping: &'a Cell<bool>,
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let (mut client, group) = (options.reporting.connect.client()?, &options.group);
+    let topic = dead_letter_topic(&mut client, &options).await?;
+    let is_stopping = Cell::new(false);
+    let mut redrive = Redrive {
+        options: &options,
+        partitions: share::partitions(&mut client, group).await?,
+        bookmark: Bookmark::load(&mut client, group).await?,
+        logs: Logs::new(client),
+        seen: BTreeSet::new(),
+        report: Redriven::new(group, &topic, options.execute),
+        is_stopping: &is_stopping,
+    };
+    let ranges = redrive.logs.ranges(&topic).await?;
+    let outcome = tokio::select! {
+        outcome = redrive.all(ranges) => outcome,
+        outcome = await_stop(&is_stopping) => outcome,
+    };
+    let Redrive {
+        mut logs,
+        mut report,
+        ..
+    } = redrive;
+    report.has_more |= outcome.is_err();
+    if outcome.is_ok() && !report.topics.is_empty() {
+        let topics: Vec<_> = report.topics.keys().cloned().collect();
+        report
+            .warnings
+            .extend(readers::warning(&mut logs.client, group, &topics).await);
+    }
+    for warning in &report.warnings {
+        say(&format!("warning: {warning}"));
+    }
+    if outcome.is_ok() || report.records + report.lost > 0 {
+        print(&report, options.reporting.format())?;
+    }
+    outcome?;
+    if options.execute && report.lost > 0 {
+        bail!(
+            "{} of the letters could not be sent back, because they have no copy and their records are gone; {} others were sent",
+            report.lost,
+            report.records
+        );
+    }
+    if report.has_more && is_stopping.get() && !embedded::is_inside_node() {
+        bail!("interrupted; run the command again to continue");
+    }
+    Ok(())
+}
+
+async fn dead_letter_topic(client: &mut Client, options: &Options) -> Result<String> {
+    let group = &options.group;
+    if !inspect(client, group)
+        .await?
+        .ok_or_else(|| no_such_group(group))?
+        .is_share()
+    {
+        bail!(
+            "group {group} is not a share group, so it has no dead letters; `ottla group list --type share` shows the share groups"
+        );
+    }
+    let topic = if let Some(topic) = &options.from {
+        topic.clone()
+    } else {
+        let settings = configs::entries(client, Kind::Group, group).await?;
+        let setting = settings.into_iter().find(|it| it.key == DEAD_LETTER_TOPIC);
+        setting.and_then(|it| it.value).unwrap_or_default()
+    };
+    if topic.is_empty() {
+        bail!(
+            "group {group} has no dead-letter topic, so its dead records were only counted; set {DEAD_LETTER_TOPIC} to keep future ones, or name a former topic with --from"
+        );
+    }
+    if options.to.as_ref() == Some(&topic) {
+        bail!("--to names the dead-letter topic itself; name a topic that your workers read");
+    }
+    Ok(topic)
+}
+
+/// The first signal lets the run save its bookmark, and the second one ends it at once.
+async fn await_stop(is_stopping: &Cell<bool>) -> Result<()> {
+    if embedded::is_inside_node() {
+        tokio::time::sleep(CONSOLE_TIME).await;
+        is_stopping.set(true);
+        return std::future::pending().await;
+    }
+    let mut signals = Stops::listen()?;
+    signals.next().await;
+    is_stopping.set(true);
+    signals.next().await;
+    bail!("interrupted; the next run may send up to {LETTERS_PER_SAVE} records again")
+}
+
+impl Redrive<'_> {
+    async fn all(&mut self, ranges: Vec<(Place, Range<i64>)>) -> Result<()> {
+        for (place, mut range) in ranges {
+            range.start = range.start.max(self.bookmark.position(&place, range.end)?);
+            if !range.is_empty() {
+                // A user who may not move the bookmark must find that out before anything is sent.
+                self.save(&place, range.start).await?;
+            }
+            while !range.is_empty() && !self.report.has_more {
+                let outcome = self.some(&place, &mut range).await;
+                let saved = self.save(&place, range.start).await;
+                if let (Err(_), Err(error)) = (&outcome, &saved) {
+                    say(&format!(
+                        "warning: the next run may repeat records: {}",
+                        message(error)
+                    ));
+                }
+                outcome.and(saved)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn save(&mut self, place: &Place, offset: i64) -> Result<()> {
+        if self.options.execute {
+            self.bookmark
+                .save(&mut self.logs.client, place, offset)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Handles the first letters of a range, and moves its start past those that are done.
+    async fn some(&mut self, place: &Place, range: &mut Range<i64>) -> Result<()> {
+        let (records, next) = self
+            .logs
+            .read(place, range.clone(), LETTERS_PER_SAVE)
+            .await?;
+        for (offset, record) in records {
+            range.start = offset;
+            let letter = Letter::parse(record).filter(|it| it.group == self.options.group);
+            let is_full =
+                letter.is_some() && Some(self.report.records) == self.options.max_messages;
+            if is_full || self.is_stopping.get() {
+                self.report.has_more = true;
+                return Ok(());
+            }
+            let Some(letter) = letter else {
+                self.report.foreign += 1;
+                continue;
+            };
+            if let Err(error) = self.one(letter).await {
+                bail!(
+                    "the letter at offset {offset} of {}-{} cannot be sent back: {}; remove the cause and run the command again, or skip the letter with `{}`",
+                    place.0,
+                    place.1,
+                    message(&error),
+                    self.bookmark.how_to_move(place, offset + 1)
+                );
+            }
+        }
+        range.start = next;
+        Ok(())
+    }
+
+    async fn one(&mut self, letter: Letter) -> Result<()> {
+        let (origin, offset, digest) = (letter.origin.clone(), letter.offset, letter.digest());
+        // Whoever can write a letter must not be able to make the operator read or write any topic that it names.
+        let is_read = self.partitions.contains_key(&(origin.0.clone(), 0));
+        if !is_read && (self.options.to.is_none() || !letter.has_copy) {
+            bail!(
+                "its topic {} does not exist, is not read by the group, or is hidden from you",
+                printable(&origin.0)
+            );
+        }
+        let record = if is_read {
+            self.restore(letter).await?
+        } else {
+            Some(letter.record)
+        };
+        let Some(record) = record else {
+            self.report.add_lost(&origin, offset);
+            return Ok(());
+        };
+        if self.seen.len() == REMEMBERED_MAX {
+            self.seen.clear();
+        }
+        if !self.seen.insert((origin.clone(), offset, digest)) {
+            self.report.repeated += 1;
+            return Ok(());
+        }
+        let topic = self.options.to.clone().unwrap_or(origin.0);
+        let index = origin.1 % self.logs.partition_count(&topic).await?;
+        if self.options.execute {
+            self.logs.write(&(topic.clone(), index), &record).await?;
+        }
+        self.report.records += 1;
+        *self.report.topics.entry(topic).or_default() += 1;
+        Ok(())
+    }
+
+    /// The whole record of a letter, or `None` if it is lost.
+    async fn restore(&mut self, letter: Letter) -> Result<Option<Record>> {
+        // Kafka and older releases copy no headers, so a copy without any is compared with its original too.
+        if letter.has_copy && !letter.record.headers.is_empty() {
+            return Ok(Some(letter.record));
+        }
+        let original = match self.logs.record_at(&letter.origin, letter.offset).await {
+            Err(error) if letter.has_copy && logs::is_denial(&error) => {
+                self.report.warnings.insert(format!(
+                    "you may not read topic {}, so the letters of releases that copied no headers are sent back without them", letter.origin.0
+                ));
+                None
+            }
+            found => found.context("its original record cannot be read")?,
+        };
+        let has_deaths = self
+            .partitions
+            .get(&letter.origin)
+            .is_some_and(|it| it.counts.dead != Some(0));
+        let original = original.filter(|it| letter.is_about(it, has_deaths));
+        Ok(original.or_else(|| letter.has_copy.then_some(letter.record)))
+    }
+}

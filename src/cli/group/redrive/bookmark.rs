@@ -1,0 +1,84 @@
+//! Remembers which dead letters were sent back, as the start offsets of a share group without members.
+//!
+//! The offsets of a consumer group would expire, after which old letters would be sent again.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result, bail};
+use ottla_client::{Client, told};
+
+use super::logs::Place;
+use crate::group::share;
+
+pub(super) struct Bookmark {
+    name: String,
+    /// The first letter that is not done, in each partition.
+    offsets: BTreeMap<Place, i64>,
+}
+
+async fn stored(client: &mut Client, name: &str) -> Result<BTreeMap<Place, i64>> {
+    let partitions = share::partitions(client, name).await;
+    let partitions = partitions.with_context(|| {
+        format!("cannot read the group {name}, which records the letters that were sent back")
+    })?;
+    let mut offsets = BTreeMap::new();
+    for (place, partition) in partitions {
+        told(partition.error, None)?;
+        offsets.extend(partition.start_offset.map(|offset| (place, offset)));
+    }
+    Ok(offsets)
+}
+
+impl Bookmark {
+    pub(super) async fn load(client: &mut Client, group: &str) -> Result<Self> {
+        let name = format!("{group}.redrive");
+        Ok(Self {
+            offsets: stored(client, &name).await?,
+            name,
+        })
+    }
+
+    /// Where to continue in a partition that ends at `end`.
+    pub(super) fn position(&self, place: &Place, end: i64) -> Result<i64> {
+        let offset = self.offsets.get(place).copied().unwrap_or(0);
+        if offset > end {
+            bail!(
+                "{}-{} has lost letters: it ends at offset {end}, but an earlier run reached {offset}; to send all its letters again, run `{}`",
+                place.0,
+                place.1,
+                self.how_to_move(place, 0)
+            );
+        }
+        Ok(offset)
+    }
+
+    pub(super) async fn save(
+        &mut self,
+        client: &mut Client,
+        place: &Place,
+        offset: i64,
+    ) -> Result<()> {
+        let name = &self.name;
+        if stored(client, name).await?.get(place) != self.offsets.get(place) {
+            bail!(
+                "another run or retention has moved the offsets of group {name}, so the latest records may be sent twice; run the command again when no other run is active"
+            );
+        }
+        let failure = || {
+            format!("cannot update the group {name}, which records the letters that were sent back")
+        };
+        let outcomes = share::alter(client, name, &[(place.clone(), offset)].into()).await;
+        for code in outcomes.with_context(failure)?.into_values() {
+            told(code, None).with_context(failure)?;
+        }
+        self.offsets.insert(place.clone(), offset);
+        Ok(())
+    }
+
+    pub(super) fn how_to_move(&self, (topic, index): &Place, offset: i64) -> String {
+        format!(
+            "ottla group reset-offsets {} --queue --topic {topic}:{index} --to-offset {offset} --execute",
+            self.name
+        )
+    }
+}
