@@ -86,15 +86,15 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has not finished a scrub for {{ $value | humanizeDuration }}"}
       - alert: OttlaGroupLagging
-        # One scrape without the lag must not restart the wait.
-        expr: max by (job, group) (last_over_time(ottla_group_lag_seconds[1m])) > 300
+        # One scrape without the lag must not restart the wait. The groups of `ottla group redrive` only store a position.
+        expr: max by (job, group) (last_over_time(ottla_group_lag_seconds{group!~".+[.]redrive"}[1m])) > 300
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind"}
       - alert: OttlaDeadRecords
-        expr: max by (job, group) (increase(ottla_share_group_dead_records_total[15m])) > 0
+        expr: max by (job, group) (increase(ottla_share_group_dead_records_total[15m]) > 0 or increase(ottla_share_group_expired_records_total{group!~".+[.]redrive"}[15m]) > 0)
         labels: {severity: warning}
-        annotations: {summary: "Share group {{ $labels.group }} has given up records"}
+        annotations: {summary: "Share group {{ $labels.group }} has given up records, or has lost them to retention"}
       - alert: OttlaProduceErrors
         expr: rate(ottla_failed_produces_total[5m]) / rate(ottla_produces_total[5m]) > 0.01
         for: 10m
