@@ -93,8 +93,12 @@ const ALLOWED: &[Allowed] = &[
     reads("producer list", 1, "partition"),
     reads("group list", 0, ""),
     reads("group describe", 1, ""),
-    // A change only with `--execute`.
+    // These two are changes only with `--execute`.
     reads("group reset-offsets", 1, RESET),
+    reads("group redrive", 1, "to max-messages execute"),
+    reads("group config list", 1, ""),
+    changes("group config set", 2, ""),
+    changes("group config unset", 2, ""),
     changes("group delete", 1, "").with(&["--yes"]),
     reads("txn list", 0, "state hanging"),
     reads("txn describe", 1, ""),

@@ -3,9 +3,9 @@
 use serde_json::{Map, Value, json};
 
 use crate::config::key::{ConfigKey, Effect, Kind, Valid};
-use crate::config::{broker_keys, topic_keys};
+use crate::config::{broker_keys, group_keys, topic_keys};
 
-/// The text of `settings.json`, which describes the settings of topics and of brokers by name.
+/// The text of `settings.json`, which describes the settings of topics, brokers and groups by name.
 pub(super) fn catalogue() -> String {
     let topic = topic_keys::TOPIC_KEYS.iter().map(|entry| entry.key);
     let mut broker = by_name(broker_keys::all());
@@ -17,7 +17,8 @@ pub(super) fn catalogue() -> String {
             }
         }
     }
-    json!({ "topic": by_name(topic), "broker": broker }).to_string()
+    let group = group_keys::GROUP_KEYS.iter().map(|entry| entry.key);
+    json!({ "topic": by_name(topic), "broker": broker, "group": by_name(group) }).to_string()
 }
 
 fn by_name(keys: impl IntoIterator<Item = ConfigKey>) -> Map<String, Value> {

@@ -294,6 +294,7 @@ fn read_group(
     let partitions = partitions.collect();
     let row = GroupRow {
         group: name.clone(),
+        kind: group.listed.kind.to_owned(),
         state: group.listed.state.to_owned(),
         members: group.member_count,
         lag: None,

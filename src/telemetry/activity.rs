@@ -125,6 +125,9 @@ pub struct ClientRow {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GroupRow {
     pub group: String,
+    /// `classic`, `consumer` or `share`. It is empty if the coordinator runs an older release.
+    #[serde(default, rename = "type")]
+    pub kind: String,
     pub state: String,
     pub members: usize,
     /// The sum over its partitions; `None` if it has no offsets, or a leader has not answered.

@@ -204,6 +204,7 @@ fn summary(
     let oldest = behind.clone().filter_map(|row| row.behind_ms).max();
     GroupRow {
         group: String::new(),
+        kind: group.kind.clone(),
         state: group.state.clone(),
         members: group.members,
         lag: lag.and_then(|lags| lags.into_iter().reduce(u64::saturating_add)),

@@ -5,7 +5,7 @@ export interface Log {
   remote_bytes?: number; total_bytes?: number; leaderless: number; unreadable: number; mirror?: string; restoring: boolean;
 }
 export interface Lag { group: string; topic: string; partition: number; lag: number | null; behind_ms: number | null }
-export interface Group { group: string; state: string; members: number; lag: number | null; unknown_partitions: number; records_out: number | null; worst: Lag | null; history?: [number, number][] }
+export interface Group { group: string; type: string; state: string; members: number; lag: number | null; unknown_partitions: number; records_out: number | null; worst: Lag | null; history?: [number, number][] }
 export interface Client { principal: string; client_id: string; host: string; requests: number; bytes_in: number; bytes_out: number }
 export interface Pushed { name: string; labels: Record<string, string>; value: number }
 export interface Instance { instance_id: string; client_id: string; principal: string; software: string; pushed_at_ms: number; metrics: Pushed[] }
@@ -32,7 +32,7 @@ export interface Move { topic: string; partition: number; adding: number[]; remo
 export interface DirectoryMove { topic: string; partition: number; broker: number; to: string; copied_bytes: number; total_bytes: number }
 export interface Member { member_id: string; client_id: string; host: string; assignment: { topic: string; partitions: number[] }[] | null }
 /** Only share groups have these. */
-export interface Counts { waiting?: number | null; lent?: number | null; dead?: number | null }
+export interface Counts { waiting?: number | null; lent?: number | null; dead?: number | null; delayed?: number | null; redelivered?: number | null; timed_out?: number | null; expired?: number | null }
 export interface Progress extends Counts { topic: string; partition: number; committed_offset: number | null; log_end_offset: number | null; lag: number | null; client_id: string | null }
 export interface Reset { topic: string; partition: number; before: number | null; after: number; log_end_offset: number }
 export interface Transaction { transactional_id: string; state: string; producer_id: number; coordinator: number }
@@ -91,6 +91,8 @@ export interface Reports {
   produce: { partitions: { partition: number; first_offset: number | null }[] };
   "producer list": { producers: Producer[] };
   "group describe": { groups: [Counts & { state: string; type: string; members: Member[]; coordinator: { id: number }; lag: number | null; partitions: Progress[]; problems?: string[] }] };
+  "group config list": { settings: Setting[] };
+  "group redrive": { records: number; topics: Record<string, number>; lost: number; has_more: boolean; warnings: string[] };
   "group reset-offsets": { partitions: Reset[] };
   "txn list": { transactions?: Transaction[]; producers?: Producer[] };
   "txn describe": { state: string; producer_id: number; epoch: number; timeout_ms: number; started_at_ms: number | null; topics: { topic: string; partitions: number[] }[] };

@@ -34,6 +34,7 @@ fn a_limit_borrows_only_the_records_that_it_prints() {
     assert_eq!(take("--reject"), json!(["1", 2]));
     assert_eq!(counts(&lab), json!([3, 0, 1]));
     assert_eq!(lab.json("group list --type share")["groups"][0]["lag"], 3);
+    assert_eq!(lab.json("top groups --once")["groups"][0]["type"], "share");
     assert_eq!(
         lab.run("consume jobs --queue q --release", ""),
         numbers(2..5)

@@ -1,13 +1,15 @@
-// One consumer group or share group: its lag over time and by partition, its members, and the editor of its offsets.
+// One consumer group or share group: its lag over time and by partition, its members, its settings, and the editor of its offsets.
 
 import { commandLine, run, user } from "../api.js";
 import { chart } from "../chart.js";
-import { button, facts, fill, h, href, panel, row, stack } from "../dom.js";
+import { badge, button, facts, fill, h, href, panel, row, stack, tabs } from "../dom.js";
 import { choice, destroyer, dialog, field, valuesOf } from "../form.js";
 import { clip, count } from "../format.js";
 import { table } from "../table.js";
 import { PARTITION, TOPIC, brokerLink, partitionKey, since } from "./columns.js";
 import { groupState } from "./groups.js";
+import { deadLetters } from "./letters.js";
+import { groupSettings } from "./settings.js";
 
 /** @import { Place } from "../dom.js" */
 /** @import { Flags } from "../api.js" */
@@ -82,6 +84,9 @@ function editOffsets(name, topics) {
  * @param {string} name
  */
 export function group(place, name) {
+  const sections = (/** @type {string} */ current) => tabs(["groups", name], ["Progress", "Settings"], current);
+  if (place.path[2] === "settings") return stack(h("h1", {}, clip(name)), sections("settings"), groupSettings(place, name));
+  const [mark, letters] = [h("span"), h("div", { hidden: true })];
   const [figures, history] = [facts(), chart("messages")];
   /** @type {[number, number][]} */
   let seen = [];
@@ -104,6 +109,10 @@ export function group(place, name) {
     { title: "Waiting", value: (one) => one.waiting, number: count },
     { title: "Lent", value: (one) => one.lent, number: count },
     { title: "Dead", value: (one) => one.dead, number: count },
+    { title: "Delayed", value: (one) => one.delayed, number: count, wide: true },
+    { title: "Redelivered", value: (one) => one.redelivered, number: count, wide: true },
+    { title: "Timed out", value: (one) => one.timed_out, number: count, wide: true },
+    { title: "Expired", value: (one) => one.expired, number: count, wide: true },
     { title: "Behind since", value: (one) => one.behind?.behind_ms, show: (one) => since(one.behind), number: count, wide: true },
   ], { empty: "The group has not read any topic yet." });
   const progress = h("div", {}, offsets.node);
@@ -122,17 +131,25 @@ export function group(place, name) {
   }
 
   async function lookAtOffsets() {
-    const [{ groups: [described] }, { lag = [] }] = await Promise.all([run("group describe", [name]), run("top", ["lag", name])]);
+    const [{ groups: [described], remarks }, { lag = [] }] = await Promise.all([run("group describe", [name]), run("top", ["lag", name])]);
     const behind = new Map(lag.map((one) => [partitionKey(one), one]));
     topics = [...new Set(described.partitions.map(({ topic }) => topic))];
     const isShare = described.type === "share";
-    const counts = isShare && { Waiting: count(described.waiting), Lent: count(described.lent), Dead: count(described.dead) };
+    const counts = isShare && {
+      Waiting: count(described.waiting), Lent: count(described.lent), Dead: count(described.dead), Delayed: count(described.delayed),
+      Redelivered: count(described.redelivered), "Timed out": count(described.timed_out), Expired: count(described.expired),
+    };
+    if (isShare && letters.hidden) {
+      fill(mark, badge("Queue", "dim"));
+      fill(letters, deadLetters(place, name));
+      letters.hidden = false;
+    }
     const shown = isShare ? records : offsets;
     if (!progress.contains(shown.node)) progress.replaceChildren(shown.node);
-    figures.set({ State: groupState(described.state), Lag: count(described.lag), ...counts, Members: described.members.length, Protocol: described.type, Coordinator: brokerLink(described.coordinator.id) });
+    figures.set({ State: groupState(described), Lag: count(described.lag), ...counts, Members: described.members.length, Protocol: described.type, Coordinator: brokerLink(described.coordinator.id) });
     shown.set(described.partitions.map((one) => ({ ...one, behind: behind.get(partitionKey(one)) })));
     members.set(described.members);
-    return described.problems;
+    return remarks.filter((line) => line.startsWith("warning: "));
   }
 
   const remove = destroyer("Delete", `Delete the group ${name} with its offsets?`, async () => {
@@ -140,8 +157,10 @@ export function group(place, name) {
     location.hash = href("groups");
   });
   return stack(
-    row(h("h1", {}, clip(name)), button("Edit offsets", () => editOffsets(name, topics), "primary"), user.may_change && remove),
+    row(h("h1", {}, clip(name)), mark, button("Edit offsets", () => editOffsets(name, topics), "primary"), user.may_change && remove),
+    sections("progress"),
     panel(place, { title: "Lag over time" }, lookAtLag, figures.node, history.node),
+    letters,
     panel(place, { title: "Partitions", command: `${commandLine("group describe", [name])}; ${commandLine("top", ["lag", name])}` }, lookAtOffsets, progress, h("h2", {}, "Members"), members.node),
   );
 }

@@ -9,18 +9,25 @@ import { BEHIND } from "./columns.js";
 /** @import { Place } from "../dom.js" */
 /** @import { Group } from "../reports" */
 
-/** @param {string} state */
-export const groupState = (state) => badge(state, state === "Stable" ? "good" : state === "Empty" ? "dim" : "warn");
+/**
+ * Kafka calls a group without members "Empty", which for a queue would suggest that no job waits.
+ * @param {{ state: string, type: string, lag: number | null }} group
+ */
+export function groupState({ state, type, lag }) {
+  if (type === "share" && state === "Empty") return badge("No workers", lag ? "warn" : "dim");
+  return badge(state, state === "Stable" ? "good" : state === "Empty" ? "dim" : "warn");
+}
 
 /** @param {Place} place */
 export function groups(place) {
   const list = table((/** @type {Group} */ row) => row.group, [
     ...BEHIND,
-    { title: "State", value: (row) => row.state, show: (row) => groupState(row.state), wide: true },
+    { title: "Type", value: (row) => (row.type === "share" ? "Queue" : row.type && "Consumer group") },
+    { title: "State", value: (row) => row.state, show: (row) => groupState(row), wide: true },
     { title: "Members", value: (row) => row.members, number: count, wide: true },
     { title: "Messages/s", value: (row) => row.records_out, number: count, wide: true },
-  ], { empty: "There are no consumer groups yet.", filter: "Filter groups" });
-  return stack(h("h1", {}, "Consumer groups"), panel(place, { command: "ottla top groups --sort lag" }, async () => {
+  ], { empty: "There are no consumer groups or queues yet.", filter: "Filter groups" });
+  return stack(h("h1", {}, "Consumer groups and queues"), panel(place, { command: "ottla top groups --sort lag" }, async () => {
     const { groups: all = [], warnings } = await run("top", ["groups"]);
     list.set(all.sort((a, b) => (b.lag ?? 0) - (a.lag ?? 0)));
     return warnings;

@@ -1,4 +1,4 @@
-// The settings of a topic or a broker, each with its unit and its meaning, and the dialog that edits one.
+// The settings of a topic, a broker or a group, each with its unit and its meaning, and the dialog that edits one.
 
 import { commandLine, run, user } from "../api.js";
 import { badge, button, h, panel, sentence } from "../dom.js";
@@ -14,7 +14,7 @@ import { readable, typed, unitHint } from "../units.js";
 
 /**
  * @typedef {object} Owner What has the settings.
- * @property {"topic" | "broker"} kind
+ * @property {"topic" | "broker" | "group"} kind
  * @property {string} command
  * @property {() => Promise<Setting[]>} list
  * @property {(setting: Setting) => Child} [scope] A field that says whose value is changed.
@@ -25,6 +25,7 @@ import { readable, typed, unitHint } from "../units.js";
 /** Kafka's names for where a value comes from, nearest first. */
 const SOURCES = new Map([
   ["DYNAMIC_TOPIC_CONFIG", "This topic"],
+  ["DYNAMIC_GROUP_CONFIG", "This group"],
   ["DYNAMIC_BROKER_CONFIG", "Broker"],
   ["DYNAMIC_DEFAULT_BROKER_CONFIG", "All brokers"],
   ["STATIC_BROKER_CONFIG", "Startup"],
@@ -115,3 +116,19 @@ export function brokerSettings(place, id) {
     }),
   });
 }
+
+/**
+ * Shows only the settings that apply to the group's type.
+ * @param {Place} place
+ * @param {string} name
+ */
+export const groupSettings = (place, name) => settings(place, {
+  kind: "group",
+  command: commandLine("group config list", [name]),
+  list: async () => {
+    const [{ groups: [{ type }] }, { settings: all }] = await Promise.all([run("group describe", [name]), run("group config list", [name])]);
+    return all.filter(({ key }) => key.startsWith("consumer.") !== (type === "share"));
+  },
+  set: (pair) => run("group config set", [name, pair]),
+  reset: ({ key, source }) => source === "DYNAMIC_GROUP_CONFIG" && destroyer("Reset", `Reset ${key} to its default?`, () => run("group config unset", [name, key])),
+});
