@@ -59,6 +59,13 @@ pub static GROUP_KEYS: &[GroupKey] = &[
         "The topic that gets a dead letter for each record that is rejected or reaches the delivery limit.",
     ),
     own(
+        share::ASSIGNMENT,
+        Kind::String,
+        "all",
+        Valid::OneOf(&["all", "divided"]),
+        "With `all`, every member of a share group fetches from all partitions. With `divided`, and below feature level 17, the members divide the partitions, so one that hangs holds up its own.",
+    ),
+    own(
         share::OFFSET_RESET,
         Kind::String,
         "latest",

@@ -11,6 +11,7 @@ use crate::listener::conflict;
 use crate::node::Typed;
 use crate::{ConfigError, Layers, Overrides, StaticConfig};
 
+pub(super) const ASSIGNMENT: &str = "share.assignment.mode";
 pub(super) const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
 /// The group setting that names the dead-letter topic.
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
@@ -37,9 +38,15 @@ pub fn is_key(name: &str) -> bool {
 /// The feature level that a setting of share groups needs, or `None` for any other setting.
 pub fn level_of(name: &str) -> Option<u16> {
     match name {
-        RETRY_DELAY | RETRY_DELAY_MAX => Some(SHARE_RETRIES_SINCE),
+        ASSIGNMENT | RETRY_DELAY | RETRY_DELAY_MAX => Some(SHARE_RETRIES_SINCE),
         _ => is_key(name).then_some(SHARE_GROUPS_SINCE),
     }
+}
+
+/// Whether a group divides its partitions among its members, as in Kafka, instead of giving each member all of them. It does so below
+/// the level that has the setting, because it could not opt out there. A new cluster has the level 0 for a moment.
+pub fn divides_partitions(own: Option<&Overrides>, level: u16) -> bool {
+    (1..SHARE_RETRIES_SINCE).contains(&level) || text(own, ASSIGNMENT) == "divided"
 }
 
 /// A number that a group may choose within the broker's bounds.

@@ -218,7 +218,7 @@ impl<M: Machine> Coordinators<M> {
         deleted.extend(released.map(|id| crate::group::kept::name(*id)));
         self.inbox.news(News {
             image: image.clone(),
-            is_about_topics: has_grown || !deleted.is_empty(),
+            concerns_shards: has_grown || !deleted.is_empty(),
             deleted,
             settings,
         });

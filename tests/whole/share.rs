@@ -215,12 +215,18 @@ fn c4_a_reset_reaches_a_session_that_stayed_open_and_new_partitions_start_at_0()
     assert_eq!(reset(), ErrorCode::None);
     assert_eq!(one.take(1), "b1");
 
-    configure(&lab, &[("share.auto.offset.reset", "latest")]);
+    configure(
+        &lab,
+        &[
+            ("share.auto.offset.reset", "latest"),
+            ("share.assignment.mode", "divided"),
+        ],
+    );
     lab.run("topic alter t --partitions 2", "");
     lab.run("produce t -p 1", "c\n");
     assert_eq!(
         ["one", "two", "one"].map(|id| beat(&lab, id, 0).1),
-        [[0, 1]; 3]
+        [vec![0, 1], vec![1], vec![0]]
     );
     one.request.topics[0].partitions[0].partition_index = 1;
     assert_eq!(one.take(1), "c1");

@@ -156,14 +156,14 @@ fn add_counts(
         fate == Fate::Delayed
     });
     if has_tally {
-        // The leader counts deleted offsets only at the next fetch. Members can still accept those that they hold.
-        let deleted = progress.count(0..log.log_start_offset, |fate| {
-            matches!(fate, Fate::Open | Fate::Delayed)
-        });
+        // The leader counts deleted offsets only at the next fetch. Members can still accept those that they hold, so while they
+        // hold any, only the offsets that were never lent are certain.
+        let uncertain = progress.spans.last().filter(|_| log.lent > 0);
+        let deleted = uncertain.map_or(0, |it| it.end)..log.log_start_offset;
         partition.expired = progress
             .tally
             .expired
-            .saturating_add((deleted - log.lent).max(0));
+            .saturating_add(progress.count(deleted, |fate| fate == Fate::Open));
     }
 }
 

@@ -17,7 +17,7 @@ use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 
 use super::lender::{Lender, Prospect};
-use super::session::Session;
+use super::session::{Holding, Session};
 use super::{Key, Refusal, find_readable, log};
 use crate::context::Context;
 use crate::partitions::Missing;
@@ -29,6 +29,10 @@ const LOADING_WAIT_MIN: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The longest time between two looks of a fetch that waits for `min_bytes`.
 const MIN_BYTES_PAUSE: Duration = Duration::from_millis(250);
+/// Brokers hold a last delivery back for different multiples of this time. Otherwise two records that have failed in one poll would come
+/// back from their leaders at the same moment, and a client would merge them again.
+const STAGGER: Duration = Duration::from_millis(40);
+const STAGGER_STEPS: usize = 6;
 /// A pass lets the other connections of its core run after this many partitions.
 const VISITS_PER_TURN: usize = 128;
 
@@ -78,6 +82,9 @@ pub(crate) struct Gathering<'a> {
     loading: BTreeSet<Key>,
     /// The bytes that this pass has left in the logs because they are fewer than `min_bytes`.
     deferred_bytes: u64,
+    /// Whether the member gets nothing until it has acknowledged what it holds, because that or its next record has to be alone.
+    must_drain: bool,
+    is_last_delivery: bool,
 }
 
 impl<'a> Gathering<'a> {
@@ -90,6 +97,8 @@ impl<'a> Gathering<'a> {
             refusals: BTreeMap::new(),
             loading: BTreeSet::new(),
             deferred_bytes: 0,
+            must_drain: false,
+            is_last_delivery: false,
         }
     }
 
@@ -102,6 +111,17 @@ impl<'a> Gathering<'a> {
                 .await_save(loan.reservation.unwrap_or_default(), deadline)
                 .await;
         }
+        if self.is_last_delivery {
+            let broker = &self.cx.broker;
+            let rank = broker
+                .metadata
+                .load()
+                .brokers()
+                .iter()
+                .filter(|it| it.id < broker.id)
+                .count();
+            tokio::time::sleep(STAGGER * u32::try_from(rank % STAGGER_STEPS).unwrap_or(0)).await;
+        }
         let refusals = std::mem::take(&mut self.refusals).into_iter();
         let mut deliveries: Vec<_> = refusals.map(|(key, refusal)| (key, Err(refusal))).collect();
         for (key, loan) in &mut self.loans {
@@ -112,6 +132,7 @@ impl<'a> Gathering<'a> {
                 })
             });
             if let Some(lent) = lent.filter(|lent| !lent.is_empty()) {
+                self.session.note_loan(*key);
                 let traffic = loan.lender.replica.traffic();
                 traffic.add(|flows| &flows.fetches, 1);
                 traffic.consumed(loan.records.len.into());
@@ -124,12 +145,12 @@ impl<'a> Gathering<'a> {
     /// Waits until records are reserved, or until waiting is of no use.
     pub(crate) async fn reserve(&mut self) {
         let (start, max_wait) = (clock::mono(), self.limits.max_wait);
-        if self.session.is_isolated() {
-            // A record that the client fetched ahead would fail together with the one that it holds. The wait is short, because
-            // the client sends its acknowledgement only after this response.
-            return tokio::time::sleep(max_wait.min(RETRY_PAUSE)).await;
-        }
+        self.must_drain = self.session.holding() == Holding::LoneRecord;
         loop {
+            if self.must_drain {
+                // The wait is short, because a client that fetches ahead sends its acknowledgement only after this response.
+                return tokio::time::sleep(max_wait.min(RETRY_PAUSE)).await;
+            }
             let waited = clock::mono().since(start);
             if waited >= max_wait {
                 self.limits.min_bytes = 0;
@@ -214,8 +235,9 @@ impl<'a> Gathering<'a> {
                 Ok(when) => again = again.max(when),
                 Err(refusal) => drop(self.refusals.insert(key, refusal)),
             }
-            if !self.loans.is_empty()
-                && (self.limits.appetite.records <= 0 || self.limits.max_bytes == 0)
+            if self.must_drain
+                || (!self.loans.is_empty()
+                    && (self.limits.appetite.records <= 0 || self.limits.max_bytes == 0))
             {
                 break;
             }
@@ -284,6 +306,13 @@ impl<'a> Gathering<'a> {
             }
             return Ok(Again::Now);
         }
+        if lender.with_window(|window, _| window.is_next_alone(&rules)) == Some(true)
+            && self.session.holding() != Holding::Nothing
+        {
+            self.session.inbox.repeat_turn();
+            self.must_drain = true;
+            return Ok(Again::Now);
+        }
         let wanted = log::Wanted {
             from,
             end: log::visible_end(led, &rules),
@@ -313,7 +342,9 @@ impl<'a> Gathering<'a> {
             limits.appetite.has_records = true;
             if reserved.is_rationed {
                 limits.appetite.records = 0;
-                self.session.note_ration(&lender);
+                self.is_last_delivery = lender
+                    .with_window(|window, _| window.is_last_delivery(reserved.revision, &rules))
+                    == Some(true);
             }
             limits.max_bytes = limits.max_bytes.saturating_sub(records.len.into());
             self.loans.insert(

@@ -42,8 +42,16 @@ struct State {
     fetched: BTreeSet<Key>,
     /// The member may still hold records of a partition that it no longer fetches.
     lenders: BTreeMap<Key, Arc<Lender>>,
-    /// The lender of the latest rationed records, until the member is known to hold none of them alone.
-    rationed_by: Weak<Lender>,
+    /// The partitions in which the member may hold records.
+    borrowed: BTreeSet<Key>,
+}
+
+/// What a member holds on this broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Holding {
+    Nothing,
+    Records,
+    LoneRecord,
 }
 
 /// Closes a session when its connection ends.
@@ -229,21 +237,28 @@ impl Session {
         }
     }
 
-    pub(super) fn note_ration(&self, lender: &Arc<Lender>) {
-        lock(&self.state).rationed_by = Arc::downgrade(lender);
+    pub(super) fn note_loan(&self, key: Key) {
+        lock(&self.state).borrowed.insert(key);
     }
 
-    /// Whether the member holds a record that is lent alone.
-    pub(super) fn is_isolated(&self) -> bool {
+    /// A member that holds a lone record holds no other, so the first partition with records decides.
+    pub(super) fn holding(&self) -> Holding {
         let mut state = lock(&self.state);
-        let lender = state.rationed_by.upgrade();
-        let isolates =
-            |it: Arc<Lender>| it.with_window(|window, rules| window.isolates(&self.member, rules));
-        let is_isolated = lender.and_then(isolates) == Some(true);
-        if !is_isolated {
-            state.rationed_by = Weak::new();
+        while let Some(key) = state.borrowed.first().copied() {
+            let is_alone = state.lenders.get(&key).and_then(|lender| {
+                lender.with_window(|window, rules| {
+                    window
+                        .has_lent_to(&self.member)
+                        .then(|| window.isolates(&self.member, rules))
+                })
+            });
+            match is_alone.flatten() {
+                Some(true) => return Holding::LoneRecord,
+                Some(false) => return Holding::Records,
+                None => state.borrowed.remove(&key),
+            };
         }
-        is_isolated
+        Holding::Nothing
     }
 
     /// Runs `act` unless the session has ended, and keeps it from ending meanwhile.

@@ -53,6 +53,9 @@ pub(crate) struct Options {
     /// Write the records to this topic instead of their own, for example because other groups must not see them again
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
+    /// For a letter without a copy, send the record at its offset even if that record is newer than the letter
+    #[arg(long)]
+    ignore_timestamps: bool,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -281,7 +284,17 @@ impl Redrive<'_> {
             .partitions
             .get(&letter.origin)
             .is_some_and(|it| it.counts.dead != Some(0));
-        let original = original.filter(|it| letter.is_about(it, has_deaths));
+        let original = original.filter(|it| letter.agrees_with(it));
+        if !letter.has_copy
+            && !self.options.ignore_timestamps
+            && original
+                .as_ref()
+                .is_some_and(|it| letter.is_older_than(it, has_deaths))
+        {
+            bail!(
+                "the record at its offset is newer than the letter, so the topic may have been recreated (if producers set future timestamps, add --ignore-timestamps)"
+            );
+        }
         Ok(original.or_else(|| letter.has_copy.then_some(letter.record)))
     }
 }

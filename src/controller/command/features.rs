@@ -182,7 +182,7 @@ pub enum FeatureErrorKind {
     HasMirrorLogin,
     /// Older releases would reject every change to the settings of such a group.
     #[error(
-        "Share groups would lose their retry delays: unset share.retry.delay.ms and share.retry.delay.max.ms first, or ask for an unsafe downgrade."
+        "Share groups would lose their retry delays and assignment modes: unset share.retry.delay.ms, share.retry.delay.max.ms and share.assignment.mode first, or ask for an unsafe downgrade."
     )]
     LosesRetryDelays,
 }

@@ -179,7 +179,7 @@ fn alter_one(
                 let what = if needed == SHARE_GROUPS_SINCE {
                     "Settings of share groups"
                 } else {
-                    "Retry delays of share groups"
+                    "Retry delays and assignment modes of share groups"
                 };
                 return Err(AlterConfigsError::Level {
                     what,

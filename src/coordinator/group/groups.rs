@@ -292,7 +292,10 @@ impl Groups {
             match &mut group.kind {
                 Kind::Classic(classic) => classic.start(cx, &mut fx),
                 Kind::Consumer(consumer) => consumer.start(cx),
-                Kind::Share(share) => share.start(cx),
+                Kind::Share(share) => {
+                    share.start(cx);
+                    share.follow_level(cx.image, &mut outcomes);
+                }
             }
             outcomes.push((id.clone(), fx));
         }
@@ -447,7 +450,10 @@ impl Groups {
             match &mut group.kind {
                 Kind::Classic(_) => {}
                 Kind::Consumer(consumer) => consumer.metadata_changed(),
-                Kind::Share(share) => share.metadata_changed(),
+                Kind::Share(share) => {
+                    share.metadata_changed();
+                    share.follow_level(image, &mut outcomes);
+                }
             }
             let mut fx = Effects::default();
             for (topic, last) in &deleted {

@@ -1,7 +1,9 @@
 //! A share group at its coordinator: its members, their assignment, and its progress in each partition (decision 0041).
 //!
-//! Every member gets all partitions of its topics, so a member that hangs or is gone keeps no partition from the others.
+//! By default every member gets all partitions of its topics, so a member that hangs or is gone keeps no partition from the others.
+//! A new assignment takes effect with a member's next heartbeat, and nothing is revoked first.
 
+mod assignor;
 mod members;
 mod messages;
 mod offsets;
@@ -14,7 +16,7 @@ use super::effects::Effects;
 use super::error::GroupError;
 use super::names::{GroupId, MemberId};
 use super::record::{Fact, Record};
-use super::request::Listed;
+use super::request::{Listed, Partitions};
 use crate::core::deadlines::Deadlines;
 use crate::share::Logged;
 
@@ -30,8 +32,10 @@ pub(super) struct ShareGroup {
     value: ShareGroupValue,
     members: BTreeMap<MemberId, ShareMember>,
     partitions: BTreeMap<SharePartition, Logged>,
-    /// Whether topics may have been created since the last heartbeat.
-    has_new_metadata: bool,
+    /// Only a group that divides its partitions needs a target. A new coordinator derives it from what the members have.
+    target: BTreeMap<MemberId, Partitions>,
+    /// Whether members or topics have changed since the last heartbeat.
+    is_target_stale: bool,
     sessions: Deadlines<MemberId>,
 }
 
@@ -45,7 +49,8 @@ impl ShareGroup {
             },
             members: BTreeMap::new(),
             partitions: BTreeMap::new(),
-            has_new_metadata: true,
+            target: BTreeMap::new(),
+            is_target_stale: true,
             sessions: Deadlines::default(),
         }
     }
@@ -81,7 +86,7 @@ impl ShareGroup {
     }
 
     pub(super) fn metadata_changed(&mut self) {
-        self.has_new_metadata = true;
+        self.is_target_stale = true;
     }
 
     pub(super) fn next_deadline(&self) -> Option<MonoMillis> {

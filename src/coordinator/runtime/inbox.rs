@@ -53,8 +53,8 @@ pub(super) struct Appended {
 pub(super) struct News<M: Machine> {
     pub(super) image: Arc<MetadataImage>,
     pub(super) deleted: Vec<Arc<str>>,
-    /// Whether topics came, went or grew.
-    pub(super) is_about_topics: bool,
+    /// Whether topics came, went or grew, or the feature level fell.
+    pub(super) concerns_shards: bool,
     pub(super) settings: M::Settings,
 }
 
@@ -144,7 +144,7 @@ impl<M: Machine> Inbox<M> {
             Some(waiting) => {
                 waiting.image = news.image;
                 waiting.deleted.extend(news.deleted);
-                waiting.is_about_topics |= news.is_about_topics;
+                waiting.concerns_shards |= news.concerns_shards;
                 waiting.settings = news.settings;
             }
             None => mail.news = Some(news),

@@ -193,7 +193,7 @@ impl<M: Machine> Partition<M> {
 
     pub(super) fn news(&mut self, cx: &Cx<'_, M::Settings>, news: &News<M>) {
         if let State::Serving(serving) = &mut self.state
-            && news.is_about_topics
+            && news.concerns_shards
         {
             let event = Event::Metadata(news.deleted.clone());
             serving.shard.handle(cx, event);

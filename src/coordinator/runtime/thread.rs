@@ -59,7 +59,8 @@ impl<M: Machine> Worker<M> {
 
     fn see_to(&mut self, mail: Mail<M>) {
         let mut touched = mail.changed;
-        if let Some(news) = mail.news {
+        if let Some(mut news) = mail.news {
+            news.concerns_shards |= news.image.feature_level() < self.image.feature_level();
             self.news(&news, &mut touched);
         }
         let image = self.image.clone();

@@ -425,6 +425,24 @@ impl Window {
             .find_map(|run| Some((run.overdue_holder(now)?.clone(), run.offsets.start)))
     }
 
+    /// Whether a member holds any record.
+    pub fn has_lent_to(&self, member: &MemberId) -> bool {
+        self.runs.iter().any(|run| run.is_held_by(member))
+    }
+
+    /// Whether the record at [`Window::next_offset`] is lent alone.
+    pub fn is_next_alone(&self, rules: &ShareRules) -> bool {
+        let next = self.runs.iter().find(|run| run.state == State::Available);
+        next.is_some_and(|run| ration(run.failures, rules) == Some(1))
+    }
+
+    /// Whether a reservation is the last delivery of its record.
+    pub fn is_last_delivery(&self, reservation: Revision, rules: &ShareRules) -> bool {
+        self.runs.iter().any(|run| {
+            run.state == State::Reserved(reservation) && run.failures >= rules.delivery_limit - 1
+        })
+    }
+
     /// Whether a member holds a record that is lent alone.
     pub fn isolates(&self, member: &MemberId, rules: &ShareRules) -> bool {
         self.runs

@@ -51,6 +51,10 @@ fn a_last_delivery_shares_its_member_with_no_record_of_any_partition() {
     two.acknowledge(0, &[ACCEPT]);
     assert_eq!(two.fetch(9, i32::MAX).records, ["b2"]);
     assert_eq!(one.take(1), "c1");
+    write(&lab, &["d"]);
+    assert_eq!(one.take(1), "d1");
+    one.acknowledge(1, &[RELEASE]);
+    assert!(one.fetch(9, 0).records.is_empty(), "it still holds c");
 }
 
 /// Each partition used to have one member, whether or not that member fetched.
@@ -137,4 +141,21 @@ fn kept_records_cost_little_and_get_their_letters_after_a_restart_without_member
     lab.run("topic restore dlq.t", "");
     lab.run("consume dlq.t --from-beginning -n 501", "");
     await_counts(&lab, [1010, 0, 0, 500]);
+}
+
+/// An older release reads no supplement, and would deliver the records again whose acceptance only a supplement holds.
+#[test]
+fn c5_a_downgrade_writes_the_whole_progress() {
+    let lab = lab(&[EARLIEST], &["a"; 1000]);
+    let mut one = Member::join(&lab, 1, "one");
+    one.take(1000);
+    one.acknowledge(0, &[RELEASE, ACCEPT].repeat(499));
+    one.acknowledge(998, &[ACCEPT, ACCEPT]);
+    let segment = lab
+        .data(1)
+        .join("__consumer_offsets-0/00000000000000000000.log");
+    let size = || segment.metadata().unwrap().len();
+    let before = size();
+    assert!(crate::mirror::downgrade(&lab));
+    until_answer(size, |size| *size > before + 9000);
 }

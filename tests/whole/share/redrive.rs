@@ -141,8 +141,12 @@ fn a_letter_without_a_copy_brings_back_its_original_and_never_another_record() {
     lab.try_run(REDRIVE, "")
         .assert_failed(&["is not read by the group"]);
     work(&lab, "-n 3");
-    let preview = lab.json("group redrive g");
-    assert_eq!([&preview["records"], &preview["lost"]], [0, 1]);
+    lab.try_run(REDRIVE, "")
+        .assert_failed(&["newer than the letter"]);
+    assert_eq!(
+        lab.json("group redrive g --ignore-timestamps")["records"],
+        1
+    );
 }
 
 #[test]

@@ -54,15 +54,20 @@ impl Letter {
         hasher.finish()
     }
 
-    /// Whether the record that is now at the letter's offset is the one that died, and not one of a later topic with the same name.
-    /// `has_deaths` says whether the group has given up any record in the current partition.
-    pub(super) fn is_about(&self, found: &Record, has_deaths: bool) -> bool {
+    /// Whether a record has the key and the value that the letter knows of.
+    pub(super) fn agrees_with(&self, found: &Record) -> bool {
         let own = &self.record;
         if self.has_copy {
-            return own.key == found.key && own.value == found.value;
+            own.key == found.key && own.value == found.value
+        } else {
+            own.key.is_none() || own.key == found.key
         }
+    }
+
+    /// Whether a record seems to belong to a later topic with the same name. `has_deaths` says whether the group has given up any
+    /// record in the current partition.
+    pub(super) fn is_older_than(&self, found: &Record, has_deaths: bool) -> bool {
         let skew = if has_deaths { CLOCK_SKEW_MS } else { 0 };
-        (own.key.is_none() || own.key == found.key)
-            && found.timestamp_ms <= own.timestamp_ms.saturating_add(skew)
+        self.record.timestamp_ms.saturating_add(skew) < found.timestamp_ms
     }
 }

@@ -45,7 +45,7 @@ impl Redriven {
         self.lost += 1;
         if self.lost <= NAMED_LOSSES_MAX {
             self.warnings.insert(format!(
-                "offset {offset} of {topic}-{index} cannot be sent back: its letter has no copy, and the record there is deleted or is newer than the letter"
+                "offset {offset} of {topic}-{index} cannot be sent back: its letter has no copy, and the record has been deleted"
             ));
         }
     }

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ottla_config::share::ShareRules;
+use ottla_config::share::{ShareRules, divides_partitions};
 use ottla_metadata::MetadataImage;
 
-use super::{ShareFact, ShareGroup, ShareHeartbeat, ShareMember};
+use super::{ShareFact, ShareGroup, ShareHeartbeat, ShareMember, assignor};
 use crate::group::effects::{Cx, Effects};
 use crate::group::error::GroupError;
 use crate::group::names::MemberId;
@@ -51,7 +51,8 @@ impl ShareGroup {
     /// Starts the members' sessions after the log was replayed.
     pub(in crate::group) fn start(&mut self, cx: &Cx<'_>) {
         let until = cx.now.saturating_add(self.rules(cx).session_timeout);
-        for id in self.members.keys() {
+        for (id, member) in &self.members {
+            self.target.insert(id.clone(), member.assigned.clone());
             self.sessions.set(id.clone(), until);
         }
     }
@@ -115,12 +116,13 @@ impl ShareGroup {
         };
         let wants_assignment = topics.is_some() || epoch != member.epoch;
         member.rack = rack.or(member.rack);
-        let mut is_new_epoch =
-            std::mem::take(&mut self.has_new_metadata) && self.adopt_awaited(cx.image);
+        let mut is_new_epoch = self.is_target_stale && self.adopt_awaited(cx.image);
         if let Some(topics) = topics.filter(|topics| *topics != member.topics) {
-            (member.topics, is_new_epoch) = (topics, true);
+            member.topics = topics;
+            self.members.insert(id.clone(), member.clone());
+            (self.is_target_stale, is_new_epoch) = (true, true);
         }
-        let target = subscribed_partitions(cx.image, &member);
+        let target = self.target_of(cx.image, &id, &member);
         // An epoch that the member has not heard of yet can still bring another assignment.
         is_new_epoch |= target != member.assigned && member.epoch == self.value.epoch;
         for topic in target.keys() {
@@ -148,8 +150,30 @@ impl ShareGroup {
         })
     }
 
+    fn target_of(
+        &mut self,
+        image: &MetadataImage,
+        id: &MemberId,
+        member: &ShareMember,
+    ) -> Partitions {
+        let is_stale = std::mem::take(&mut self.is_target_stale);
+        if !divides_partitions(
+            image.group_overrides(self.id.as_str()),
+            image.feature_level(),
+        ) {
+            self.target.clear();
+            return subscribed_partitions(image, member);
+        }
+        if is_stale || self.target.is_empty() {
+            self.target = assignor::assign(image, &self.members, &self.target);
+        }
+        self.target.get(id).cloned().unwrap_or_default()
+    }
+
     fn remove(&mut self, id: &MemberId, fx: &mut Effects) {
         self.sessions.cancel(id);
+        self.target.remove(id);
+        self.is_target_stale = true;
         self.write(ShareFact::Member(id.clone(), None), fx);
         self.raise_epoch(fx);
     }

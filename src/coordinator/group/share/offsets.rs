@@ -10,6 +10,7 @@ use crate::core::TopicPartition;
 use crate::group::effects::Effects;
 use crate::group::error::GroupError;
 use crate::group::kept;
+use crate::group::names::GroupId;
 use crate::share::{Logged, Progress, Stored};
 
 impl ShareGroup {
@@ -81,6 +82,24 @@ impl ShareGroup {
         }
         if supplement.is_some() || had_supplement {
             self.write(ShareFact::Supplement(of, supplement), fx);
+        }
+    }
+
+    /// After a downgrade, moves the changes in supplements into snapshots, because an older release reads only those (C5).
+    /// Each partition is an outcome of its own, because all of them together may not fit in a batch.
+    pub(in crate::group) fn follow_level(
+        &mut self,
+        image: &MetadataImage,
+        outcomes: &mut Vec<(GroupId, Effects)>,
+    ) {
+        if (1..SHARE_RETRIES_SINCE).contains(&image.feature_level()) {
+            let supplemented = self.partitions.iter().filter(|it| it.1.has_supplement());
+            let states: Vec<_> = supplemented.map(|(of, it)| (*of, it.current())).collect();
+            for (of, state) in states {
+                let mut fx = Effects::default();
+                self.write_state(image, of, &state, &mut fx);
+                outcomes.push((self.id.clone(), fx));
+            }
         }
     }
 
