@@ -9,7 +9,9 @@ FROM debian:bookworm-slim
 RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*
 COPY --from=build /src/target/release/ottla /usr/local/bin/ottla
 RUN useradd --system --uid 10001 ottla && install -d -o ottla -g ottla /data
-# Where nobody says otherwise: any other setting, whether of the environment, of a file or of a flag, goes before these.
+COPY docs/deploy/image /usr/local/lib/ottla
+RUN /usr/local/lib/ottla/install
+# These are defaults. Any other variable, a configuration file or a flag overrides them.
 ENV OTTLA_IMAGE_LISTENERS=PLAINTEXT://0.0.0.0:9092
 ENV OTTLA_IMAGE_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092
 ENV OTTLA_IMAGE_LOG_DIRS=/data
@@ -17,6 +19,6 @@ USER ottla
 VOLUME /data
 EXPOSE 9092 9093
 STOPSIGNAL SIGTERM
-ENTRYPOINT ["ottla"]
-# One node for clients on this machine: docker run -p 127.0.0.1:9092:9092 ottla
+ENTRYPOINT ["/usr/local/lib/ottla/entrypoint"]
+# docs/install.md has the command that starts a node and publishes its console.
 CMD ["node", "start"]

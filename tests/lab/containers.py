@@ -65,10 +65,10 @@ class World:
         # Without a name server an unknown name is known to be unknown at once.
         (self.work / "resolv.conf").write_text("")
 
-    def container(self, name, is_known=True, beside=None):
-        """With `beside`, the new container shares that container's network."""
+    def container(self, name, is_known=True, beside=None, image=None):
+        """With `beside`, the new container shares that container's network. With `image`, it has that root directory's files."""
         self.count += 1
-        container = Container(self, self.count, name, beside)
+        container = Container(self, self.count, name, beside, image)
         self.containers.append(container)
         if is_known:
             self.make_known(container)
@@ -92,7 +92,7 @@ class World:
 
 
 class Container:
-    def __init__(self, world, number, name, beside):
+    def __init__(self, world, number, name, beside, image):
         self.world, self.name, self.process, self.doors = world, name, None, []
         self.address, self.space = f"{NETWORK}.{number + 10}", f"c{number}"
         self.directory = world.work / self.space
@@ -102,7 +102,7 @@ class Container:
             self.address, self.space = beside.address, beside.space
         else:
             self.make_network(f"veth{number}")
-        self.make_root()
+        self.make_root(image)
 
     def make_network(self, link):
         run("ip", "netns", "add", self.space)
@@ -112,8 +112,7 @@ class Container:
         run("ip", "-n", self.space, "link", "set", "lo", "up")
         run("ip", "-n", self.space, "link", "set", "eth0", "up")
 
-    def make_root(self):
-        self.root.mkdir(parents=True)
+    def show_machine(self):
         for name in FROM_THE_MACHINE:
             origin = Path("/", name)
             if origin.is_symlink():
@@ -123,14 +122,23 @@ class Container:
         (self.root / "machine").mkdir()
         for name in EXTENSIBLE:
             self.link_entries(name)
+        for name in ("/tmp", "/data"):
+            self.volume(name)
+
+    def make_root(self, image):
+        self.root.mkdir(parents=True)
+        if image:
+            # Hard links are much faster than copies, and /etc is the only place where existing files are changed.
+            run("cp", "--archive", "--link", *(str(entry) for entry in image.iterdir() if entry.name != "etc"), str(self.root))
+            run("cp", "--archive", str(image / "etc"), str(self.root))
+        else:
+            self.show_machine()
         for name in FROM_THE_KERNEL:
-            (self.root / name).mkdir()
+            (self.root / name).mkdir(exist_ok=True)
             run("mount", "--rbind", f"/{name}", str(self.root / name))
         for name in ("hosts", "resolv.conf"):
             (self.root / "etc" / name).touch()
             run("mount", "--bind", str(self.world.work / name), str(self.root / "etc" / name))
-        for name in ("/tmp", "/data"):
-            self.volume(name)
 
     def link_entries(self, name):
         origin = Path("/", name)

@@ -82,6 +82,12 @@ def copy_context(context, dockerfile, target):
 
 def build(context, dockerfile, debian, directory):
     """Builds the stages below `directory` and returns the command that starts a container. `debian` is the minimal Debian."""
+    stage = last_stage(context, dockerfile, debian, directory)
+    return stage.inside([*stage.entrypoint, *stage.command])
+
+
+def last_stage(context, dockerfile, debian, directory, prebuilt=None):
+    """Builds the image. `prebuilt` is a program that replaces the result of the stage `FROM rust`."""
     stages, stage = {}, None
     for instruction, text in instructions(dockerfile):
         match instruction:
@@ -89,6 +95,8 @@ def build(context, dockerfile, debian, directory):
                 image, _, name = text.partition(" AS ")
                 name = name or str(len(stages))
                 stages[name] = stage = Stage(image, directory / name, debian)
+            case _ if prebuilt and stage.is_machine:
+                pass
             case "WORKDIR":
                 stage.directory = posixpath.join(stage.directory, text)
                 stage.path(".").mkdir(parents=True, exist_ok=True)
@@ -96,7 +104,10 @@ def build(context, dockerfile, debian, directory):
                 copy_context(context, dockerfile, stage.path("."))
             case "COPY" if text.startswith("--from="):
                 name, source, target = text.removeprefix("--from=").split()
-                shutil.copy2(stages[name].path(source), stage.path(target))
+                shutil.copy2(prebuilt or stages[name].path(source), stage.path(target))
+            case "COPY":
+                source, target = text.split()
+                shutil.copytree(context / source, stage.path(target))
             case "RUN":
                 stage.run(words(text))
             case "ENV":
@@ -115,4 +126,4 @@ def build(context, dockerfile, debian, directory):
                 raise Failed(f"not known here: {instruction} {text}")
     # Docker gives it to every container.
     stage.path("/etc/hosts").write_text("127.0.0.1 localhost\n")
-    return stage.inside([*stage.entrypoint, *stage.command])
+    return stage

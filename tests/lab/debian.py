@@ -1,0 +1,23 @@
+"""Minimal Debian systems, which are installed once. Needs root."""
+
+import shutil
+from pathlib import Path
+
+from lab import WORK
+from lab.install import need, once
+from lab.proof import output
+
+
+def minimal(suite: str, architecture: str | None = None) -> Path:
+    """The root directory, which must be copied before it is changed. The packages of a foreign architecture are only unpacked."""
+    def bootstrap() -> None:
+        need("debootstrap")
+        shutil.rmtree(root, ignore_errors=True)
+        foreign = [] if architecture == native else ["--foreign"]
+        # The namespace keeps an interrupted installation from leaving its mounts behind.
+        output("unshare", "--mount", "debootstrap", "--variant=minbase", "--include=adduser", f"--arch={architecture}", *foreign, suite, root)
+    native = output("dpkg", "--print-architecture").strip()
+    architecture = architecture or native
+    root = WORK / f"debian-{suite}-{architecture}"
+    once(root.name, [], bootstrap)
+    return root
