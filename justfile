@@ -62,3 +62,7 @@ advisories:
 # Build the Debian package (installs cargo-deb).
 deb:
     docs/deploy/deb
+
+# Build the release archives for x86-64 and ARM Linux, with their checksums (installs Zig).
+archives:
+    docs/deploy/archives
