@@ -132,7 +132,7 @@ pub struct ConfigKey {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ValueError {
     /// The text isn't a value of the key's type.
-    #[error("Invalid value {value} for configuration {key}: {}", kind.expectation())]
+    #[error("Invalid value {value} for configuration {key}: {}{}", kind.expectation(), crate::units::advice(key))]
     Type {
         /// The key.
         key: String,

@@ -19,6 +19,7 @@ pub mod file;
 pub mod group;
 pub mod group_keys;
 mod http;
+mod ineffective;
 pub mod jaas;
 pub mod key;
 pub mod layers;
@@ -48,6 +49,7 @@ mod unused_keys;
 
 pub use group::GroupConfig;
 pub use http::{ConsoleMode, DEFAULT_HTTP, HttpConfig};
+pub use ineffective::Ineffective;
 pub use layers::{ConfigSource, Layers, Overrides};
 pub use listener::Bracketed;
 pub use listener::{Endpoint, Listener, Peer, SecurityProtocol};

@@ -15,7 +15,6 @@ use crate::listener::{conflict, parse_listeners, protocol_of};
 use crate::membership::{ADVERTISE, LISTEN, Listening, MembershipConfig, Roles};
 use crate::security::{ListenerSecurity, Listeners};
 use crate::share::ShareGroupConfig;
-use crate::suggest;
 use crate::transaction::TransactionConfig;
 use crate::{
     ConfigError, Endpoint, HttpConfig, Layers, Listener, LiveConfig, Origin, Peer, RemoteConfig,
@@ -339,27 +338,31 @@ impl NodeConfig {
                 open.join(", ")
             );
         }
-        for warning in self.values.remarks.iter().chain(&self.security_warnings()) {
+        for warning in self.warnings() {
             tracing::warn!("{warning}");
         }
-        for (key, origin) in self.values.unused() {
-            tracing::warn!(key, %origin, "this configuration key has no effect in ottla");
+        for found in self.values.ineffective() {
+            let (key, origin, message) = (found.name, found.origin, found.message);
+            if let Some(cure) = found.cure {
+                tracing::warn!(key, %origin, "{message}; {cure}");
+            } else {
+                tracing::info!(key, %origin, "{message}");
+            }
         }
-        if let Some(path) = self.values.empty_file() {
-            tracing::warn!(path = %path.display(), "the configuration file sets nothing: the node has its defaults");
-        }
-        if let Some(reason) = self.membership.roles_overruled {
-            tracing::warn!(
-                "process.roles has no effect, and this node is both broker and controller, because {reason}"
-            );
-        }
-        for (variable, key) in self.values.misspelt() {
-            tracing::warn!(
-                variable,
-                "this variable names no configuration key, and has no effect{}",
-                suggest::hint(Some(key))
-            );
-        }
+    }
+
+    /// Returns the warnings about the configuration, apart from [`StaticConfig::ineffective`].
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = self.values.remarks.clone();
+        warnings.extend(self.security_warnings());
+        warnings.extend(self.values.empty_file().map(|path| {
+            format!(
+                "the configuration file sets nothing, so the node uses its defaults: check {}",
+                path.display()
+            )
+        }));
+        warnings.extend(self.membership.roles_overruled.map(|reason| format!("process.roles has no effect, and this node is both broker and controller, because {reason}")));
+        warnings
     }
 
     /// Where the quorum's listener is: where it is set, else at the address that `--peers` gives for this node, else beside the

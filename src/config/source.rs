@@ -11,11 +11,12 @@ use std::path::{Path, PathBuf};
 
 use crate::jaas::JvmOptions;
 use crate::key::{ConfigKey, Effect, Kind, ValueError};
-use crate::{broker_keys, file, listener, providers, suggest};
+use crate::{Ineffective, broker_keys, file, listener, providers, suggest};
 use tolerated::{is_of_others, is_tolerated};
 
 /// Names after `OTTLA_` that are not configuration keys: they belong to the command line.
 const NOT_KEYS: &[&str] = &[
+    "BIN",
     "BOOTSTRAP",
     "COMMAND_CONFIG",
     "CONFIG",
@@ -135,6 +136,8 @@ pub struct StaticConfig {
     empty_file: Option<PathBuf>,
     /// Variables of Kafka's images that are no keys, each with the key that it resembles.
     misspelt: Vec<(String, String)>,
+    /// The values that others have replaced, and the variables that nobody reads.
+    pub(crate) dropped: Vec<Ineffective>,
     /// The keys whose values came from a config provider.
     provided: BTreeSet<String>,
     pub(crate) jvm: JvmOptions,
@@ -240,6 +243,15 @@ impl StaticConfig {
         }
         images::complete(&mut config, sources)?;
         bitnami::complete(&mut config, sources)?;
+        let is_in_placeholder = |name: &str| {
+            config
+                .values
+                .values()
+                .any(|it| it.text.contains(&format!(":{name}}}")))
+        };
+        config
+            .dropped
+            .retain(|it| !it.name.starts_with(KAFKA) || !is_in_placeholder(&it.name));
         config.resolve_placeholders(&sources.env)?;
         config.match_listeners();
         let cluster_id = CLUSTER_IDS.iter().find_map(|name| sources.variable(name));
@@ -364,6 +376,14 @@ impl StaticConfig {
                 });
             }
         };
+        if let Some(old) = self
+            .values
+            .get(name)
+            .filter(|old| old.text != text && !old.origin.is_image())
+        {
+            self.dropped
+                .push(Ineffective::replaced(name, &old.origin, &origin));
+        }
         self.values
             .insert(name.to_owned(), StaticValue { text, origin });
         Ok(())
@@ -398,12 +418,23 @@ impl StaticConfig {
         let is_kafkas = prefix.starts_with(KAFKA);
         if !is_known && (is_kafkas || NOT_KEYS.contains(&rest) || is_service_link(rest)) {
             let suggestion = suggest::broker_key(&key).filter(|_| is_kafkas && !is_of_others(&key));
-            let misspelt = suggestion.map(|meant| (format!("{prefix}{rest}"), meant));
-            self.misspelt.extend(misspelt);
+            let name = format!("{prefix}{rest}");
+            let is_link = is_service_link(rest) && !rest.starts_with("ADVERTISED_");
+            if let Some(meant) = suggestion {
+                self.misspelt.push((name, meant));
+            } else if is_kafkas && !is_link && !is_read_by_name(&name) {
+                self.dropped.push(Ineffective::ignored(&name));
+            }
             return Ok(());
         }
         self.give(&key, value, Origin::Env(format!("{prefix}{rest}")))
     }
+}
+
+/// Whether ottla reads a variable of Kafka's images although it stands for no key.
+fn is_read_by_name(name: &str) -> bool {
+    let name = name.strip_suffix("_FILE").unwrap_or(name);
+    CLUSTER_IDS.contains(&name) || images::reads(name) || bitnami::reads(name)
 }
 
 /// A secret that runs over its line, or lacks its `=`, is read as a key. The error must not repeat it.

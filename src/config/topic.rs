@@ -514,7 +514,7 @@ mod tests {
             ),
             (
                 ("segment.bytes", "x"),
-                "Invalid value x for configuration segment.bytes: Not a number of type INT",
+                "Invalid value x for configuration segment.bytes: Not a number of type INT; write a whole number, alone or with a unit such as KB, MiB or GiB",
             ),
             (
                 ("compression.gzip.level", "0"),

@@ -22,6 +22,17 @@ pub(super) fn parse(name: &str, text: &str) -> Option<i64> {
     count.checked_mul(per_unit)
 }
 
+/// Tells a user whose value is not a number which units the key accepts.
+pub(super) fn advice(name: &str) -> &'static str {
+    if duration_base_ms(name).is_some() {
+        "; write a whole number, alone or with one of the units ms, s, m, h, d and w"
+    } else if is_size(name) {
+        "; write a whole number, alone or with a unit such as KB, MiB or GiB"
+    } else {
+        ""
+    }
+}
+
 fn duration_base_ms(name: &str) -> Option<i64> {
     let (_, last) = name.rsplit_once('.')?;
     match last {

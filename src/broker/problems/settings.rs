@@ -53,18 +53,11 @@ fn unused(key: &str, message: &str, cure: &str) -> Problem {
 }
 
 fn given_at_start(config: &NodeConfig) -> Vec<Problem> {
-    let idle = config.values.unused().map(|(key, origin)| {
-        let message = format!("{key} has no effect in ottla");
-        unused(key, &message, &format!("remove it from {origin}"))
-    });
-    let misspelt = config.values.misspelt().map(|(variable, key)| {
-        let message = format!("the variable {variable} names no setting, so it has no effect");
-        let cure = format!("if you meant {key}, correct the variable and restart the node");
-        unused(variable, &message, &cure)
-    });
+    let idle = config.values.ineffective().into_iter();
+    let idle = idle.filter_map(|it| Some(unused(&it.name, &it.message, &it.cure?)));
     let warnings = config.security_warnings().into_iter();
     let warnings = warnings.map(|message| Problem::new(Code::SettingUnsafe, message));
-    idle.chain(misspelt).chain(warnings).collect()
+    idle.chain(warnings).collect()
 }
 
 /// Settings of the node over which the cluster's metadata takes precedence.

@@ -23,6 +23,8 @@ pub(crate) struct Options {
 #[derive(Debug, Serialize)]
 struct Settings {
     settings: Vec<Setting>,
+    /// What the node would log about its configuration.
+    notes: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -44,15 +46,30 @@ pub(super) fn run(options: &Options) -> Result<()> {
         from: value.origin.to_string(),
         used: config.is_used(key),
     });
+    let notes = config
+        .values
+        .ineffective()
+        .into_iter()
+        .map(|it| match it.cure {
+            Some(cure) => format!("{}; {cure}", it.message),
+            None => it.message,
+        });
     let settings = Settings {
         settings: settings.collect(),
+        notes: notes.chain(config.warnings()).collect(),
     };
     let format = if options.json {
         OutputFormat::Json
     } else {
         options.output
     };
-    print(&settings, format)
+    print(&settings, format)?;
+    if format == OutputFormat::Table {
+        for note in &settings.notes {
+            crate::say(&format!("note: {note}"));
+        }
+    }
+    Ok(())
 }
 
 impl Report for Settings {

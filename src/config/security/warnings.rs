@@ -36,6 +36,10 @@ impl NodeConfig {
         if providers::is_own_key(name) {
             return true;
         }
+        let is_overruled = name == "process.roles" && self.membership.roles_overruled.is_some();
+        if is_overruled || self.values.overriding_synonym(name).is_some() {
+            return false;
+        }
         let Some(key) = broker_keys::find_given(name).filter(|key| key.effect == Effect::Used)
         else {
             return false;

@@ -147,6 +147,24 @@ pub(super) fn is_own(name: &str) -> bool {
     name.starts_with("KAFKA_TLS_") || name == "KAFKA_CFG_SASL_ENABLED_MECHANISMS_FILE"
 }
 
+/// Whether this is one of the variables with the image's users, passwords and directory.
+pub(super) fn reads(name: &str) -> bool {
+    let owner = ["_USER", "_PASSWORD"]
+        .iter()
+        .find_map(|end| name.trim_end_matches('S').strip_suffix(end));
+    name == "KAFKA_MOUNTED_CONF_DIR"
+        || matches!(
+            owner,
+            Some(
+                "KAFKA_BROKER"
+                    | "KAFKA_CERTIFICATE"
+                    | "KAFKA_CLIENT"
+                    | "KAFKA_CONTROLLER"
+                    | "KAFKA_INTER_BROKER"
+            )
+        )
+}
+
 /// Adds the users, and the settings that the image derives where no other source gives them.
 pub(super) fn complete(config: &mut StaticConfig, sources: &Sources) -> Result<(), ConfigError> {
     let has_sasl = [

@@ -29,6 +29,14 @@ const MOUNTED_FILES: [&str; 3] = [
     "/opt/bitnami/kafka/config/server.properties",
 ];
 
+pub(super) fn reads(name: &str) -> bool {
+    name == "KAFKA_OPTS"
+        || STORES
+            .iter()
+            .chain(&CREDENTIALS)
+            .any(|(variable, _)| *variable == name)
+}
+
 pub(super) fn complete(config: &mut StaticConfig, sources: &Sources) -> Result<(), ConfigError> {
     let options = super::bitnami::variable(sources, "KAFKA_OPTS")?;
     config.jvm = JvmOptions::parse(&options.unwrap_or_default());
