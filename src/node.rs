@@ -46,6 +46,7 @@ mod first_users;
 mod http;
 pub(crate) mod identity;
 mod log_sizes;
+mod mistyped;
 mod names;
 mod old_brokers;
 mod old_secrets;

@@ -81,6 +81,7 @@ impl Directories {
         let paths = &config.storage.dirs;
         let metadata = metadata_position(config)?;
         survey(config, &**fs)?;
+        super::mistyped::check(config, &**fs)?;
         let start = |path: &PathBuf| {
             let node_id = config.node_id.get();
             let mut options = LogDirOptions::new(
@@ -283,7 +284,14 @@ impl ClusterIdentity for DiskIdentity {
     }
 
     fn new_cluster(&self) -> Uuid {
-        self.wanted.unwrap_or_else(new_cluster)
+        let cluster = self.wanted.unwrap_or_else(new_cluster);
+        let dir = self.metadata.path();
+        tracing::info!(
+            cluster = %cluster_id(cluster),
+            dir = %std::path::absolute(dir).as_deref().unwrap_or(dir).display(),
+            "creating a new cluster, because the data directory holds none. If you expected existing topics, stop the node and check --data or log.dirs"
+        );
+        cluster
     }
 
     fn bind(&self, cluster: Uuid) -> Result<(), Box<dyn Error + Send + Sync>> {

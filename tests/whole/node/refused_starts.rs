@@ -127,3 +127,20 @@ fn a_known_key_that_is_not_used_is_no_reason() {
     let lab = Lab::with(&["num.io.threads=8"]);
     lab.connect(1);
 }
+
+#[test]
+fn a_new_directory_whose_path_looks_mistyped() {
+    let mut lab = Lab::start();
+    crate::lab::assert_says(lab.node(1), &["creating a new cluster"]);
+    lab.stop(1);
+    fs::rename(lab.data(1), lab.path("records")).unwrap();
+    for (name, reason) in [
+        ("records # the big disk", "a comment"),
+        ("${HOME}/records", "not expanded"),
+        ("records;/other", "a comma separates"),
+        ("recrods", "holds this node's data"),
+    ] {
+        assert_refused(&start(&lab.path(name), &[]), &["log.dirs", reason]);
+        assert!(!lab.path(name).exists());
+    }
+}

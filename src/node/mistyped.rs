@@ -1,0 +1,160 @@
+//! Refuses to create a data directory whose path looks like a typing mistake. The node would come up healthy and without its records.
+//!
+//! A directory that exists is always accepted, so `mkdir` overrules this check.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use ottla_storage::fs::Fs;
+use ottla_storage::log_dir::LogDir;
+
+use crate::config::{ConfigError, NodeConfig};
+
+/// Shorter words, as in `site-a` and `site-b`, differ by one letter on purpose.
+const WORD_LETTERS_MIN: usize = 4;
+
+pub(super) fn check(config: &NodeConfig, fs: &dyn Fs) -> Result<(), Box<ConfigError>> {
+    for dir in &config.storage.dirs {
+        let is_missing = |path: &&Path| {
+            path.file_name().is_some()
+                && fs
+                    .list(path)
+                    .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        };
+        let missing: Vec<_> = dir.ancestors().take_while(is_missing).collect();
+        let odd = missing
+            .iter()
+            .find_map(|path| oddity(path.file_name()?.to_str()?));
+        let reason = odd
+            .map(|what| format!("its name contains {what}"))
+            .or_else(|| {
+                let meant = similar(config, fs, dir, missing.last()?)?;
+                Some(format!(
+                    "{} has a similar name and holds this node's data",
+                    meant.display()
+                ))
+            });
+        if let Some(reason) = reason {
+            return Err(Box::new(ConfigError::Conflict {
+                key: "log.dirs",
+                reason: format!(
+                    "the data directory \"{}\" does not exist, and the node does not create it, because {reason}. Correct the path, or create the directory yourself if you want it",
+                    dir.display()
+                ),
+            }));
+        }
+    }
+    Ok(())
+}
+
+/// Describes what does not belong into the name of a directory.
+fn oddity(name: &str) -> Option<&'static str> {
+    let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
+    if has(&["#", " ;", "; ", " !", " -- "]) {
+        Some("a comment, which needs a line of its own")
+    } else if has(&["$", "{{"]) || name.starts_with(['~', '%', '<']) {
+        Some("a ~, a variable or a placeholder that was not expanded")
+    } else if has(&["\"", "\u{201c}", "\u{201d}", "`"])
+        || name.starts_with(['\'', '[', '='])
+        || name.ends_with('\'')
+    {
+        Some("a stray quote, bracket or equals sign")
+    } else if name.ends_with([':', ';']) || name.trim() != name {
+        Some("a blank, colon or semicolon at its end (a comma separates directories)")
+    } else if name.contains(|c: char| c.is_control() || c == '\\') {
+        Some("a backslash or a control character")
+    } else {
+        None
+    }
+}
+
+/// Finds a directory of this node whose path differs from `dir` by a slip in `first_missing`.
+fn similar(config: &NodeConfig, fs: &dyn Fs, dir: &Path, first_missing: &Path) -> Option<PathBuf> {
+    let (name, rest) = (
+        first_missing.file_name()?.to_str()?,
+        dir.strip_prefix(first_missing).ok()?,
+    );
+    let entries = fs.list(&first_missing.with_file_name(".")).ok()?;
+    let near = entries.iter().filter(|entry| is_slip(name, &entry.name));
+    near.map(|entry| first_missing.with_file_name(&entry.name).join(rest))
+        .find(|path| {
+            !config.storage.dirs.contains(path)
+                && LogDir::peek(fs, path).is_some_and(|it| it.node_id == Some(config.node_id.get()))
+        })
+}
+
+/// Whether two names differ only in case, in a dash, or by one wrong, missing or swapped letter in a word.
+fn is_slip(one: &str, other: &str) -> bool {
+    let words = |name: &str| -> Vec<Vec<u8>> {
+        name.to_ascii_lowercase()
+            .split(['-', '_', '.'])
+            .map(Into::into)
+            .collect()
+    };
+    let (one, other) = (words(one), words(other));
+    let mut differing = one.iter().zip(&other).filter(|(one, other)| one != other);
+    one.len() == other.len()
+        && differing
+            .next()
+            .is_none_or(|(one, other)| is_misspelt(one, other))
+        && differing.next().is_none()
+}
+
+fn is_misspelt(one: &[u8], other: &[u8]) -> bool {
+    let same = one.iter().zip(other).take_while(|(a, b)| a == b).count();
+    let (a, b) = (&one[same..], &other[same..]);
+    let is_letters = a
+        .first()
+        .into_iter()
+        .chain(b.first())
+        .all(u8::is_ascii_alphabetic);
+    // Another last letter numbers directories, as in `diska` and `diskb`.
+    let is_wrong = a.len() > 1 && a.get(1..) == b.get(1..);
+    let is_missing = a.get(1..) == Some(b) || b.get(1..) == Some(a);
+    let is_swapped =
+        matches!((a, b), ([a0, a1, a @ ..], [b0, b1, b @ ..]) if (a0, a1, a) == (b1, b0, b));
+    one.len().max(other.len()) >= WORD_LETTERS_MIN
+        && is_letters
+        && (is_wrong || is_missing || is_swapped)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slip_is_told_from_a_name_that_differs_on_purpose() {
+        for name in [
+            "kafka-log",
+            "kafak-logs",
+            "kafka_logs",
+            "Kafka-logs",
+            "kafja-logs",
+        ] {
+            assert!(is_slip(name, "kafka-logs"), "{name}");
+        }
+        for (one, other) in [
+            ("data1", "data2"),
+            ("data", "data2"),
+            ("site-a", "site-b"),
+            ("diska", "diskb"),
+            ("east", "west"),
+            ("data", "data-new"),
+        ] {
+            assert!(!is_slip(one, other), "{one}");
+        }
+    }
+
+    #[test]
+    fn ordinary_names_are_not_odd() {
+        for name in [
+            "Application Support",
+            "bob's data",
+            "env=prod",
+            "2026-01-01T10:00",
+            "test[1]",
+        ] {
+            assert_eq!(oddity(name), None, "{name}");
+        }
+    }
+}
