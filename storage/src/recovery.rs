@@ -130,7 +130,9 @@ pub enum OpenError {
         name: String,
     },
     /// Another log has the directory: one of the same topic name that is not deleted yet.
-    #[error("directory {name} belongs to {owner}")]
+    #[error(
+        "the directory {name} is still in use by an earlier topic of the same name (log {owner}); the node tries again"
+    )]
     DirectoryTaken {
         /// The directory's name.
         name: String,

@@ -5,6 +5,7 @@ mod compaction;
 mod counters;
 mod durability;
 mod fail_stop;
+mod first_day;
 mod foreign_directories;
 mod host;
 mod monitoring;

@@ -111,10 +111,10 @@ pub(crate) struct LogJob {
 }
 
 impl LogJob {
-    /// Whether both concern the same log or the same subdirectory, so that one must wait for the other.
+    /// Whether both concern the same log or the same subdirectory, so that one must wait for the other. The disk may ignore case.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         self.key.partition == other.key.partition
-            && (self.key.log == other.key.log || self.topic == other.topic)
+            && (self.key.log == other.key.log || self.topic.eq_ignore_ascii_case(&other.topic))
     }
 }
 

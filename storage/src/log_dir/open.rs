@@ -124,6 +124,7 @@ fn create(
     topic: &Arc<str>,
     config: &Config,
 ) -> Result<PartitionLog, OpenError> {
+    let topic = &rename::distinct_name(directory, key, topic)?;
     match directory.journal.state(key) {
         None => {
             rename::free_name(directory, catalog, key, topic)?;

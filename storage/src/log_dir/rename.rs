@@ -3,6 +3,7 @@
 //! The log of a deleted topic may be kept, so a new log can find its name taken. The closed log is then *parked* under a name that
 //! no topic can have, and it gets the name that its caller gives when it is opened again.
 //!
+//! - On a disk that ignores case, `Orders` finds its name taken by `orders`. Its log then works under the parked name.
 //! - The journal says where a log is. It hears of a rename, durably, before the old name can be used again.
 //! - A start after a crash between the rename and the journal finds the log by its `partition.metadata`.
 
@@ -15,13 +16,12 @@ use crate::directory::{Directory, Fault};
 use crate::journal::{LogKey, LogState};
 use crate::recovery::{self, OpenError};
 
-/// Parks the log that has the name which `key` would have under `topic`, if that log is closed.
-pub(super) fn free_name(
+/// Returns the other log that has the subdirectory which `key` would have under `topic`, and that log's name.
+fn holder(
     directory: &Directory,
-    catalog: &Catalog,
     key: LogKey,
     topic: &str,
-) -> Result<(), Fault> {
+) -> Result<Option<(LogKey, Arc<str>)>, Fault> {
     let dir = directory
         .path
         .join(names::log_dir_name(topic, key.partition));
@@ -29,12 +29,38 @@ pub(super) fn free_name(
         Ok(Some(log)) if log != key.log => log,
         Err(OpenError::OutOfResources { source }) => return Err(Fault::OutOfResources(source)),
         // Whoever wants the name meets any other error again.
-        Ok(_) | Err(_) => return Ok(()),
+        Ok(_) | Err(_) => return Ok(None),
     };
     let owner = LogKey { log, ..key };
-    let state = directory.journal.state(owner);
-    if state.is_some_and(|state| *state.topic == *topic) {
-        rename(directory, catalog, owner, &names::parked(topic, log))?;
+    Ok(directory
+        .journal
+        .state(owner)
+        .map(|state| (owner, state.topic)))
+}
+
+/// Returns `topic`, or its parked name if the disk takes it for the name of another topic.
+pub(super) fn distinct_name(
+    directory: &Directory,
+    key: LogKey,
+    topic: &Arc<str>,
+) -> Result<Arc<str>, Fault> {
+    Ok(match holder(directory, key, topic)? {
+        Some((_, name)) if name != *topic && name.eq_ignore_ascii_case(topic) => {
+            names::parked(topic, key.log).into()
+        }
+        _ => Arc::clone(topic),
+    })
+}
+
+/// Parks the log that has the name which `key` would have under `topic`, if that log is closed.
+pub(super) fn free_name(
+    directory: &Directory,
+    catalog: &Catalog,
+    key: LogKey,
+    topic: &str,
+) -> Result<(), Fault> {
+    if let Some((owner, _)) = holder(directory, key, topic)?.filter(|(_, name)| **name == *topic) {
+        rename(directory, catalog, owner, &names::parked(topic, owner.log))?;
     }
     Ok(())
 }
