@@ -94,9 +94,7 @@ async fn watch_disks(broker: &Arc<Broker>) {
 
 /// The oldest kept topics in a directory that have to go so that `percent` of its disk is free.
 fn in_the_way(image: &MetadataImage, dir: &LogDir, percent: u64) -> Vec<Arc<Deletion>> {
-    let mut lacking = dir.usable_space().map_or(0, |space| {
-        (space.total / 100 * percent).saturating_sub(space.available)
-    });
+    let mut lacking = dir.bytes_to_free(percent);
     let mut deletions: Vec<_> = image.deletions().iter().cloned().collect();
     deletions.retain(|it| {
         image

@@ -416,6 +416,23 @@ impl LogDir {
         })
     }
 
+    /// Returns how many more bytes must become free so that `percent` of the disk is free and the directory accepts writes.
+    /// It is 0 if `percent` is 0, or if the disk cannot be asked.
+    pub fn bytes_to_free(&self, percent: u64) -> u64 {
+        let space = self.usable_space().ok().filter(|_| percent > 0);
+        space.map_or(0, |space| {
+            // On a small disk, the released ballast alone is more than the percentage.
+            let to_heal = if self.is_disk_full() {
+                crate::directory::ballast::room_needed(self.directory.ballast_bytes)
+            } else {
+                0
+            };
+            (space.total / 100 * percent)
+                .max(to_heal)
+                .saturating_sub(space.available)
+        })
+    }
+
     /// The open logs that are compacted, for the cleaner.
     pub fn compacted(&self) -> Vec<CompactedLog> {
         let logs = self.directory.compacted();

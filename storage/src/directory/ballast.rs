@@ -33,11 +33,19 @@ pub(crate) fn take_at_start(
     if is_used && size < bytes && !has_room(fs, dir, bytes) {
         return Ok(false);
     }
-    take(fs, dir, bytes).map(|()| true)
+    take(fs, dir, bytes).map(|()| true).inspect_err(|_| {
+        // A start that fails must not leave the disk full.
+        let _ = fs.remove(&dir.join(FILE_NAME));
+    })
+}
+
+/// The free bytes with which a full directory accepts writes again.
+pub(crate) fn room_needed(bytes: u64) -> u64 {
+    bytes.saturating_mul(2).max(ROOM_BYTES_MIN)
 }
 
 fn has_room(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> bool {
-    let room = bytes.saturating_mul(2).max(ROOM_BYTES_MIN);
+    let room = room_needed(bytes);
     fs.space(dir).is_ok_and(|space| space.available >= room)
 }
 
