@@ -9,11 +9,11 @@
 //! - An idle connection holds no buffer.
 //! - A connection ends with one log line if the client broke the protocol, quietly if it left.
 
+mod end;
+
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::Future;
-use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -26,6 +26,7 @@ use ottla_wire::frame::{self, FrameError};
 use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, Sleep};
 
+pub(crate) use self::end::End;
 use super::admit::Admitted;
 use super::buffer::{Budget, LARGE, Pool, SMALL, Share};
 use super::last_read;
@@ -47,8 +48,6 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 const GROWTH: usize = 4;
 /// How much more than a short frame's expected length a read asks for. A read that returns less shows that the socket is empty.
 const READ_AHEAD: usize = 4 << 10;
-/// The first two bytes of a TLS client.
-const TLS_HELLO: u32 = 0x1603;
 
 /// What a connection may use.
 #[derive(Clone, Copy, Debug)]
@@ -61,54 +60,6 @@ pub struct ConnectionLimits {
     pub in_flight_bytes: usize,
     /// `connections.max.idle.ms`; anything beyond a year is never.
     pub idle: Duration,
-}
-
-/// Why a connection ended.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum End {
-    #[error("the client closed the connection")]
-    Left,
-    #[error("the client closed the connection in the middle of a frame")]
-    LeftInFrame,
-    #[error("the node stops")]
-    Stopping,
-    #[error("idle")]
-    Idle,
-    #[error("a frame came to a standstill after {received} bytes")]
-    Stalled { received: usize },
-    #[error(transparent)]
-    Frame(#[from] FrameError),
-    #[error(transparent)]
-    Closed(#[from] CloseReason),
-    #[error("socket: {0}")]
-    Socket(#[from] io::Error),
-}
-
-impl End {
-    /// Whether the client broke the protocol, which an operator wants to know.
-    fn is_fault(&self) -> bool {
-        match self {
-            Self::LeftInFrame | Self::Stalled { .. } | Self::Frame(_) => true,
-            Self::Closed(reason) => !matches!(
-                reason,
-                CloseReason::UnacknowledgedProduceFailed | CloseReason::SessionEnded
-            ),
-            // TLS errors have this kind.
-            Self::Socket(error) => error.kind() == io::ErrorKind::InvalidData,
-            Self::Left | Self::Stopping | Self::Idle => false,
-        }
-    }
-
-    /// The one line of a connection's end.
-    pub(super) fn log(&self, peer: SocketAddr) {
-        match self {
-            Self::Frame(FrameError::TooLarge { size, .. }) if size >> 16 == TLS_HELLO => {
-                tracing::warn!(%peer, reason = "the client speaks TLS, and this listener does not", "closed a connection");
-            }
-            _ if self.is_fault() => tracing::warn!(%peer, reason = %self, "closed a connection"),
-            _ => tracing::debug!(%peer, reason = %self, "connection ended"),
-        }
-    }
 }
 
 /// What the connections of one core share.
@@ -255,6 +206,8 @@ pub(crate) struct Connection<S> {
     sending: VecDeque<Stopwatch>,
     /// The reason to end once what precedes is answered.
     end: Option<End>,
+    /// The client id of the first request, for the log.
+    client_id: Option<String>,
     freed: Option<Pin<Box<OwnedNotified>>>,
     stopping: Pin<Box<OwnedNotified>>,
     idle: Pin<Box<Sleep>>,
@@ -287,6 +240,7 @@ impl<S: Service> Connection<S> {
             output: Output::default(),
             sending: VecDeque::new(),
             end: None,
+            client_id: None,
             freed: None,
             stopping,
             idle: Box::pin(tokio::time::sleep_until(active + shared.idle())),
@@ -296,9 +250,10 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Serves the connection until it ends.
-    pub(crate) async fn serve(mut self) -> End {
-        std::future::poll_fn(|cx| self.poll(cx)).await
+    /// Serves the connection until it ends. Also returns the client id, if the client has sent one.
+    pub(crate) async fn serve(mut self) -> (End, Option<String>) {
+        let end = std::future::poll_fn(|cx| self.poll(cx)).await;
+        (end, self.client_id.take())
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
@@ -438,6 +393,12 @@ impl<S: Service> Connection<S> {
         };
         if !self.take_share(size) || self.buffer.len() - SIZE_BYTES < size {
             return Ok(None);
+        }
+        if self.longest_frame == 0 {
+            self.client_id = self
+                .buffer
+                .get(SIZE_BYTES..SIZE_BYTES + size)
+                .and_then(end::client_id);
         }
         self.last_frame = size;
         self.longest_frame = self.longest_frame.max(size);

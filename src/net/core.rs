@@ -180,9 +180,9 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
                 let unauthenticated = config.unauthenticated.clone();
                 let mut connections = connections.borrow_mut();
                 connections.spawn_local(async move {
-                    let end = life.await;
+                    let (end, client_id) = life.await;
                     unauthenticated.add(matches!(end, End::Closed(CloseReason::Refused(_))).into());
-                    end.log(peer);
+                    end.log(peer, client_id.as_deref());
                     drop(count);
                 });
                 // Ended connections are forgotten here, so that the set holds only what lives.
@@ -204,7 +204,7 @@ async fn live<S: Service>(
     mut service: S,
     (admission, shared): (Rc<Admission>, Rc<Shared>),
     stopping: OwnedNotified,
-) -> End {
+) -> (End, Option<String>) {
     let mut stopping = Box::pin(stopping);
     let admitting = async {
         if !delay.is_zero() {
@@ -223,7 +223,7 @@ async fn live<S: Service>(
                 .serve()
                 .await
         }
-        Err(end) => end,
+        Err(end) => (end, None),
     }
 }
 

@@ -16,6 +16,7 @@ pub mod histogram;
 pub mod levels;
 pub mod problems;
 pub mod recent;
+mod repeats;
 mod targets;
 pub mod traffic;
 
@@ -72,6 +73,7 @@ pub fn start() -> Result<(), LogError> {
         .with_writer(WithLoggerNames(|| recent::Writer));
     let subscriber = tracing_subscriber::registry()
         .with(layer)
+        .with(repeats::Repeats::default())
         .with(events)
         .with(kept);
     if subscriber.try_init().is_ok() {

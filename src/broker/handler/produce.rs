@@ -137,6 +137,12 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
 
 /// Answers the versions that are advertised for the sake of old clients and not served.
 pub(crate) fn unsupported_version(cx: &Context, body: &Body) -> Reply {
+    tracing::warn!(
+        peer = %cx.connection.peer,
+        client_id = cx.client_id.as_deref(),
+        "rejected a Produce request of version {}; upgrade the client to one for Kafka 2.1 or later",
+        cx.version
+    );
     let mut reader = body.reader();
     let request = match ProduceRequest::decode(&mut reader, cx.version) {
         Ok(request) => request,

@@ -3,6 +3,7 @@
 use std::os::unix::fs::symlink;
 
 use crate::lab::Lab;
+use crate::lab::wait::assert_says;
 
 /// A link stands in for a disk that ignores case: both names lead to one directory.
 #[test]
@@ -14,4 +15,23 @@ fn topics_that_differ_in_case_keep_their_own_records() {
     lab.crash_and_restart(1);
     assert_eq!(lab.run("consume orders -o start -n 1", ""), "lower\n");
     assert_eq!(lab.run("consume Orders -o start -n 1", ""), "upper\n");
+}
+
+#[test]
+fn a_client_that_keeps_failing_is_named_and_does_not_flood_the_log() {
+    let lab = Lab::start();
+    for _ in 0..50 {
+        let mut client = lab.connect(1);
+        client.send_frame(b"\0\x01\0\x03\0\0\0\x01\0\x08invoices");
+        assert!(client.is_closed_by_the_node());
+    }
+    lab.connect(1)
+        .send_frame(b"\0\0\0\x01\0\0\0\x01\0\x06legacy\0\x01\0\0\0\0\0\0\0\0");
+    lab.connect(1).send(b"GET / HTTP/1.1\r\n\r\n");
+    let node = lab.node(1);
+    assert_says(node, &["legacy", "Produce request of version 1"]);
+    assert_says(node, &["HTTP request to a Kafka port"]);
+    assert_says(node, &["has occurred 10 times"]);
+    assert_says(node, &["invoices", "upgrade the client"]);
+    assert_eq!(node.log().matches("invoices").count(), 10);
 }

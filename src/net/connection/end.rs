@@ -1,0 +1,86 @@
+//! Why a connection ended, and how the log explains that to an operator.
+
+use std::io;
+use std::net::SocketAddr;
+
+use ottla_wire::frame::FrameError;
+use ottla_wire::header::HeaderError;
+use ottla_wire::reader::Reader;
+
+use crate::reply::CloseReason;
+
+/// The API, its version and the correlation id precede the client id in every request.
+const CLIENT_ID_POSITION: usize = 8;
+const CLIENT_ID_CHARS_MAX: usize = 128;
+
+/// Why a connection ended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum End {
+    #[error("the client closed the connection")]
+    Left,
+    #[error("the client closed the connection in the middle of a request")]
+    LeftInFrame,
+    #[error("the node is stopping")]
+    Stopping,
+    #[error("idle")]
+    Idle,
+    #[error("the client stopped sending in the middle of a request, after {received} bytes")]
+    Stalled { received: usize },
+    #[error(transparent)]
+    Frame(#[from] FrameError),
+    #[error(transparent)]
+    Closed(#[from] CloseReason),
+    #[error("socket: {0}")]
+    Socket(#[from] io::Error),
+}
+
+impl End {
+    /// Whether the client broke the protocol, which an operator wants to know.
+    fn is_fault(&self) -> bool {
+        match self {
+            Self::LeftInFrame | Self::Stalled { .. } | Self::Frame(_) => true,
+            Self::Closed(reason) => !matches!(
+                reason,
+                CloseReason::UnacknowledgedProduceFailed | CloseReason::SessionEnded
+            ),
+            // TLS errors have this kind.
+            Self::Socket(error) => error.kind() == io::ErrorKind::InvalidData,
+            Self::Left | Self::Stopping | Self::Idle => false,
+        }
+    }
+
+    /// The reason, with the mistake that usually causes it.
+    fn explained(&self) -> String {
+        match self {
+            // The first bytes of another protocol were read as a size.
+            Self::Frame(FrameError::TooLarge { size, .. }) => match &size.to_be_bytes() {
+                [0x16, 0x03, ..] => "the client speaks TLS, and this listener does not".to_owned(),
+                b"GET " | b"HEAD" | b"POST" | b"PUT " | b"OPTI" | b"PRI " => {
+                    "the client sent an HTTP request to a Kafka port; the console, metrics and health checks are on the port of --http".to_owned()
+                }
+                _ => format!("the request is too large ({self}); raise socket.request.max.bytes if this is a Kafka client"),
+            },
+            Self::Closed(CloseReason::Header(HeaderError::UnsupportedVersion { api, version })) if *version < api.advertised().min => {
+                format!("{self}; upgrade the client to one for Kafka 2.1 or later")
+            }
+            _ => self.to_string(),
+        }
+    }
+
+    /// The one line of a connection's end.
+    pub(crate) fn log(&self, peer: SocketAddr, client_id: Option<&str>) {
+        if self.is_fault() {
+            tracing::warn!(%peer, client_id, reason = %self.explained(), "closed a connection");
+        } else {
+            tracing::debug!(%peer, client_id, reason = %self, "connection ended");
+        }
+    }
+}
+
+/// Reads the client id of a request, even if the node does not know its API or its version.
+pub(super) fn client_id(frame: &[u8]) -> Option<String> {
+    let id = Reader::new(frame.get(CLIENT_ID_POSITION..)?)
+        .classic_nullable_str()
+        .ok()??;
+    Some(id.chars().take(CLIENT_ID_CHARS_MAX).collect())
+}

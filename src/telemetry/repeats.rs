@@ -1,0 +1,125 @@
+//! Limits the rate of every warning and error that repeats, so that no client and no retry loop can flood the log.
+//!
+//! Two lines are the same if they come from one place and have the same fields. A line with the field `peer` is about a client, which
+//! varies its port and the numbers in its requests, so only the client's host and the text without digits count.
+
+use std::collections::HashMap;
+use std::fmt::{Debug, Write as _};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use ottla_storage::time::MonoMillis;
+use tracing::callsite::Identifier;
+use tracing::field::Field;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::layer::{Context, Layer};
+
+/// How often a line is logged before the limit applies.
+const FREE_COUNT: u64 = 10;
+/// A limited line is logged once in this time, and is forgotten if it does not occur for as long.
+const PERIOD: Duration = Duration::from_mins(1);
+/// The different lines that are remembered for one place. Further clients share one limit, and other lines are not limited.
+const LINES_MAX: usize = 256;
+const PEER: &str = "peer";
+
+#[derive(Default)]
+pub(super) struct Repeats(Mutex<HashMap<Identifier, Place>>);
+
+/// The recent lines from one place in the code, by their digests.
+#[derive(Default)]
+struct Place(HashMap<u64, Line>);
+
+struct Line {
+    count: u64,
+    seen: MonoMillis,
+    logged: MonoMillis,
+}
+
+impl Place {
+    /// Returns how often the line has occurred, if it is to be logged now.
+    fn admit(&mut self, now: MonoMillis, mut digest: u64, is_of_client: bool) -> Option<u64> {
+        self.0.retain(|_, line| now.since(line.seen) < PERIOD);
+        if self.0.len() >= LINES_MAX && !self.0.contains_key(&digest) {
+            if !is_of_client {
+                return Some(1);
+            }
+            digest = 0;
+        }
+        let line = self.0.entry(digest).or_insert(Line {
+            count: 0,
+            seen: now,
+            logged: now,
+        });
+        line.count += 1;
+        line.seen = now;
+        (line.count <= FREE_COUNT || now.since(line.logged) >= PERIOD).then(|| {
+            line.logged = now;
+            line.count
+        })
+    }
+}
+
+fn digest(event: &Event<'_>, is_of_client: bool) -> u64 {
+    let (mut hasher, mut text) = (DefaultHasher::new(), String::new());
+    event.record(&mut |field: &Field, value: &dyn Debug| {
+        text.clear();
+        let _ = write!(text, "{value:?}");
+        if field.name() == PEER {
+            text.truncate(text.rfind(':').unwrap_or(text.len()));
+        } else if is_of_client {
+            text.retain(|c| !c.is_ascii_digit());
+        }
+        text.hash(&mut hasher);
+    });
+    hasher.finish()
+}
+
+impl<S: Subscriber> Layer<S> for Repeats {
+    fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
+        let place = event.metadata();
+        if *place.level() > Level::WARN || place.target() == module_path!() {
+            return true;
+        }
+        let is_of_client = place.fields().field(PEER).is_some();
+        let (now, digest) = (crate::clock::mono(), digest(event, is_of_client));
+        let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = places
+            .entry(place.callsite())
+            .or_default()
+            .admit(now, digest, is_of_client);
+        drop(places);
+        if let Some(count) = count.filter(|count| *count >= FREE_COUNT) {
+            tracing::warn!(
+                "the next line has occurred {count} times, and is logged once a minute while it repeats"
+            );
+        }
+        count.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_that_repeats_is_logged_once_a_minute_with_its_count() {
+        let mut place = Place::default();
+        let seconds = (0..140).chain([200]);
+        let logged: Vec<_> = seconds
+            .filter_map(|second| place.admit(MonoMillis::from_millis(second * 1000), 7, false))
+            .collect();
+        assert_eq!(logged, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 70, 130, 1]);
+    }
+
+    #[test]
+    fn many_clients_are_limited_together_and_no_line_about_a_partition_is_lost() {
+        for (is_of_client, expected) in [(true, LINES_MAX + 10), (false, 1000)] {
+            let mut place = Place::default();
+            let logged =
+                (1..=1000).filter_map(|digest| place.admit(MonoMillis::ZERO, digest, is_of_client));
+            assert_eq!(logged.count(), expected);
+            assert!(place.0.len() <= LINES_MAX + 1);
+        }
+    }
+}
