@@ -38,8 +38,8 @@ pub(super) struct Credentials {
     /// Use this profile instead of the current one; an empty name means no profile
     #[arg(long, value_name = "PROFILE", env = crate::profile::VARIABLE, hide_env_values = true)]
     profile: Option<String>,
-    /// A Kafka client properties file with bootstrap.servers, security.protocol, sasl.mechanism,
-    /// sasl.jaas.config and ssl.*
+    /// A properties file of Kafka's Java client or of librdkafka, with bootstrap.servers,
+    /// security.protocol, sasl.* and ssl.*
     #[arg(long, value_name = "FILE", env = "OTTLA_COMMAND_CONFIG", hide_env_values = true, help_heading = HEADING)]
     command_config: Option<PathBuf>,
     /// Use TLS, and trust the system's certificate authorities
@@ -132,7 +132,7 @@ pub(super) fn properties_leaving(
     static FIRST: OnceLock<(PathBuf, Vec<(String, String)>)> = OnceLock::new();
     let pairs = match FIRST.get() {
         Some((read, pairs)) if read == path => pairs.clone(),
-        _ => file::read(path)?,
+        _ => file::read_client(path)?,
     };
     FIRST.get_or_init(|| (path.to_owned(), pairs.clone()));
     let wanted = pairs.into_iter().filter(|(key, _)| is_wanted(key));
@@ -306,7 +306,7 @@ impl Credentials {
         let Some(user) = user.or_else(|| Some(saved.as_ref()?.user.clone())) else {
             if sasl.is_some() {
                 return Err(self.in_file(
-                    &"sasl.jaas.config lacks a username or a password: add them, or give --user",
+                    &"the file lacks a username or a password: set them in sasl.jaas.config, or as sasl.username and sasl.password, or give --user",
                 ));
             }
             if self.password_file.is_some() || chosen.is_some() {

@@ -3,7 +3,10 @@
 //! Text is read as people save it: UTF-8 and UTF-16, with or without a byte-order mark, and the code page of western Windows,
 //! which holds Latin-1, the encoding of Java's properties.
 
+mod librdkafka;
+
 use std::borrow::Cow;
+use std::io::Read as _;
 use std::path::Path;
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
@@ -19,14 +22,26 @@ const FILE_SIZE_MAX: u64 = 4 << 20;
 /// # Errors
 /// [`ConfigError`] if the file cannot be read or parsed.
 pub fn read(path: &Path) -> Result<Vec<(String, String)>, ConfigError> {
-    let text = read_text(path)?;
+    pairs(path, &read_text(path)?)
+}
+
+/// Reads a client's file. The settings of librdkafka also appear under the names that the Java client has for them.
+///
+/// # Errors
+/// [`ConfigError`] if the file cannot be read or parsed.
+pub fn read_client(path: &Path) -> Result<Vec<(String, String)>, ConfigError> {
+    let pairs = pairs(path, &librdkafka::escape_passwords(&read_text(path)?))?;
+    Ok(librdkafka::with_java_names(pairs))
+}
+
+fn pairs(path: &Path, text: &str) -> Result<Vec<(String, String)>, ConfigError> {
     if path
         .extension()
         .is_some_and(|ending| ending.eq_ignore_ascii_case("toml"))
     {
-        toml_pairs(path, &text)
+        toml_pairs(path, text)
     } else {
-        properties_pairs(path, &text)
+        properties_pairs(path, text)
     }
 }
 
@@ -44,14 +59,18 @@ pub fn read_text(path: &Path) -> Result<String, ConfigError> {
         path: path.to_owned(),
         source,
     };
-    let size = std::fs::metadata(path).map_err(failed)?.len();
-    if size > FILE_SIZE_MAX {
+    // A pipe or a device has no size to check beforehand.
+    let mut bytes = Vec::new();
+    let mut file = std::fs::File::open(path)
+        .map_err(failed)?
+        .take(FILE_SIZE_MAX + 1);
+    file.read_to_end(&mut bytes).map_err(failed)?;
+    if file.limit() == 0 {
         return Err(syntax(
             path,
-            &format!("{size} bytes are too many for a configuration"),
+            "the file is larger than 4 MiB, which is too many bytes for a configuration; check its path",
         ));
     }
-    let bytes = std::fs::read(path).map_err(failed)?;
     Ok(text(&bytes).into_owned())
 }
 

@@ -211,7 +211,8 @@ impl TokenConfig {
 }
 
 impl PasswordLogin {
-    /// The options `username` and `password` of the mechanism's JAAS line; `None` if it lacks one, or the mechanism has no passwords.
+    /// The options `username` and `password` of the mechanism's JAAS line, or else librdkafka's `sasl.username` and `sasl.password`.
+    /// Returns `None` if one is missing, or if the mechanism has no passwords.
     ///
     /// # Errors
     /// The line can't be read.
@@ -221,7 +222,15 @@ impl PasswordLogin {
     ) -> Result<Option<Self>, ConfigError> {
         let line = settings.under(mechanism.name()).text(jaas::KEY);
         let options = line.as_deref().map(jaas::options).transpose()?;
-        Ok(options.and_then(|options| Self::of(options, mechanism)))
+        let of_librdkafka =
+            |name: &str| Some((name.to_owned(), settings.text(&format!("sasl.{name}"))?));
+        let options = options.unwrap_or_else(|| {
+            ["username", "password"]
+                .into_iter()
+                .filter_map(of_librdkafka)
+                .collect()
+        });
+        Ok(Self::of(options, mechanism))
     }
 
     /// The same from the section `KafkaClient` of the JAAS file that `jvm` names.

@@ -43,7 +43,7 @@ fn secret(properties: &BTreeMap<String, String>, references: &References) -> Res
             password_mechanisms(chosen.transpose().map_err(Error::msg)?, protocol.has_tls())
         {
             logins.push(PasswordLogin::resolve(&settings, mechanism)?.context(
-                "sasl.jaas.config lacks a username or a password: SCRAM and PLAIN need both",
+                "the file lacks a username or a password: set them in sasl.jaas.config, or as sasl.username and sasl.password",
             )?);
         }
     }

@@ -83,9 +83,14 @@ impl TokenLogin {
         let extensions = options
             .into_iter()
             .filter_map(|(name, value)| Some((name.strip_prefix("extension_")?.to_owned(), value)));
+        let of_librdkafka = settings.items("sasl.oauthbearer.extensions");
+        let of_librdkafka = of_librdkafka
+            .iter()
+            .filter_map(|it| it.split_once('='))
+            .map(|(name, value)| (name.to_owned(), value.to_owned()));
         Ok(Self {
             origin,
-            extensions: extensions.collect(),
+            extensions: of_librdkafka.chain(extensions).collect(),
         })
     }
 }
