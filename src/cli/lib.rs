@@ -26,6 +26,7 @@ mod doctor;
 mod embedded;
 mod group;
 pub mod import;
+mod input_file;
 mod leaderless;
 mod line;
 mod log;

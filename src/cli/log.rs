@@ -121,7 +121,7 @@ fn dump_file(path: &Path, records: bool, sink: &mut Sink) -> Result<()> {
         bail!("{size} bytes are too many for a file of this kind");
     }
     let mut bytes = start;
-    file.read_to_end(&mut bytes)?;
+    file.take(SMALL_FILE_SIZE_MAX).read_to_end(&mut bytes)?;
     match kind {
         Kind::Batches => Ok(()),
         Kind::OffsetIndex => indexes::offsets(base_offset(name)?, &bytes, sink),

@@ -32,7 +32,9 @@ pub(super) struct Export {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Exported {
     pub(super) topic: String,
+    #[serde(deserialize_with = "crate::input_file::whole")]
     pub(super) partition: i32,
+    #[serde(deserialize_with = "crate::input_file::whole")]
     pub(super) offset: i64,
 }
 

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result, bail, ensure};
 
 use super::export::Export;
+use crate::input_file;
 use crate::output::named;
 
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
@@ -47,7 +48,7 @@ pub(super) fn parse(bytes: &[u8], group: &str) -> Result<OffsetsFile> {
         "it is not a text file: save it as CSV in UTF-8"
     );
     let mut file = OffsetsFile::default();
-    let mut rows = if text.trim_start().starts_with('{') {
+    let mut rows = if input_file::is_json(&text) {
         json_rows(&text)?
     } else {
         text_rows(&text, &mut file.remarks)?
@@ -90,7 +91,7 @@ pub(super) fn parse(bytes: &[u8], group: &str) -> Result<OffsetsFile> {
 }
 
 fn json_rows(text: &str) -> Result<Vec<Row>> {
-    let Export { group, offsets } = serde_json::from_str(text)
+    let Export { group, offsets } = input_file::json(text)
         .context("it is not the JSON that `ottla group export-offsets --json` prints")?;
     let rows = offsets.into_iter().zip(1_usize..).map(|(one, number)| Row {
         place: format!("entry {number}"),

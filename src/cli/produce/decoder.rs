@@ -12,6 +12,15 @@ use super::object::Raw;
 
 const CHOICE: &str =
     "add `--input json` to read records, or `--input text` to send each line unchanged";
+/// The format is decided after this much input, even if all of it was blank lines and comments.
+const HELD_BYTES_MAX: usize = 128 << 20;
+/// As milliseconds, these numbers are in the first days of 1970. They are more likely dates such as 20261225.
+const LIKELY_DATES: std::ops::Range<i64> = 19_700_101..30_000_000;
+/// The same for a date with its minute or its second, which as milliseconds would be in 1976 or after 2600.
+const LIKELY_DATE_TIMES: [std::ops::Range<i64>; 2] = [
+    200_001_010_000..210_000_000_000,
+    19_700_101_000_000..30_000_000_000_000,
+];
 
 /// `--input`
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -55,6 +64,7 @@ enum Doubt {
     UnknownFields,
     TimestampUnit,
     TextFlags,
+    ReplacedBytes,
 }
 
 #[derive(Debug)]
@@ -64,6 +74,7 @@ pub(super) struct Decoder {
     format: Option<Format>,
     /// The lines that wait for that decision.
     held: Vec<Vec<u8>>,
+    held_bytes: usize,
     framer: Framer,
     /// The lines of this file that became text entries.
     text_lines: usize,
@@ -77,6 +88,7 @@ impl Decoder {
             format: decoding.format,
             decoding,
             held: Vec::new(),
+            held_bytes: 0,
             framer: Framer::default(),
             text_lines: 0,
             doubts: Vec::new(),
@@ -113,8 +125,9 @@ impl Decoder {
             None => {
                 let is_json = self.framer.feed(&line, &mut frames).is_ok();
                 let may_go_on = self.framer.is_open() || is_blank(&line);
+                self.held_bytes += line.len() + size_of_val(&line);
                 self.held.push(line);
-                if is_json && frames.is_empty() && may_go_on {
+                if is_json && frames.is_empty() && may_go_on && self.held_bytes < HELD_BYTES_MAX {
                     return Ok(());
                 }
                 self.decide(frames.first(), is_json)
@@ -202,9 +215,18 @@ impl Decoder {
             });
         }
         let timestamp = given.timestamp.map(WallMillis::as_millis);
-        if let Some(ms) = timestamp.filter(|ms| has_another_unit(*ms)) {
+        if let Some(ms) = timestamp.filter(|ms| {
+            has_another_unit(*ms)
+                || LIKELY_DATES.contains(ms)
+                || LIKELY_DATE_TIMES.iter().any(|it| it.contains(ms))
+        }) {
             self.warn(Doubt::TimestampUnit, || {
-                format!("line {line}: the timestamp {ms} is sent as milliseconds since 1970, but seems to have another unit")
+                format!("line {line}: the timestamp {ms} is sent as milliseconds since 1970, but seems to have another unit or to be a date; write a date as \"2026-12-25T00:00:00Z\"")
+            });
+        }
+        if !self.doubts.contains(&Doubt::ReplacedBytes) && has_replaced_bytes(&given) {
+            self.warn(Doubt::ReplacedBytes, || {
+                format!("line {line}: the record contains U+FFFD, which tools print in place of binary data, so it may be damaged; `ottla consume --json` exports binary data intact")
             });
         }
         if self.decoding.has_key_separator || self.decoding.is_empty_null {
@@ -235,6 +257,17 @@ impl Decoder {
             self.decoded.warnings.push(warning());
         }
     }
+}
+
+fn has_replaced_bytes(given: &Given) -> bool {
+    let headers = given.headers.iter().map(|(_, value)| value);
+    let mut fields = [&given.key, &given.value]
+        .into_iter()
+        .chain(headers)
+        .flatten();
+    fields.any(|bytes| {
+        str::from_utf8(bytes).is_ok_and(|text| text.contains(char::REPLACEMENT_CHARACTER))
+    })
 }
 
 fn sent_as_text(line: usize) -> String {
@@ -427,5 +460,17 @@ mod tests {
         let decoded = decode(&format!("{CONSUMED},\"note\":1}}")).unwrap();
         assert!(matches!(decoded.entries[..], [Entry::Record(_)]));
         assert!(decoded.warnings[0].starts_with("line 1: a record has no place for `note`"));
+    }
+
+    #[test]
+    fn a_date_as_a_timestamp_and_replaced_bytes_get_a_warning() {
+        for (fields, warning) in [
+            (r#""a","timestamp":20261225"#, "a date"),
+            (r#""a","timestamp":20261225120000"#, "a date"),
+            (r#""a\ufffd""#, "U+FFFD"),
+        ] {
+            let decoded = decode(&format!(r#"{{"key":"k","value":{fields}}}"#)).unwrap();
+            assert!(decoded.warnings.concat().contains(warning), "{fields}");
+        }
     }
 }

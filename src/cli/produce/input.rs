@@ -19,6 +19,7 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 use tokio::sync::mpsc;
 
 use super::decoder::{Decoded, Decoder, Decoding, Format};
+use crate::input_file::MIB_MAX;
 
 /// Lines handed over at once, at most.
 const CHUNK_LINES_MAX: usize = 4096;
@@ -210,7 +211,14 @@ fn records<R: Read>(
     let mut is_first = true;
     loop {
         let mut line = Vec::new();
-        let read = input.read_until(delimiter, &mut line)?;
+        let mut limited = input.by_ref().take(MIB_MAX << 20);
+        let read = limited.read_until(delimiter, &mut line)?;
+        if limited.limit() == 0 {
+            bail!(
+                "a line is too large for a record: the limit is {MIB_MAX} MiB. Put each record on a line of its own (`jq -c '.[]'` splits a JSON \
+                 array), or name the delimiter with -D"
+            );
+        }
         size += read;
         if line.last() == Some(&delimiter) {
             line.pop();

@@ -63,7 +63,8 @@ pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
     let mut survivors = Vec::new();
     for file in &options.survivor {
         let name = file.display();
-        let text = std::fs::read_to_string(file).with_context(|| format!("read {name}"))?;
+        let bytes = crate::input_file::read(file).with_context(|| format!("read {name}"))?;
+        let (text, _, _) = encoding_rs::UTF_8.decode(&bytes);
         survivors.push(serde_json::from_str(&text).with_context(|| {
             format!("{name} is not the output of `ottla quorum recover --dry-run --json`")
         })?);

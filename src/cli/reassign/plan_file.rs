@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::moves::Name;
+use crate::input_file::{self, whole, wholes};
 use crate::output::{Stdout, classify};
 
 /// What `--generate` prints before the plan; people keep the whole output.
@@ -21,7 +22,7 @@ const ANY: &str = "any";
 /// Where partitions shall be.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PlanFile {
-    #[serde(default = "version")]
+    #[serde(default = "version", deserialize_with = "whole")]
     version: i32,
     /// The cluster that it was made for. Kafka's tool neither writes nor reads it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -33,8 +34,10 @@ pub(super) struct PlanFile {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Target {
     pub(super) topic: String,
+    #[serde(deserialize_with = "whole")]
     pub(super) partition: i32,
     /// The preferred leader first.
+    #[serde(deserialize_with = "wholes")]
     pub(super) replicas: Vec<i32>,
     /// The directory of each replica on its broker.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -89,22 +92,16 @@ impl PlanFile {
     /// Reads a file, or the standard input for `-`.
     pub(super) fn read(path: &Path) -> Result<Self> {
         let name = path.display();
-        let bytes = if path.as_os_str() == "-" {
-            let mut bytes = Vec::new();
-            let read = io::stdin().lock().read_to_end(&mut bytes);
-            read.context("read the plan from the standard input")?;
-            bytes
-        } else {
-            fs::read(path).with_context(|| format!("read the plan {name}"))?
-        };
-        Self::parse(&bytes).with_context(|| format!("{name} is no plan"))
+        let bytes =
+            input_file::read(path).with_context(|| format!("cannot read the plan {name}"))?;
+        Self::parse(&bytes).with_context(|| format!("{name} is not a valid reassignment plan"))
     }
 
     fn parse(bytes: &[u8]) -> Result<Self> {
         // A byte-order mark tells of UTF-16, which some editors and shells write.
         let (text, _, _) = encoding_rs::UTF_8.decode(bytes);
         let text = text.split_once(PROPOSED).map_or(&*text, |(_, plan)| plan);
-        let plan: Self = serde_json::from_str(text.trim())?;
+        let plan: Self = input_file::json(text)?;
         ensure!(
             plan.version == VERSION,
             "its version is {}, and only {VERSION} is known",
@@ -198,5 +195,22 @@ mod tests {
         plan().write(&path).unwrap();
         assert_eq!(PlanFile::read(&path).unwrap(), plan());
         assert!(plan().write(&path).is_err());
+    }
+
+    #[test]
+    fn a_plan_may_have_comments_and_quoted_numbers() {
+        let text = "```json\n# Monday\n{\"version\":\"1\", // always\n\"partitions\":[/* one */{\"topic\":\"orders\",\"partition\":3.0,\"replicas\":[\"2\",1,]},]}\n```";
+        assert_eq!(PlanFile::parse(text.as_bytes()).unwrap(), plan());
+        for (right, wrong) in [
+            ("3.0", "3.5"),
+            ("\"2\",", "2 "),
+            ("\"2\"", "\"two\""),
+            ("3.0", "4294967299"),
+        ] {
+            assert!(
+                PlanFile::parse(text.replace(right, wrong).as_bytes()).is_err(),
+                "{wrong}"
+            );
+        }
     }
 }

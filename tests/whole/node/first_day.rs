@@ -35,3 +35,16 @@ fn a_client_that_keeps_failing_is_named_and_does_not_flood_the_log() {
     assert_says(node, &["invoices", "upgrade the client"]);
     assert_eq!(node.log().matches("invoices").count(), 10);
 }
+
+#[test]
+fn an_endless_input_is_refused_with_its_limit() {
+    let lab = Lab::start();
+    for line in [
+        "produce t /dev/zero",
+        "group import-offsets g /dev/zero",
+        "reassign execute /dev/zero",
+        "topic list --command-config /dev/zero",
+    ] {
+        lab.try_run(line, "").assert_failed(&["MiB"]);
+    }
+}

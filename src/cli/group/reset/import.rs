@@ -1,8 +1,6 @@
 //! `ottla group import-offsets`: a reset whose new offsets come from a file.
 
-use std::fs;
-use std::io::{self, Read as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use ottla_client::Topics;
@@ -11,7 +9,7 @@ use super::goal::Goal;
 use super::{Reset, check_group, conclude, of_scopes, plan};
 use crate::group::scope::TopicScope;
 use crate::group::{inspect, offsets_file};
-use crate::{Reporting, say};
+use crate::{Reporting, input_file, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -37,7 +35,7 @@ pub(crate) struct Options {
 
 pub(crate) async fn run(options: Options) -> Result<()> {
     let (group, name) = (options.group, options.file.display());
-    let bytes = read(&options.file).with_context(|| format!("read {name}"))?;
+    let bytes = input_file::read(&options.file).with_context(|| format!("read {name}"))?;
     let file = offsets_file::parse(&bytes, &group)
         .with_context(|| format!("nothing was imported from {name}"))?;
     for remark in &file.remarks {
@@ -68,13 +66,4 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         partitions: plan(&mut client, &goals, &committed).await?,
     };
     conclude(&mut client, reset, options.reporting.format()).await
-}
-
-fn read(path: &Path) -> io::Result<Vec<u8>> {
-    if path.as_os_str() != "-" {
-        return fs::read(path);
-    }
-    let mut bytes = Vec::new();
-    io::stdin().lock().read_to_end(&mut bytes)?;
-    Ok(bytes)
 }
