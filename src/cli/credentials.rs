@@ -87,11 +87,16 @@ pub(super) fn mechanism(name: &str) -> Result<Mechanism, &'static str> {
     Mechanism::parse(name).ok_or("expected SCRAM-SHA-512, SCRAM-SHA-256, PLAIN or OAUTHBEARER")
 }
 
-/// Reads a list of brokers as Kafka's clients do, which ignore a listener's name in front of an address.
+/// Reads an address as Kafka's clients do, which ignore a listener's name in front of it.
+pub(super) fn address(text: &str) -> Result<HostPort, String> {
+    text.rsplit("://").next().unwrap_or(text).parse()
+}
+
+/// Reads a list of brokers.
 pub(super) fn addresses(list: &str) -> Result<Vec<HostPort>, String> {
     let items = list.split(',').filter(|item| !item.trim().is_empty());
     let address = |item: &str| {
-        let address: HostPort = item.rsplit("://").next().unwrap_or(item).parse()?;
+        let address = address(item)?;
         let is_host = |c: char| c.is_alphanumeric() || ".-_:%".contains(c);
         if address.host.chars().all(is_host) {
             Ok(address)

@@ -25,6 +25,7 @@ mod dev;
 mod doctor;
 mod embedded;
 mod group;
+mod habits;
 pub mod import;
 mod input_file;
 mod leaderless;
@@ -186,6 +187,7 @@ struct Connect {
         value_name = "HOST:PORT,...",
         env = "OTTLA_BOOTSTRAP",
         value_delimiter = ',',
+        value_parser = credentials::address,
         default_value = DEFAULT_BOOTSTRAP
     )]
     bootstrap: Vec<HostPort>,
@@ -281,7 +283,12 @@ pub fn run(arguments: Vec<OsString>, server: &Server<'_>) -> ExitCode {
     let matches = root
         .clone()
         .try_get_matches_from(line.words(Vec::new()))
-        .unwrap_or_else(|error| exit_with(&error, has_control_characters));
+        .unwrap_or_else(|error| {
+            exit_with(
+                &habits::with_advice(error, line.path()),
+                has_control_characters,
+            )
+        });
     let mut target = match target::choose(&root, &line, matches) {
         Ok(target) => target,
         Err(error) => return exit_code(Err(error), None),

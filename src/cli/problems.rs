@@ -114,7 +114,7 @@ async fn ask(link: &Link, resource: &str) -> Result<Result<Listing, String>, Cli
 fn unreachable(broker: i32, error: &ClientError) -> Problem {
     // The usual texts of these errors give advice about the bootstrap address and --timeout.
     let reason = match error {
-        ClientError::Connect { address, cause } => {
+        ClientError::Connect { address, cause, .. } => {
             format!("{address} accepts no connection: {cause}")
         }
         ClientError::Timeout { address, after, .. } => {

@@ -164,6 +164,7 @@ pub(super) async fn call_relayed(
         }),
         Err(RelayError::NotSent(why)) => Err(ClientError::Connect {
             address,
+            is_advertised: true,
             cause: io::Error::other(why),
         }),
         Err(RelayError::Unanswered(why)) => Err(ClientError::Closed {
@@ -176,7 +177,11 @@ pub(super) async fn call_relayed(
 fn failed(address: &HostPort, security: &Security, api: ApiKey, error: PeerError) -> ClientError {
     let address = address.clone();
     match error {
-        PeerError::Connect(cause) => ClientError::Connect { address, cause },
+        PeerError::Connect(cause) => ClientError::Connect {
+            address,
+            cause,
+            is_advertised: false,
+        },
         PeerError::Tls(reason) => ClientError::Tls { address, reason },
         PeerError::Login(reason) => security.refused_login(address, reason),
         PeerError::Closed(cause) => ClientError::Closed { address, cause },

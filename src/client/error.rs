@@ -13,14 +13,18 @@ use super::address::HostPort;
 use super::security::tls_way_out;
 
 const ACL_CHECK: &str = "`ottla acl check USER OPERATION RESOURCE` says which rule denies it";
+const NO_NODE: &str = "is the node running? Start one with `ottla node start`, or name another broker with --bootstrap HOST:PORT";
+const ADVERTISED: &str = "the cluster advertises this address for a broker. If that broker runs, correct its --advertise (advertised.listeners) or publish its port; `ottla doctor` checks every address";
 
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    #[error(
-        "cannot connect to {address} ({cause}); is the node running? start one with \
-         `ottla node start`, or name another broker with --bootstrap HOST:PORT"
-    )]
-    Connect { address: HostPort, cause: io::Error },
+    #[error("cannot connect to {address} ({cause}); {}", if *is_advertised { ADVERTISED } else { NO_NODE })]
+    Connect {
+        address: HostPort,
+        cause: io::Error,
+        /// The address comes from the cluster, and not from the user.
+        is_advertised: bool,
+    },
     #[error(
         "{address} did not answer {api} within {} ms; raise --timeout if it is only slow. If the node waits for its quorum, its log says why",
         after.as_millis()
@@ -32,7 +36,9 @@ pub enum ClientError {
     },
     #[error("{address} closed the connection ({cause}); its log says why")]
     Closed { address: HostPort, cause: io::Error },
-    #[error("{address} speaks TLS: add --tls, or --tls-ca FILE for an authority of your own")]
+    #[error(
+        "{address} speaks TLS: add --tls, or --tls-ca FILE if you have your own certificate authority"
+    )]
     NeedsTls { address: HostPort },
     #[error("no TLS connection to {address}: {reason}; {}", tls_way_out(reason))]
     Tls { address: HostPort, reason: String },

@@ -113,7 +113,7 @@ impl Client {
 
     /// A link to a broker that shares its connection with no other.
     pub fn own_link(&self, address: HostPort) -> Link {
-        Link::new(address, self.timeout, Arc::clone(&self.security))
+        Link::new(address, self.timeout, Arc::clone(&self.security)).advertised()
     }
 
     pub fn timeout(&self) -> Duration {
@@ -270,7 +270,7 @@ impl Client {
         for (id, broker) in &metadata.brokers {
             self.brokers.entry(*id).or_insert_with(|| {
                 let security = Arc::clone(&self.security);
-                Arc::new(Link::new(broker.address.clone(), timeout, security))
+                Arc::new(Link::new(broker.address.clone(), timeout, security).advertised())
             });
         }
     }

@@ -24,6 +24,7 @@ const PROBE_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Link {
     address: HostPort,
+    is_advertised: bool,
     timeout: Duration,
     security: Arc<Security>,
     connection: Mutex<Option<Arc<Connection>>>,
@@ -33,9 +34,18 @@ impl Link {
     pub(super) fn new(address: HostPort, timeout: Duration, security: Arc<Security>) -> Self {
         Self {
             address,
+            is_advertised: false,
             timeout,
             security,
             connection: Mutex::new(None),
+        }
+    }
+
+    /// Marks the address as one that the cluster has named.
+    pub(super) fn advertised(self) -> Self {
+        Self {
+            is_advertised: true,
+            ..self
         }
     }
 
@@ -116,7 +126,11 @@ impl Link {
         }
         *slot = None;
         let within = CONNECT_WITHIN.min(self.timeout);
-        let connection = Arc::new(Connection::open(&self.address, within, &self.security).await?);
+        let mut opened = Connection::open(&self.address, within, &self.security).await;
+        if let Err(ClientError::Connect { is_advertised, .. }) = &mut opened {
+            *is_advertised = self.is_advertised;
+        }
+        let connection = Arc::new(opened?);
         *slot = Some(Arc::clone(&connection));
         Ok(connection)
     }

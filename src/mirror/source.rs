@@ -281,7 +281,7 @@ pub(super) fn partitions_of(metadata: &Metadata, names: &[String]) -> Vec<(Strin
 pub(super) fn explained(error: ClientError) -> anyhow::Error {
     const FILE: &str = "in the file that you give to --source-config";
     match error {
-        ClientError::Connect { address, cause } => anyhow!(
+        ClientError::Connect { address, cause, .. } => anyhow!(
             "cannot connect to the source at {address} ({cause}): every broker of this cluster must reach the addresses that the source advertises"
         ),
         ClientError::Timeout {

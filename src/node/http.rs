@@ -34,7 +34,7 @@ impl Http {
                 );
             }
             Self::Unbound(reason) => {
-                tracing::info!(%reason, "no metrics and no health over HTTP: give this node a port with --http");
+                tracing::warn!(%reason, "no metrics and no health over HTTP: give this node a port with --http");
             }
         }
     }

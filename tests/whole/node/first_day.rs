@@ -2,8 +2,9 @@
 
 use std::os::unix::fs::symlink;
 
-use crate::lab::Lab;
+use crate::lab::run::{ottla, run_against};
 use crate::lab::wait::assert_says;
+use crate::lab::{Lab, free_address};
 
 /// A link stands in for a disk that ignores case: both names lead to one directory.
 #[test]
@@ -47,4 +48,36 @@ fn an_endless_input_is_refused_with_its_limit() {
     ] {
         lab.try_run(line, "").assert_failed(&["MiB"]);
     }
+}
+
+#[test]
+fn a_wrong_advertised_address_is_named_as_the_cause() {
+    let lab = Lab::with(&[&format!(
+        "advertised.listeners=PLAINTEXT://{}",
+        free_address()
+    )]);
+    let done = run_against(
+        &format!("PLAINTEXT://{}", lab.address(1)),
+        "produce t --delivery-timeout 1s",
+        "a\n",
+    );
+    assert!(
+        done.stderr().contains("correct its --advertise"),
+        "{}",
+        done.stderr()
+    );
+}
+
+#[test]
+fn the_commands_of_other_tools_lead_to_ours() {
+    assert!(
+        ottla(&["topic", "consume", "t"])
+            .stderr()
+            .contains("use `ottla consume`")
+    );
+    let said = ottla(&["version"]).stderr();
+    assert!(
+        said.contains("--version") && !said.contains("reassign"),
+        "{said}"
+    );
 }
