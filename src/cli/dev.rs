@@ -6,13 +6,16 @@
 //! - Without `--dir` nothing stays.
 
 mod child;
+mod environment;
 mod home;
 
 use std::io::{self, Write as _};
+use std::net::TcpListener;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use ottla_config::{Bracketed, DEFAULT_HTTP, NodeConfig, Sources};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
@@ -55,9 +58,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let mut stops = Stops::listen()?;
     let (serving, mut served) = mpsc::channel(usize::from(options.nodes));
     // Dropped before the home: a node that still ran would write into what is removed.
-    let mut nodes = start(&options, &home, &serving)?;
+    let (mut nodes, console) = start(&options, &home, &serving)?;
     let outcome = tokio::select! {
-        outcome = watch(&mut nodes, &home, &mut served, options.json) => outcome,
+        outcome = watch(&mut nodes, &home, &mut served, options.json, console.as_deref()) => outcome,
         () = stops.next() => Ok(()),
         outcome = end_of_input(), if options.until_eof => {
             say("stopping, because standard input is closed and --until-eof is set");
@@ -90,35 +93,96 @@ async fn end_of_input() -> Result<()> {
     end.await?.map(drop).context("read standard input")
 }
 
-fn start(options: &Options, home: &Home, serving: &mpsc::Sender<Serving>) -> Result<Vec<Child>> {
+/// Starts the nodes. Also returns the address of the first node's console.
+fn start(
+    options: &Options,
+    home: &Home,
+    serving: &mpsc::Sender<Serving>,
+) -> Result<(Vec<Child>, Option<String>)> {
     let peers = home.peers(options.nodes)?;
+    let file = std::env::var_os("OTTLA_CONFIG_FILE").map(PathBuf::from);
+    let mut first = Sources::with_process_env(settings(options, 1, &peers)?, file);
+    let foreign = environment::remove_foreign(&mut first);
+    if !foreign.is_empty() {
+        say(&format!(
+            "note: ignoring {} from the environment, because the nodes would not start; `ottla node config` shows why",
+            foreign.join(", ")
+        ));
+    }
+    let mut http = NodeConfig::load(&first).ok().and_then(|config| config.http);
+    if let Some(http) = http
+        .as_mut()
+        .filter(|it| !it.is_required && TcpListener::bind(DEFAULT_HTTP).is_err())
+    {
+        http.port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+        first.flags.push((
+            "http.listener".to_owned(),
+            format!("127.0.0.1:{}", http.port),
+        ));
+    }
     let mut nodes = Vec::new();
     for id in 1..=options.nodes {
-        let port = match options.port {
-            None => 0,
-            Some(base) => match base.checked_add(id - 1) {
-                Some(port) => port,
-                None => bail!("--port {base} leaves no port for node {id}: take a lower one"),
-            },
+        let settings = if id == 1 {
+            first.flags.clone()
+        } else {
+            settings(options, id, &peers)?
         };
-        let mut arguments = vec!["--listen".to_owned(), format!("127.0.0.1:{port}")];
-        // A node alone needs no quorum listener.
-        if options.nodes > 1 {
-            arguments.extend(["--peers".to_owned(), peers.clone()]);
-        }
-        // The default HTTP port is for node 1; the others log theirs.
-        if id > 1 || options.json {
-            arguments.extend(["-c", "http.listener=127.0.0.1:0"].map(str::to_owned));
-        }
-        if options.json {
-            arguments.extend(["-c", "group.initial.rebalance.delay.ms=0"].map(str::to_owned));
-        }
-        for KeyValue { key, value } in &options.config {
-            arguments.extend(["-c".to_owned(), format!("{key}={value}")]);
-        }
-        nodes.push(Child::start(id, home.path(), &arguments, serving.clone())?);
+        nodes.push(Child::start(
+            id,
+            home.path(),
+            &settings,
+            &foreign,
+            serving.clone(),
+        )?);
     }
-    Ok(nodes)
+    let console = http.filter(|it| it.port > 0).map(|it| {
+        let host = if it.host.is_empty() {
+            "localhost"
+        } else {
+            &it.host
+        };
+        format!(
+            "{}://{}:{}",
+            if it.has_tls { "https" } else { "http" },
+            Bracketed(host),
+            it.port
+        )
+    });
+    Ok((nodes, console))
+}
+
+/// The settings of one node. The last value of a key wins.
+fn settings(options: &Options, id: u16, peers: &str) -> Result<Vec<(String, String)>> {
+    let port = match options.port {
+        None => 0,
+        Some(base) => match base.checked_add(id - 1) {
+            Some(port) => port,
+            None => bail!("--port {base} leaves no port for node {id}: take a lower one"),
+        },
+    };
+    let mut settings = Vec::new();
+    let mut set = |key: &str, value: &str| settings.push((key.to_owned(), value.to_owned()));
+    // The default HTTP port is for node 1; the others log theirs.
+    if id > 1 || options.json {
+        set("http.listener", "127.0.0.1:0");
+    }
+    if options.json {
+        set("group.initial.rebalance.delay.ms", "0");
+    }
+    // An address from the environment cannot name a free port. It would send the clients to another cluster.
+    if port == 0 {
+        set("advertised.listeners", "PLAINTEXT://127.0.0.1:0");
+    }
+    for KeyValue { key, value } in &options.config {
+        set(key, value);
+    }
+    set("node.id", &id.to_string());
+    set("listeners", &format!("PLAINTEXT://127.0.0.1:{port}"));
+    // A node alone needs no quorum listener.
+    if options.nodes > 1 {
+        set("controller.quorum.voters", peers);
+    }
+    Ok(settings)
 }
 
 /// Says when all nodes serve; returns when one has ended, which none was asked to.
@@ -127,6 +191,7 @@ async fn watch(
     home: &Home,
     served: &mut mpsc::Receiver<Serving>,
     is_json: bool,
+    console: Option<&str>,
 ) -> Result<()> {
     let mut addresses = vec![None; nodes.len()];
     loop {
@@ -138,6 +203,12 @@ async fn watch(
                 if known.len() == nodes.len() {
                     let line = if is_json { describe(nodes, &known, home) } else { known.join(",") };
                     announce(&line, nodes.len(), home)?;
+                    if !is_json {
+                        say(&format!("To use this cluster in another terminal, run: export OTTLA_BOOTSTRAP={line}"));
+                    }
+                    if let Some(console) = console {
+                        say(&format!("The web console is at {console}"));
+                    }
                 }
             }
             () = tokio::time::sleep(PAUSE) => {}

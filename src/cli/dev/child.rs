@@ -34,18 +34,27 @@ impl Child {
     pub(super) fn start(
         id: u16,
         home: &Path,
-        arguments: &[String],
+        settings: &[(String, String)],
+        ignored_variables: &[String],
         serving: mpsc::Sender<Serving>,
     ) -> Result<Self> {
         let log = home.join(format!("node-{id}.log"));
         let opened = OpenOptions::new().create(true).append(true).open(&log);
         let opened = opened.with_context(|| format!("open {}", log.display()))?;
         let program = std::env::current_exe().context("find the program that runs")?;
-        let mut process = Command::new(program)
+        let mut command = Command::new(program);
+        for name in ignored_variables {
+            command.env_remove(name);
+        }
+        let mut process = command
             .args(["node", "start", "--id", &id.to_string(), "--data"])
             .arg(home.join(format!("node-{id}")))
             .args(["--parent", &std::process::id().to_string()])
-            .args(arguments)
+            .args(
+                settings
+                    .iter()
+                    .map(|(key, value)| format!("--config={key}={value}")),
+            )
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(opened)

@@ -17,9 +17,14 @@ struct Dev {
 
 impl Dev {
     fn start(temporary: &Path, arguments: &[&str]) -> Self {
+        Self::start_with(temporary, arguments, &[])
+    }
+
+    fn start_with(temporary: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Self {
         let mut process = command(&["dev"])
             .args(arguments)
             .env("TMPDIR", temporary)
+            .envs(variables.iter().copied())
             .spawn()
             .unwrap();
         let mut bootstrap = String::new();
@@ -127,5 +132,28 @@ fn bootstrap_addresses_of_two_clusters_are_not_healthy() {
     for mut dev in clusters {
         drop(dev.process.stdin.take());
         assert!(dev.end().1.contains("standard input is closed"));
+    }
+}
+
+#[test]
+fn the_variables_of_an_application_do_not_stop_the_cluster() {
+    let temporary = tempfile::tempdir().unwrap();
+    let variables = [
+        ("KAFKA_COMPRESSION_TYPE", "none"),
+        ("KAFKA_ZOOKEEPER_CONNECT", "localhost:2181"),
+        ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://127.0.0.1:1"),
+        ("OTTLA_HOME", "/opt"),
+        ("KAFKA_NUM_PARTITIONS", "4"),
+    ];
+    let dev = Dev::start_with(temporary.path(), &[], &variables);
+    dev.run("produce t -p 3", "line\n").succeeded();
+    signal(dev.process.id(), Signal::INT);
+    let (_, messages) = dev.end();
+    for words in [
+        "KAFKA_COMPRESSION_TYPE",
+        "export OTTLA_BOOTSTRAP=127.0.0.1:",
+        "console is at http://127.0.0.1:",
+    ] {
+        assert!(messages.contains(words), "{messages}");
     }
 }
