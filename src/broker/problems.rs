@@ -67,12 +67,15 @@ impl Broker {
         self.problem_list().list(self.id.get())
     }
 
-    /// Surveys this node at intervals, until the future is dropped.
+    /// Surveys this node at intervals and logs what has changed, until the future is dropped.
     pub async fn watch_problems(self: Arc<Self>) {
+        let mut logged = Vec::new();
         loop {
             tokio::time::sleep(SURVEY_EVERY).await;
             let broker = self.clone();
-            drop(tokio::task::spawn_blocking(move || broker.problems()).await);
+            if let Ok(listing) = tokio::task::spawn_blocking(move || broker.problems()).await {
+                listing.log_changes(&mut logged);
+            }
         }
     }
 

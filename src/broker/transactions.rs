@@ -68,10 +68,7 @@ pub(crate) async fn ask(broker: &Broker, id: &str, mut operation: Operation) -> 
         return response;
     }
     let spare = broker.next_producer_id().await.map_err(|error| {
-        tracing::warn!(
-            message = error.message,
-            "no producer ids from the controller"
-        );
+        tracing::warn!(error = error.message, "no producer ids from the controller");
         // Producers know this one as "ask again here".
         Unserved::LoadInProgress
     })?;

@@ -225,7 +225,7 @@ impl Client {
         {
             return Arc::clone(link);
         }
-        let link = Arc::new(Link::new(address, self.timeout, Arc::clone(&self.security)));
+        let link = Arc::new(self.own_link(address));
         self.brokers.insert(id, Arc::clone(&link));
         link
     }

@@ -3,6 +3,7 @@
 //!
 //! Nodes and command lines of different releases exchange these types as JSON, so a field that is added later must be optional.
 
+mod changes;
 mod code;
 mod list;
 

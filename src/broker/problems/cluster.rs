@@ -13,8 +13,11 @@ use crate::members::{RUNNING_FOR, awaited_voters, node_id};
 pub(super) fn of_metadata(image: &MetadataImage) -> Vec<Problem> {
     let fenced = image.brokers().iter().filter(|it| it.is_fenced);
     let fenced = fenced.map(|it| {
-        Problem::new(Code::BrokerDown, format!("fenced: broker {}", it.id))
-            .affecting("broker", [it.id])
+        Problem::new(
+            Code::BrokerDown,
+            format!("down or fenced: broker {}", it.id),
+        )
+        .affecting("broker", [it.id])
     });
     let leaderless = of_partitions(
         image,

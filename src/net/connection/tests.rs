@@ -251,7 +251,7 @@ fn read_to_end(client: &mut Client) -> Vec<u8> {
     let mut all = Vec::new();
     match client.read_to_end(&mut all) {
         Ok(_) => {}
-        Err(error) => assert_eq!(error.kind(), io::ErrorKind::ConnectionReset),
+        Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset),
     }
     all
 }

@@ -74,7 +74,9 @@ impl Driver {
             && !matches!(&self.log, Log::Open(log) if log.view().is_suspect())
         {
             let error = error as &dyn std::error::Error;
+            let replica = self.replica.upgrade();
             tracing::error!(
+                partition = replica.map(|it| format!("{}-{}", it.topic(), it.key().partition)),
                 error,
                 "could not truncate a log: the partition goes offline"
             );

@@ -269,7 +269,7 @@ fn load_if_closed(
     }
     load(directory, catalog, key, config).inspect_err(|error| {
         if is_about_the_log(error) {
-            tracing::error!(%key, %error, "the log is offline");
+            tracing::error!(%key, error = error as &dyn std::error::Error, "the log is offline");
         }
     })
 }

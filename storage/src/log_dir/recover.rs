@@ -114,7 +114,7 @@ fn scan(directory: &Arc<Directory>, catalog: &Arc<Catalog>, key: LogKey, config:
     let (status, event) = match recover(directory, catalog, (key, config), &[]) {
         Ok(LogState { log_end, .. }) => (LogStatus::Closed, LogEvent::Recovered { log_end }),
         Err(error) if error.is_passing() => {
-            tracing::warn!(%key, %error, "the log is recovered later");
+            tracing::warn!(%key, error = &error as &dyn std::error::Error, "the log is recovered later");
             open::draw_consequence(directory, &error);
             return scan_later(directory, catalog, key, config);
         }

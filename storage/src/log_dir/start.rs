@@ -75,7 +75,9 @@ pub enum StartError {
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// The file system failed.
-    #[error("{path}")]
+    #[error(
+        "cannot use the data directory {path}; check that its disk is mounted and that the node's user may write to it"
+    )]
     Io {
         /// What was touched.
         path: PathBuf,

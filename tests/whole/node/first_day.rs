@@ -2,8 +2,8 @@
 
 use std::os::unix::fs::symlink;
 
+use crate::lab::assert_says;
 use crate::lab::run::{ottla, run_against};
-use crate::lab::wait::assert_says;
 use crate::lab::{Lab, free_address};
 
 /// A link stands in for a disk that ignores case: both names lead to one directory.
@@ -34,7 +34,7 @@ fn a_client_that_keeps_failing_is_named_and_does_not_flood_the_log() {
     assert_says(node, &["HTTP request to a Kafka port"]);
     assert_says(node, &["has occurred 10 times"]);
     assert_says(node, &["invoices", "upgrade the client"]);
-    assert_eq!(node.log().matches("invoices").count(), 10);
+    assert_eq!(node.output().concat().matches("invoices").count(), 10);
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn an_endless_input_is_refused_with_its_limit() {
     for line in [
         "produce t /dev/zero",
         "group import-offsets g /dev/zero",
-        "reassign execute /dev/zero",
+        "reassign apply /dev/zero",
         "topic list --command-config /dev/zero",
     ] {
         lab.try_run(line, "").assert_failed(&["MiB"]);
@@ -80,4 +80,14 @@ fn the_commands_of_other_tools_lead_to_ours() {
         said.contains("--version") && !said.contains("reassign"),
         "{said}"
     );
+}
+
+#[test]
+fn the_log_tells_when_a_problem_begins_and_ends() {
+    let mut lab = Lab::start_three();
+    lab.kill(2);
+    lab.kill(3);
+    assert_says(lab.node(1), &["problem: ", "quorum", "cure="]);
+    lab.spawn(2);
+    assert_says(lab.node(1), &["no longer reports the problem"]);
 }
