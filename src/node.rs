@@ -157,9 +157,7 @@ pub enum StartError {
         dir: PathBuf,
     },
     /// The node has never used this object store, and it does not work.
-    #[error(
-        "{0}. Check remote.storage.url, the endpoint, the region and the keys, and that the bucket exists"
-    )]
+    #[error("{0}")]
     RemoteStore(String),
     /// The metadata quorum.
     #[error(transparent)]
@@ -271,6 +269,20 @@ pub struct Node {
     systemd: Systemd,
 }
 
+fn store_refusal(config: &NodeConfig, error: &dyn std::fmt::Display) -> StartError {
+    let advice = if config
+        .remote
+        .url
+        .as_deref()
+        .is_some_and(|url| url.starts_with("file:"))
+    {
+        "and that the node's user may create that directory and write to it"
+    } else {
+        "the endpoint, the region and the keys, and that the bucket exists"
+    };
+    StartError::RemoteStore(format!("{error}. Check remote.storage.url, {advice}"))
+}
+
 impl Node {
     /// Starts a node; it serves when this returns.
     ///
@@ -310,7 +322,7 @@ impl Node {
         let directories = Directories::start(&config, &disks.storage, &map)?;
         let is_replaced = || identity::has_replaced_disk(&config, &directories, &security, &ending);
         if let Err(error) = crate::tiering::check_new_url(&config, &*disks.storage, is_replaced) {
-            return Err(directories.unused(StartError::RemoteStore(error.to_string())));
+            return Err(directories.unused(store_refusal(&config, &error)));
         }
         monitor.opened(
             directories

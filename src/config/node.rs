@@ -355,6 +355,9 @@ impl NodeConfig {
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = self.values.remarks.clone();
         warnings.extend(self.security_warnings());
+        if self.values.text("backup.passphrase") == Some("") && self.remote.url.is_some() {
+            warnings.push("backup.passphrase is empty, so backups leave out the users' credentials and other secrets".to_owned());
+        }
         warnings.extend(self.values.empty_file().map(|path| {
             format!(
                 "the configuration file sets nothing, so the node uses its defaults: check {}",

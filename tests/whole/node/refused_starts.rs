@@ -144,3 +144,19 @@ fn a_new_directory_whose_path_looks_mistyped() {
         assert!(!lab.path(name).exists());
     }
 }
+
+#[test]
+fn a_store_in_a_directory_that_cannot_be_created() {
+    let directory = tempfile::tempdir().unwrap();
+    let settings = [
+        "-c",
+        "remote.storage.url=file:///dev/null/archive",
+        "-c",
+        "backup.passphrase=",
+    ];
+    let said = start(directory.path(), &settings).stderr();
+    assert!(
+        said.contains("may create that directory") && said.contains("backup.passphrase is empty"),
+        "{said}"
+    );
+}
