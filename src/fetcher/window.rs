@@ -45,6 +45,7 @@ pub(super) struct Gauge {
     period_start: Duration,
     period_bytes: u128,
     period_work: Duration,
+    period_answers: u32,
     fastest: Option<Duration>,
     round_start: Duration,
     round_bytes: u128,
@@ -86,6 +87,7 @@ impl Gauge {
     /// The follower has spent this long on an answer.
     pub(super) fn note_work(&mut self, took: Duration) {
         self.period_work += took;
+        self.period_answers = self.period_answers.saturating_add(1);
     }
 
     fn note_trip(&mut self, now: Duration, trip: Duration) {
@@ -101,8 +103,15 @@ impl Gauge {
         let is_link_free =
             self.window().bytes == BYTES_MIN || in_flight < 2 * u128::from(BYTES_MIN);
         let is_explained = std::mem::take(&mut self.is_explained);
-        if std::mem::take(&mut self.period_work) < period / 3 && is_link_free && !is_explained {
-            self.round_trip = fastest;
+        let work = std::mem::take(&mut self.period_work);
+        let answers = std::mem::take(&mut self.period_answers).max(1);
+        let backlog = if work < period / 3 {
+            Duration::ZERO
+        } else {
+            work / answers * self.window().fetch_count
+        };
+        if is_link_free && !is_explained {
+            self.round_trip = self.round_trip.max(fastest.saturating_sub(backlog));
         }
         if is_explained || fastest <= self.round_trip * 3 / 2 {
             self.confirmed_at = now;
@@ -211,5 +220,19 @@ mod tests {
             gauge.note(Duration::from_secs(1) + trip * count, trip, 1 << 20);
         }
         assert_eq!(gauge.window().fetch_count, 1);
+    }
+
+    #[test]
+    fn a_busy_follower_still_notices_a_long_link() {
+        let (mut gauge, work, trip) = (
+            Gauge::default(),
+            Duration::from_millis(7),
+            Duration::from_millis(12),
+        );
+        for count in 0..100 {
+            gauge.note((work + trip) * count, trip, 1 << 20);
+            gauge.note_work(work);
+        }
+        assert!(gauge.window().fetch_count > 1, "{gauge:?}");
     }
 }
