@@ -73,7 +73,7 @@ fn run_node(config: NodeConfig, disks: &Disks) -> Result<()> {
         Ending::Fatal(reason) => {
             // Its destructors would wait for threads that may never come back.
             std::mem::forget(node);
-            bail!("the node had to end: {reason}")
+            bail!("the node stopped because of a fatal error: {reason}")
         }
     }
 }

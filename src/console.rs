@@ -90,11 +90,10 @@ impl Console {
         if !self.is_broker {
             return Err("this node is only a controller: open the console of a broker".to_owned());
         }
-        let (runner, broker) =
-            self.runner.get().zip(self.monitor.serving_broker()).ok_or(
-                "this node does not serve yet; its log and /startupz say what it waits for",
-            )?;
-        let stopping = || "this node stops".to_owned();
+        let (runner, broker) = self.runner.get().zip(self.monitor.serving_broker()).ok_or(
+            "this node is still starting; its log and /startupz show what it is waiting for",
+        )?;
+        let stopping = || "this node is shutting down".to_owned();
         let permit = self
             .running
             .clone()
@@ -113,7 +112,7 @@ impl Console {
         let (answer, answered) = oneshot::channel();
         let thread = self
             .thread()
-            .map_err(|error| format!("start a thread: {error}"))?;
+            .map_err(|error| format!("cannot start a thread: {error}"))?;
         thread
             .send((*runner, invocation, answer))
             .await
@@ -124,7 +123,7 @@ impl Console {
                 Ok((outcome.map_err(|_| stopping())?, permit))
             }
             Err(_) => Err(format!(
-                "no result within {} s; a change may have been made all the same",
+                "the command timed out after {} s; it may still have taken effect, so check before you repeat it",
                 RUN_WITHIN.as_secs()
             )),
         }

@@ -289,7 +289,7 @@ impl Agent {
             }
             Asked::Describe { name, scope } => {
                 self.described.notify_one();
-                match Scope::from_code(scope).context("the scope is unknown")? {
+                match Scope::from_code(scope).context("the request has an unknown scope: use the same release of `ottla` as the brokers")? {
                     Scope::Cluster => serde_json::to_vec(
                         &status::of_cluster(&self.local, name.as_deref()).await?,
                     )?,

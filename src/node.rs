@@ -86,7 +86,7 @@ impl Default for Disks {
 pub enum StartError {
     /// The quorum's log would lie where no data directory vouches for the disk.
     #[error(
-        "metadata.log.dir={dir} is not one of the data directories: leave it out, or name one of --data"
+        "metadata.log.dir={dir} is not one of the data directories: remove the setting, or set it to one of the --data directories"
     )]
     MetadataDir {
         /// The directory.
@@ -114,7 +114,7 @@ pub enum StartError {
     Directory(#[from] ottla_storage::log_dir::StartError),
     /// One directory was given under two names.
     #[error(
-        "{} and {} are the same directory: give --data once for each",
+        "{} and {} are the same directory: list each directory only once in --data",
         dirs[0].display(), dirs[1].display()
     )]
     SameDirectory {
@@ -123,7 +123,7 @@ pub enum StartError {
     },
     /// The data directories do not belong together.
     #[error(
-        "{} belongs to cluster {} and {} to {}: give --data those of one cluster",
+        "{} belongs to cluster {} and {} to {}: all --data directories must belong to one cluster",
         dirs[0].display(), clusters[0], dirs[1].display(), clusters[1]
     )]
     TwoClusters {
@@ -166,10 +166,10 @@ pub enum StartError {
     #[error("{}", .0.reason())]
     Ended(Ending),
     /// The system refuses a thread or a timer.
-    #[error("start a thread: {0}")]
+    #[error("cannot start a thread: {0}")]
     Thread(io::Error),
     /// A thread panicked; the reason is in the log.
-    #[error("the metadata thread ended while the node started; its last words are above")]
+    #[error("the metadata thread failed during startup; the earlier log lines give the cause")]
     ThreadEnded,
 }
 
@@ -195,10 +195,9 @@ pub enum Ending {
 impl Ending {
     pub(crate) fn reason(&self) -> &str {
         match self {
-            Self::Asked => "the node was asked to end before it had started",
+            Self::Asked => "the node was asked to stop before it had started",
             Self::Decommissioned => {
-                "this node was decommissioned, and the cluster does without it: `ottla broker recommission` with its id lets it \
-                 in again"
+                "this node was decommissioned and has left the cluster: to let it rejoin, run `ottla broker recommission` with its id"
             }
             Self::Fatal(reason) => reason,
         }
@@ -484,7 +483,7 @@ impl Node {
     /// Waits until the node is asked to end, or must.
     pub fn wait(&self) -> Ending {
         // The quorum's thread holds the other end for as long as it runs.
-        let gone = || Ending::Fatal("the metadata thread ended".to_owned());
+        let gone = || Ending::Fatal("the metadata thread exited unexpectedly".to_owned());
         self.endings.recv().unwrap_or_else(|_| gone())
     }
 
@@ -523,7 +522,7 @@ impl Node {
             .iter()
             .filter(|one| one.id != self.broker.id);
         let patience = if others.any(|other| other.is_active()) {
-            tracing::info!("stopping: handing leaderships over");
+            tracing::info!("stopping: transferring partition leadership to other brokers");
             LEAVE_PATIENCE
         } else {
             Duration::ZERO
@@ -581,8 +580,8 @@ fn take_role(
 fn warn_of_overruled(config: &NodeConfig, image: &MetadataImage, cluster_id: &str) {
     if config.security.authorizer.is_some() && !is_enforced(image) {
         tracing::error!(
-            "authorizer.class.name protects nothing yet: whoever is let in may read, write and delete everything until `ottla cluster upgrade`; \
-             its --dry-run lists who would be denied"
+            "authorizer.class.name protects nothing yet: every client that can connect may read, write and delete \
+             everything until you run `ottla cluster upgrade`; its --dry-run lists who would be denied"
         );
     }
     if let Some(given) = config
@@ -593,7 +592,7 @@ fn warn_of_overruled(config: &NodeConfig, image: &MetadataImage, cluster_id: &st
         tracing::warn!(
             given,
             cluster_id,
-            "CLUSTER_ID has no effect: this node belongs to another cluster than the one named"
+            "CLUSTER_ID has no effect: this node already belongs to a cluster with a different id"
         );
     }
     let given = config.values.text(MIN_INSYNC_REPLICAS);
@@ -603,8 +602,8 @@ fn warn_of_overruled(config: &NodeConfig, image: &MetadataImage, cluster_id: &st
         tracing::warn!(
             given,
             agreed,
-            "min.insync.replicas is the cluster's: the value given to this node counts only where a cluster begins; \
-             change it for all with kafka-configs.sh --entity-type brokers --entity-default"
+            "min.insync.replicas in this node's configuration has no effect, because it counts only when a cluster is \
+             created; change it for the whole cluster with `ottla broker config set`"
         );
     }
 }

@@ -180,13 +180,13 @@ pub type WhoLeaves = Box<dyn Fn() -> Leaving + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumError {
     /// The quorum listener.
-    #[error("start the quorum listener: {0}")]
+    #[error("cannot start the quorum listener: {0}")]
     Listen(#[from] crate::net::StartError),
     /// The disk belongs to another cluster, or can't be written.
     #[error("{0}")]
     Bind(#[source] Box<dyn Error + Send + Sync>),
     /// The quorum's log.
-    #[error("start the metadata quorum: {0}")]
+    #[error("cannot start the metadata quorum: {0}")]
     Start(#[from] ottla_raft::StartError),
     /// The log is gone, and the disk still has its identity: with an empty log it would vote against what it has promised.
     #[error(
@@ -211,7 +211,7 @@ pub enum QuorumError {
         damage: ottla_raft::StartError,
     },
     /// Damaged files can't be rebuilt or set aside.
-    #[error("repair the quorum's log in {dir}: {source}")]
+    #[error("cannot repair the quorum's log in {dir}: {source}")]
     Repair {
         /// The quorum's directory.
         dir: PathBuf,
@@ -229,15 +229,15 @@ pub enum QuorumError {
     },
     /// A node without peers has its data, but not the quorum's log, which says which topics they belong to.
     #[error(
-        "{dir} is new, and the other data directories belong to a cluster whose quorum's log is not there: give --data in \
-         the order that it had, or set metadata.log.dir to the directory that holds the log"
+        "{dir} is new, and the other data directories belong to a cluster whose quorum's log is not there: list the \
+         --data directories in their original order, or set metadata.log.dir to the directory that holds the log"
     )]
     LogElsewhere {
         /// Where it should be.
         dir: PathBuf,
     },
     /// The quorum's log can't be looked for.
-    #[error("look for the quorum's log in {dir}: {source}")]
+    #[error("cannot look for the quorum's log in {dir}: {source}")]
     Look {
         /// Where.
         dir: PathBuf,
@@ -245,7 +245,7 @@ pub enum QuorumError {
         source: std::io::Error,
     },
     /// The first start after `ottla import kafka` or `ottla cluster restore` failed.
-    #[error("cannot begin the imported or restored cluster from {path}: {source}")]
+    #[error("cannot start the imported or restored cluster from {path}: {source}")]
     Imported {
         /// The file with the imported metadata.
         path: PathBuf,
@@ -253,7 +253,7 @@ pub enum QuorumError {
         source: std::io::Error,
     },
     /// The quorum was begun by others.
-    #[error("begin the metadata quorum: {0}")]
+    #[error("cannot initialize the metadata quorum: {0}")]
     Initialize(#[from] InitializeError),
     /// The quorum stopped while the node started.
     #[error("the metadata quorum stopped: {0}")]
@@ -489,7 +489,7 @@ impl Search {
                     return self.join(&self.asking.peers.clone(), &mut machine).await;
                 }
                 Step::Join { cluster } => {
-                    tracing::info!(%cluster, "joining the quorum of a cluster that exists");
+                    tracing::info!(%cluster, "joining the quorum of an existing cluster");
                     return self.open((cluster, None), &mut machine).await;
                 }
                 Step::Initialize { cluster, members } => {
@@ -542,7 +542,7 @@ impl Search {
         let found =
             joining::insist(&self.asking.connections, seeds, me, &Application::Cluster).await;
         self.asking.connections.roster().hear_of(found.voters);
-        tracing::info!(cluster = %found.cluster, "joining the quorum of a cluster that exists");
+        tracing::info!(cluster = %found.cluster, "joining the quorum of an existing cluster");
         self.open((found.cluster, found.incarnation), machine).await
     }
 

@@ -122,7 +122,7 @@ impl Relay {
                 .map_err(|_| RelayError::Unanswered("it did not answer in time".to_owned()))?
         } else {
             let peer = peer_of(&self.broker, to)
-                .ok_or_else(|| not_sent("it is no member of the quorum"))?;
+                .ok_or_else(|| not_sent("it is not a member of the quorum"))?;
             let carriers = self.carriers.clone();
             // A task of its own: a command that is given up must not leave half a frame on a connection that is used again.
             let carried = tokio::spawn(async move {
@@ -132,7 +132,7 @@ impl Relay {
             });
             carried
                 .await
-                .map_err(|_| not_sent("this node stops"))?
+                .map_err(|_| not_sent("this node is stopping"))?
                 .map_err(|error| match error {
                     CarryError::NotSent(_) => RelayError::NotSent(error.to_string()),
                     CarryError::Unknown(_) => RelayError::Unanswered(error.to_string()),

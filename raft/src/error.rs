@@ -11,7 +11,7 @@ use crate::types::NodeId;
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The file system refused.
-    #[error("{action} {}", path.display())]
+    #[error("cannot {action} {}", path.display())]
     Io {
         /// What was tried, as a verb.
         action: &'static str,
@@ -31,7 +31,7 @@ pub enum StartError {
         reason: &'static str,
     },
     /// A file was written by a newer version of this program.
-    #[error("{} has format version {found}, newer than this program's {known}", path.display())]
+    #[error("{} has format version {found}, newer than this program's {known}: run the newer release that wrote it", path.display())]
     NewerFormat {
         /// Which file.
         path: PathBuf,
@@ -41,7 +41,7 @@ pub enum StartError {
         known: u8,
     },
     /// The state machine refused its own snapshot.
-    #[error("restore the state from {}", path.display())]
+    #[error("cannot restore the state from the snapshot {}", path.display())]
     Restore {
         /// The snapshot.
         path: PathBuf,
@@ -52,7 +52,7 @@ pub enum StartError {
     #[error("invalid settings: {0}")]
     Config(&'static str),
     /// The consensus engine did not start.
-    #[error("start the consensus engine")]
+    #[error("cannot start the consensus engine")]
     Engine(#[source] Fatal),
 }
 

@@ -142,7 +142,7 @@ pub fn segment(bytes: &[u8]) -> impl Iterator<Item = Result<Frame, Damage>> {
                 match error {
                     FrameError::Empty if rest.iter().all(|byte| *byte == 0) => None,
                     FrameError::Empty => damage("a frame is missing"),
-                    FrameError::Newer(_) => damage("a newer version wrote this"),
+                    FrameError::Newer(_) => damage("a newer version wrote this file"),
                     FrameError::Invalid(reason) => damage(reason),
                 }
             }
@@ -158,7 +158,7 @@ pub fn segment(bytes: &[u8]) -> impl Iterator<Item = Result<Frame, Damage>> {
 pub fn snapshot(bytes: &[u8]) -> Result<Snapshot<'_>, Damage> {
     let view = snapshot::decode(bytes).map_err(|error| {
         let reason = match error {
-            DecodeError::Newer(_) => "a newer version wrote this",
+            DecodeError::Newer(_) => "a newer version wrote this file",
             DecodeError::Invalid(reason) => reason,
         };
         Damage {

@@ -210,12 +210,14 @@ fn is_near(metrics: &Metrics, node: NodeId) -> bool {
 /// What to say of a change, for the log.
 pub fn describe(change: &Change, voters: &BTreeMap<NodeId, Member>) -> String {
     match change {
-        Change::AddLearner(seen) => format!("node {} begins to follow the quorum", seen.node),
+        Change::AddLearner(seen) => format!("node {} joins the quorum as an observer", seen.node),
         Change::RemoveLearner(node) => {
-            format!("node {node} has another disk: it starts to follow anew")
+            format!("node {node} has a new disk, so it rejoins the quorum as a new observer")
         }
-        Change::Dismiss(node) => format!("node {node} is no member of the quorum any more"),
-        Change::Address(node, address) => format!("node {node} is at {address} now"),
+        Change::Dismiss(node) => format!("node {node} is no longer a member of the quorum"),
+        Change::Address(node, address) => {
+            format!("node {node} is at a new quorum address, {address}")
+        }
         Change::FewerVotes(after) => {
             let after: Vec<_> = after.iter().map(ToString::to_string).collect();
             format!("the voters are nodes {} from now on", after.join(", "))
@@ -226,9 +228,11 @@ pub fn describe(change: &Change, voters: &BTreeMap<NodeId, Member>) -> String {
             match (joins, leaves) {
                 (Some(node), _) => format!("node {node} has caught up and becomes a voter"),
                 (None, Some(node)) => {
-                    format!("node {node} has another disk: its old vote is withdrawn")
+                    format!(
+                        "node {node} has a new disk, so it is removed from the voters until it has caught up"
+                    )
                 }
-                (None, None) => "a change of the voters that was cut short ends".to_owned(),
+                (None, None) => "completed an interrupted change of the voters".to_owned(),
             }
         }
     }
@@ -239,9 +243,9 @@ pub fn describe_missing(metrics: &Metrics, seen: &[Seen]) -> Option<String> {
     let voters = &metrics.voters;
     if voters.is_empty() {
         return Some(
-            "this node's disk is new to the quorum, and nobody has let it in yet. That takes a leader, so most of the \
-             voters have to run with the data that they had, and below feature level 9 --peers of all nodes have to name this one. \
-             A node that was decommissioned is let in after `ottla broker recommission`"
+            "this node's disk is new to the quorum, and no leader has admitted the node yet. To elect a leader, a \
+             majority of the voters must run with their original data. Below feature level 9, --peers of every node must \
+             also name this node. If this node was decommissioned, run `ottla broker recommission`"
                 .to_owned(),
         );
     }
@@ -262,7 +266,7 @@ fn describe_missing_of(
         let answer = seen.iter().find(|seen| seen.node == *node);
         match answer.map(|answer| answer.member.directory == voter.directory) {
             Some(true) => None,
-            Some(false) => Some(format!("node {node} has another disk than it voted with")),
+            Some(false) => Some(format!("node {node} runs with a new or emptied disk")),
             None => Some(format!("node {node} does not answer")),
         }
     });
@@ -270,8 +274,8 @@ fn describe_missing_of(
     let needed = set.len() / 2 + 1;
     (set.len() - missing.len() < needed).then(|| {
         format!(
-            "the quorum has no leader: {needed} of its {} voters must run with the data that they had, and {}. Start \
-             what is down, and give a replaced disk its data back",
+            "the quorum has no leader: {needed} of its {} voters must run with their original data, but {}. Start the \
+             nodes that are down, check the network between the nodes, and restore the data of any replaced disk",
             set.len(),
             missing.join(", ")
         )
@@ -404,7 +408,7 @@ mod tests {
         );
         let said = describe_missing(&metrics, &[seen(3, 3), seen(1, 9)]).unwrap();
         assert!(said.contains("2 of its 3 voters"), "{said}");
-        let missing = "node 1 has another disk than it voted with, node 2 does not answer.";
+        let missing = "node 1 runs with a new or emptied disk, node 2 does not answer.";
         assert!(said.contains(missing), "{said}");
         // A wiped disk knows no voters.
         let wiped = describe_missing(&leader_of(0), &[seen(3, 9)]).unwrap();

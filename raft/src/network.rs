@@ -296,11 +296,11 @@ struct Line {
 enum AnswerError {
     #[error("the peer refused the call: {0}")]
     Refused(Refusal),
-    #[error("the answer cannot be read")]
+    #[error("the peer's response is malformed")]
     Unreadable,
-    #[error("the answer is from another node or directory")]
+    #[error("the response came from an unexpected node or data directory")]
     OtherSender,
-    #[error("the answer is to another call")]
+    #[error("the response belongs to a different request")]
     OtherAnswer,
     #[error("the answer has a vote that cannot exist in this quorum")]
     ImpossibleVote,
@@ -329,7 +329,7 @@ impl Line {
         let called = self.transport.call(&self.peer, class, request, limit);
         let called = timeout(limit, called).await;
         let called =
-            called.unwrap_or_else(|_| Err(TransportError::Broken("no answer in time".into())));
+            called.unwrap_or_else(|_| Err(TransportError::Broken("the request timed out".into())));
         let bytes = called.map_err(|error| match error {
             TransportError::Unreachable(_) => RPCError::Unreachable(Unreachable::new(&error)),
             TransportError::Broken(_) => RPCError::Network(NetworkError::new(&error)),

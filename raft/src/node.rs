@@ -147,7 +147,7 @@ impl Raft {
         if let Some(snapshot) = machine.last_applied() {
             let replaced = log.replace_if_older(snapshot).await;
             replaced.map_err(|source| StartError::Io {
-                action: "drop what a snapshot replaces from",
+                action: "remove the entries that a snapshot replaces from",
                 path: dir.join(LOG),
                 source,
             })?;

@@ -44,10 +44,10 @@ pub enum CallClass {
 #[derive(Debug, thiserror::Error)]
 pub enum TransportError {
     /// There is no connection and none could be made.
-    #[error("connect to the peer")]
+    #[error("cannot connect to the peer")]
     Unreachable(#[source] Box<dyn Error + Send + Sync>),
     /// The connection broke, or time ran out.
-    #[error("call the peer")]
+    #[error("the request to the peer failed")]
     Broken(#[source] Box<dyn Error + Send + Sync>),
 }
 

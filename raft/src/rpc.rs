@@ -132,9 +132,9 @@ impl VoteRecord {
 /// Why a call was refused.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
-    #[error("the call cannot be read")]
+    #[error("the request is malformed")]
     Malformed,
-    #[error("the call is of a newer version")]
+    #[error("the request comes from a newer release")]
     NewerVersion,
     #[error("the call is for another cluster")]
     OtherCluster,
@@ -142,7 +142,7 @@ pub(crate) enum Refusal {
     NotAddressed,
     #[error("the sender's log contradicts what is committed here")]
     UnknownSender,
-    #[error("the disk of the log is full")]
+    #[error("the disk of the quorum log is full")]
     DiskFull,
     #[error("the node has stopped")]
     Stopped,

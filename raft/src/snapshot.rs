@@ -221,7 +221,9 @@ impl Snapshots {
             match &saved {
                 Err(error) if fs::is_full(error) && !*is_closing.borrow_and_update() => {
                     if !self.0.is_full.swap(true, Ordering::Relaxed) {
-                        tracing::warn!("no space for a snapshot: it waits for some");
+                        tracing::warn!(
+                            "disk full: there is no space for a snapshot of the metadata; the node retries until you free some space"
+                        );
                     }
                 }
                 _ => {

@@ -70,7 +70,7 @@ pub struct Move {
 
 /// Why there is no plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{factor} replicas need as many brokers, and {there} can have one")]
+#[error("{factor} replicas need as many brokers, but only {there} can hold a replica")]
 pub struct TooFewBrokers {
     /// The partition's position.
     pub partition: usize,

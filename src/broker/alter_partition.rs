@@ -140,7 +140,7 @@ async fn send(
             return false;
         }
         Err(error) => {
-            tracing::warn!(%error, "the answer to ISR changes can't be read");
+            tracing::warn!(%error, "cannot decode the controller's response to an ISR change");
             return false;
         }
     };

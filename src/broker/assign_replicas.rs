@@ -125,7 +125,7 @@ impl Reports {
             }
             (ErrorCode::InvalidRequest, Some(report)) if report.directory == sent => {
                 // Another try ends in the same way.
-                tracing::warn!(?key, directory = %sent, "the controller does not take the directory of a replica");
+                tracing::warn!(?key, directory = %sent, "the controller rejected the assignment of a replica to a data directory");
                 self.0.remove(&key);
             }
             // The topic went, or the controller is busy: the metadata will tell, or the next try.
@@ -162,7 +162,7 @@ async fn send(
             return false;
         }
         Err(error) => {
-            tracing::warn!(%error, "the answer to directories of replicas can't be read");
+            tracing::warn!(%error, "cannot decode the controller's response to an assignment of replicas to data directories");
             return false;
         }
     };

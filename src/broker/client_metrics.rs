@@ -58,7 +58,7 @@ impl ClientMetrics {
                 // The controller that checked it may be of another release.
                 Subscription::new(configs)
                     .inspect_err(
-                        |error| tracing::error!(name, %error, "a subscription has no effect"),
+                        |error| tracing::error!(name, %error, "a subscription to client metrics has no effect, because its settings are invalid"),
                     )
                     .ok()
             });

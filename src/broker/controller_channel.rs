@@ -84,7 +84,7 @@ pub trait Carry: fmt::Debug + Send + Sync {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unanswered {
     /// No leader was found in time; nothing was carried out.
-    #[error("the controller can't be reached")]
+    #[error("the controller is unreachable")]
     NoController,
     /// This node is the controller: a client's request is for it to answer.
     #[error("this node is the controller")]
@@ -306,7 +306,7 @@ impl Inner {
                 match carried {
                     Ok(bytes) => bytes,
                     Err(CarryError::NotSent(error)) => {
-                        tracing::debug!(leader = %target.leader, error, "the controller can't be reached");
+                        tracing::debug!(leader = %target.leader, error, "the controller is unreachable");
                         self.hint.store(NO_HINT, Ordering::Relaxed);
                         return Ok(Attempt::Again);
                     }

@@ -174,7 +174,8 @@ impl ControllerService {
             envelope.image_version == image.version().0 && envelope.image_digest != image.digest();
         if is_diverged {
             let version = image.version();
-            tracing::error!(sender = envelope.sender, %version, "a broker's metadata differ from the controller's");
+            tracing::error!(sender = envelope.sender, %version, "a broker's metadata differ from the controller's, probably because a data directory was restored from a \
+                 backup; that broker's log says what to do");
             return Some(Answer::Diverged);
         }
         None
@@ -194,7 +195,7 @@ impl ControllerService {
         let call = match BrokerCall::decode(body) {
             Ok(call) => call,
             Err(error) => {
-                tracing::warn!(%error, "a broker's call can't be read");
+                tracing::warn!(%error, "cannot decode a broker's request to the controller");
                 return unanswerable();
             }
         };
@@ -217,7 +218,7 @@ impl ControllerService {
                 }
             }
             Err(Refused::Malformed(error)) => {
-                tracing::warn!(sender = call.envelope.sender, key = call.api_key, %error, "a broker's call can't be read");
+                tracing::warn!(sender = call.envelope.sender, key = call.api_key, %error, "cannot decode a broker's request to the controller");
                 unanswerable()
             }
             Err(Refused::UnknownApi { key, version }) => {
@@ -225,7 +226,7 @@ impl ControllerService {
                     sender = call.envelope.sender,
                     key,
                     version,
-                    "a broker's call is of an unknown kind"
+                    "a broker sent the controller an unsupported request: check that the nodes run compatible releases"
                 );
                 unanswerable()
             }
@@ -295,7 +296,7 @@ impl ControllerService {
                 },
             )),
             Ok(Err(error)) => {
-                tracing::info!(%broker, %error, "a registration was refused");
+                tracing::info!(%broker, %error, "the controller rejected a broker's registration");
                 refused(error.code())
             }
             Err(code) => refused(code),

@@ -150,7 +150,7 @@ impl Dispatcher {
         match self.start(frame).settled().await {
             Reply::Ready(response) => Some(response.segments.into_bytes()?.slice(SIZE_BYTES..)),
             Reply::Close(reason) => {
-                tracing::warn!(%reason, "a request can't be answered");
+                tracing::warn!(%reason, "cannot answer an internal or forwarded request");
                 None
             }
             Reply::Silent | Reply::Waiting(_) | Reply::Held(_) => None,

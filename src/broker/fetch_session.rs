@@ -153,9 +153,9 @@ pub struct PartitionAnswer {
 pub enum SessionError {
     #[error("no fetch session with this id")]
     IdNotFound,
-    #[error("not the next epoch of the fetch session")]
+    #[error("the request does not have the next epoch of its fetch session")]
     InvalidEpoch,
-    #[error("the fetch session names topics the other way")]
+    #[error("the fetch session mixes topic names and topic ids")]
     TopicIdMode,
 }
 

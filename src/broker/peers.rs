@@ -62,13 +62,13 @@ impl Broker {
             async { while is_right(&self.metadata.load()) && versions.changed().await.is_ok() {} };
         let frame = tokio::select! {
             frame = peers.call(address, api, Box::new(encode)) => frame?,
-            () = moved => return Err("another broker has taken over".to_owned()),
+            () = moved => return Err("the leadership has moved to another broker".to_owned()),
         };
         let mut reader = Reader::new(&frame);
         let response = decode_response_header(&mut reader, api, version)
             .and_then(|_| R::decode_response(&mut reader, version));
         response
             .map(read)
-            .map_err(|error| format!("its answer: {error}"))
+            .map_err(|error| format!("its response is malformed: {error}"))
     }
 }

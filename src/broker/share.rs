@@ -109,7 +109,7 @@ impl From<ErrorCode> for Refusal {
 pub(crate) fn admit(cx: &Context, operation: Operation, group: &str) -> Result<GroupId, Refusal> {
     // A new cluster has no level, and no coordinators either, until its first nodes have registered.
     if (1..SHARE_GROUPS_SINCE).contains(&cx.broker.metadata.load().feature_level()) {
-        let message = "This cluster's level has no share groups. Upgrade all nodes and run `ottla cluster upgrade`.";
+        let message = "This cluster's feature level does not support share groups. Upgrade all nodes and run `ottla cluster upgrade`.";
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
     }
     if !authorize(cx, operation, Resource::Group(group)) {

@@ -121,13 +121,17 @@ impl Watchman {
             if let Some(age) = core {
                 tracing::warn!(
                     ?age,
-                    "a core does not answer: this broker asks to be fenced until it does"
+                    "a request thread (data core) is not responding, so this broker asks to be fenced until it responds; \
+                     check the node's CPU, memory and disks"
                 );
             } else if is_sound {
-                tracing::info!("this broker can be vouched for again");
+                tracing::info!(
+                    "this broker's threads and disks respond again, so it asks to be unfenced"
+                );
             } else {
                 tracing::warn!(
-                    "no data directory answers: this broker asks to be fenced until one does"
+                    "no data directory is responding, so this broker asks to be fenced until one responds; check the \
+                     disks and the kernel's log"
                 );
             }
         }
@@ -176,10 +180,11 @@ fn tell_of(dir: &LogDir, age: Option<&Duration>) {
         tracing::warn!(
             %path,
             ?age,
-            "a call on a data directory does not come back: its replicas are given up until it does"
+            "disk I/O hangs: a file system call does not come back, so the replicas in this data directory are offline \
+             until it returns; check the disk and the kernel's log"
         );
     } else {
-        tracing::info!(%path, "the data directory answers again: its replicas come back");
+        tracing::info!(%path, "the data directory answers again, so its replicas come back online");
     }
 }
 

@@ -44,7 +44,7 @@ pub(super) fn request() -> DescribeConfigsRequest<'static> {
 pub(super) fn read(
     answer: &Answer<DescribeConfigsRequest<'_>>,
 ) -> Result<Option<(AccessStatus, Vec<Denial>)>> {
-    const WHAT: &str = "read the node's access rules";
+    const WHAT: &str = "cannot read the node's access rules";
     let result = answer.decode()?.results.pop().unwrap_or_default();
     if result.error_code == ErrorCode::InvalidRequest {
         return Ok(None);

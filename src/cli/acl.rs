@@ -58,7 +58,7 @@ async fn all(client: &mut Client) -> Result<Vec<Acl>> {
     };
     let answer = client.call_any(&request).await?;
     let response = answer.decode()?;
-    told(response.error_code, response.error_message.as_deref()).context("list the ACLs")?;
+    told(response.error_code, response.error_message.as_deref()).context("cannot list the ACLs")?;
     let acls = response.resources.iter().flat_map(|resource| {
         resource.acls.iter().filter_map(|acl| {
             Some(Acl {

@@ -254,7 +254,7 @@ impl Writing {
         let open = (sender.summary().read_count() as u64).saturating_sub(meter.records());
         if open > 0 {
             say(&format!(
-                "warning: {open} records were still on their way, and are not in these figures"
+                "warning: {open} records were still in flight, and are not in these figures"
             ));
         }
         print(&measured, self.reporting.format())

@@ -44,6 +44,8 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::Status(options) => status::run(options).await,
         Command::Health(options) => health::run(options).await,
         Command::Upgrade(options) => upgrade::run(options).await,
-        Command::Restore(_) => bail!("this command needs a process of its own"),
+        Command::Restore(_) => {
+            bail!("this command cannot run inside another process: run it with the `ottla` program")
+        }
     }
 }

@@ -351,6 +351,6 @@ fn is_in(variable: &str, value: impl AsRef<OsStr>) -> bool {
 /// Asks on the terminal, without an echo. The standard input stays free for records.
 pub(super) fn prompt(question: &str) -> Result<Secret> {
     let answer = rpassword::prompt_password(crate::output::printable(question))
-        .context("ask for the password")?;
+        .context("cannot prompt for the password")?;
     Ok(answer.into())
 }

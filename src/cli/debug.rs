@@ -61,7 +61,7 @@ pub(super) async fn run(Command::Bundle(options): Command, server: &Server<'_>) 
         let name = path.file_name().unwrap_or_default().display();
         files.push((
             format!("included/{number}-{name}"),
-            tail(path).with_context(|| format!("read {}", path.display()))?,
+            tail(path).with_context(|| format!("cannot read {}", path.display()))?,
         ));
     }
     let mut credentials = *options.credentials;
@@ -118,7 +118,7 @@ pub(super) async fn run(Command::Bundle(options): Command, server: &Server<'_>) 
     let (packed, mut out) = (pack(&name, now, &files)?, Stdout::lock());
     let create = |path: PathBuf| {
         write(&path, &packed)
-            .with_context(|| format!("make {}", path.display()))
+            .with_context(|| format!("cannot create {}", path.display()))
             .map(|()| path)
     };
     let path = match options.file {
@@ -133,7 +133,9 @@ pub(super) async fn run(Command::Bundle(options): Command, server: &Server<'_>) 
             let file = format!("{name}.tar.gz");
             create(PathBuf::from(&file))
                 .or_else(|error| create(std::env::temp_dir().join(file)).map_err(|_| error))
-                .context("name a writable file, or - for standard output")?
+                .context(
+                    "cannot write the bundle (name a writable file, or - for standard output)",
+                )?
         }
     };
     writeln!(out, "{}", path.display())

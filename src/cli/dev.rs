@@ -90,7 +90,7 @@ async fn end_of_input() -> Result<()> {
     std::thread::Builder::new()
         .name("input".to_owned())
         .spawn(move || ended.send(io::copy(&mut io::stdin(), &mut io::sink())))?;
-    end.await?.map(drop).context("read standard input")
+    end.await?.map(drop).context("cannot read standard input")
 }
 
 /// Starts the nodes. Also returns the address of the first node's console.
@@ -157,7 +157,7 @@ fn settings(options: &Options, id: u16, peers: &str) -> Result<Vec<(String, Stri
         None => 0,
         Some(base) => match base.checked_add(id - 1) {
             Some(port) => port,
-            None => bail!("--port {base} leaves no port for node {id}: take a lower one"),
+            None => bail!("--port {base} leaves no port for node {id}: choose a lower one"),
         },
     };
     let mut settings = Vec::new();
@@ -216,7 +216,9 @@ async fn watch(
         for node in &mut *nodes {
             if let Some(status) = node.ended() {
                 let (id, last_words) = (node.id(), node.last_words());
-                bail!("node {id} ended unasked ({status}); the end of its log:\n{last_words}");
+                bail!(
+                    "node {id} exited unexpectedly ({status}); the end of its log:\n{last_words}"
+                );
             }
         }
     }

@@ -169,7 +169,7 @@ async fn throttles(client: &mut Client, notes: &mut Notes) -> Result<()> {
         notes.find(
             Check::Replication,
             format!(
-                "nothing moves, but a throttle still slows down replicas that must catch up: {}",
+                "no reassignment is running, but a throttle still slows down replicas that must catch up: {}",
                 named(&topics)
             ),
             "run `ottla reassign throttle --off`",

@@ -74,7 +74,7 @@ pub(crate) fn run(Command::Kafka(options): Command, server: &Server<'_>) -> Resu
     if !report.refused.is_empty() {
         let lines: Vec<_> = report.refused.iter().map(ToString::to_string).collect();
         bail!(
-            "nothing was imported, because the following cannot be taken whole:\n  {}",
+            "nothing was imported, because the following cannot be imported completely:\n  {}",
             lines.join("\n  ")
         );
     }

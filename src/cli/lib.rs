@@ -365,7 +365,9 @@ async fn ask_cluster(command: Command) -> anyhow::Result<()> {
         | Command::Log(_)
         | Command::Profile(_)
         | Command::Completions(_) => {
-            anyhow::bail!("this command needs a process of its own")
+            anyhow::bail!(
+                "this command cannot run inside another process: run it with the `ottla` program"
+            )
         }
     }
 }

@@ -118,7 +118,7 @@ fn dump_file(path: &Path, records: bool, sink: &mut Sink) -> Result<()> {
         return batches::dump(&start, file, size, records, sink);
     }
     if size > SMALL_FILE_SIZE_MAX {
-        bail!("{size} bytes are too many for a file of this kind");
+        bail!("the file has {size} bytes, which is too large for a file of this kind");
     }
     let mut bytes = start;
     file.take(SMALL_FILE_SIZE_MAX).read_to_end(&mut bytes)?;
@@ -156,7 +156,9 @@ fn kind_of(name: &str, start: &[u8]) -> Result<Kind> {
             Some("timeindex") => Kind::TimeIndex,
             Some("txnindex") => Kind::TransactionIndex,
             Some("snapshot") => Kind::Producers,
-            _ => bail!("nothing known by this name; `ottla log dump --help` lists the files"),
+            _ => bail!(
+                "cannot tell the file's type from its name; `ottla log dump --help` lists the supported files"
+            ),
         },
     };
     Ok(by_name)

@@ -139,7 +139,7 @@ async fn repeat(
         };
         ensure!(
             waiting.pause(reason).await,
-            "the {step} timed out: {reason}; run the command again once that has passed"
+            "the {step} timed out: {reason}; run the command again once that is resolved"
         );
     }
 }

@@ -124,14 +124,14 @@ pub(super) fn run(command: Command, server: &Server<'_>) -> Result<()> {
 fn raise_descriptor_limit() {
     if let Err(error) = process::raise_descriptor_limit() {
         let limit = getrlimit(Resource::Nofile).current;
-        tracing::warn!(?limit, %error, "could not raise the limit of descriptors");
+        tracing::warn!(?limit, %error, "could not raise the limit on open files: raise it with `ulimit -n` or systemd's LimitNOFILE");
     }
 }
 
 /// Makes this process stop when its parent exits.
 fn end_with(parent: i32) -> Result<()> {
     if !process::terminate_with_parent(parent)? {
-        bail!("process {parent}, which started this node, has ended");
+        bail!("process {parent}, which started this node, has exited");
     }
     Ok(())
 }
@@ -197,7 +197,9 @@ impl Start {
         if let Some(peers) = &self.peers {
             let count = peers.split(',').count();
             if count > 1 && self.id.is_none() {
-                bail!("--peers names {count} nodes: say with --id which of them this one is");
+                bail!(
+                    "--peers names {count} nodes: add --id to specify which of them this node is"
+                );
             }
             set("controller.quorum.voters", peers.clone());
         }
@@ -210,7 +212,7 @@ impl Start {
             match directory.to_str() {
                 Some(name) if !name.contains(',') => names.push(name),
                 _ => bail!(
-                    "data directory {}: a name has neither a comma nor bytes that are no text",
+                    "data directory {}: the path must be valid UTF-8 and must not contain a comma",
                     directory.display()
                 ),
             }

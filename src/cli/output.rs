@@ -33,7 +33,7 @@ pub(crate) enum OutputFormat {
 /// Nobody reads our output any more. It travels as an error so that every command stops, and ends
 /// as exit code 0 without a word.
 #[derive(Debug, thiserror::Error)]
-#[error("the reader of the output has gone")]
+#[error("the output pipe was closed")]
 pub(crate) struct PipeClosed;
 
 /// What a command has to say.
@@ -62,7 +62,7 @@ pub(crate) fn classify(error: io::Error) -> anyhow::Error {
     if error.kind() == io::ErrorKind::BrokenPipe {
         anyhow::Error::new(PipeClosed)
     } else {
-        anyhow::Error::new(error).context("write to the standard output")
+        anyhow::Error::new(error).context("cannot write to the standard output")
     }
 }
 

@@ -115,10 +115,10 @@ fn unreachable(broker: i32, error: &ClientError) -> Problem {
     // The usual texts of these errors give advice about the bootstrap address and --timeout.
     let reason = match error {
         ClientError::Connect { address, cause, .. } => {
-            format!("{address} accepts no connection: {cause}")
+            format!("{address} does not accept connections: {cause}")
         }
         ClientError::Timeout { address, after, .. } => {
-            format!("{address} was silent for {} ms", after.as_millis())
+            format!("{address} did not respond within {} ms", after.as_millis())
         }
         error => error.to_string(),
     };

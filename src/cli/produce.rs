@@ -176,7 +176,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         say("warning: the input holds no records, so nothing was sent");
     }
     if let Some(ended) = sender.end_transaction(&outcome).await {
-        outcome.context("the transaction was not committed, so none of its records count")?;
+        outcome.context("the transaction was not committed, so read_committed consumers will not see its records")?;
         ended?;
         let summary = sender.into_summary().finish();
         return if options.quiet {

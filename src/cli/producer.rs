@@ -108,7 +108,7 @@ pub(super) async fn list(
             let topic = metadata.existing(name)?;
             if let Some(partition) = partition.filter(|it| !topic.partitions.contains_key(it)) {
                 anyhow::bail!(
-                    "topic {name} has {} partitions, none numbered {partition}",
+                    "topic {name} has {} partitions, numbered from 0, so there is no partition {partition}",
                     topic.partition_count()
                 );
             }

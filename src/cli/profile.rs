@@ -209,7 +209,7 @@ fn save(store: &Store, name: &str, mut text: String, with_password: bool) -> Res
 
 fn read_password(user: &str) -> Result<Secret> {
     if !std::io::stdin().is_terminal() {
-        return read_secret(Path::new("/dev/stdin")).context("read the password");
+        return read_secret(Path::new("/dev/stdin")).context("cannot read the password");
     }
     let password = prompt(&format!("Password of {user}: "))?;
     if password.expose().is_empty() {
@@ -256,7 +256,7 @@ fn edit(store: &Store, name: &str) -> Result<()> {
         .args(["-c", &format!("{editor} \"$1\""), "sh"])
         .arg(store.file(name)?)
         .status()
-        .context("start the editor")?;
+        .context("cannot start the editor")?;
     if !status.success() {
         bail!("the editor `{editor}` failed ({status}): name another one in VISUAL or EDITOR");
     }

@@ -46,7 +46,7 @@ pub(super) struct NoLeader {
     pub(super) reason: Option<String>,
 }
 
-const USUAL_REASON: &str = "more than half of its voters must run and reach each other; `ottla cluster status` shows who does";
+const USUAL_REASON: &str = "more than half of its voters must run and reach each other; `ottla cluster status` shows which nodes are running";
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
@@ -109,7 +109,9 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::Add(options) => change::add(options).await,
         Command::Remove(options) => change::remove(options).await,
         Command::Transfer(options) => change::transfer(options).await,
-        Command::Recover(_) => bail!("this command needs a process of its own"),
+        Command::Recover(_) => {
+            bail!("this command cannot run inside another process: run it with the `ottla` program")
+        }
     }
 }
 
@@ -152,7 +154,7 @@ async fn describe(client: &mut Client) -> Result<(Quorum, Answer<DescribeQuorumR
     answer.check(quorum.error_code)?;
     let partitions = quorum.topics.first().map(|topic| &topic.partitions);
     let Some(partition) = partitions.and_then(|partitions| partitions.first()) else {
-        bail!("the broker says nothing of the metadata quorum");
+        bail!("the broker's response does not describe the metadata quorum");
     };
     answer.check(partition.error_code)?;
     let quorum = Quorum::of(&quorum, partition);

@@ -289,7 +289,8 @@ impl Top {
         ) -> Result<()> {
             let into = into.get_or_insert_default();
             for (named, json) in rows {
-                let mut row = serde_json::from_str(json).context("read a broker's rates")?;
+                let mut row =
+                    serde_json::from_str(json).context("cannot parse a broker's rates")?;
                 name(&mut row, named);
                 into.push(row);
             }

@@ -48,7 +48,8 @@ async fn users(client: &mut Client) -> Result<BTreeMap<String, Vec<ScramHash>>> 
     let request = DescribeUserScramCredentialsRequest { users: None };
     let answer = client.call_any(&request).await?;
     let response = answer.decode()?;
-    told(response.error_code, response.error_message.as_deref()).context("list the users")?;
+    told(response.error_code, response.error_message.as_deref())
+        .context("cannot list the users")?;
     let users = response.results.iter().map(|user| {
         let infos = user.credential_infos.iter();
         let hashes = infos.filter_map(|info| ScramHash::from_code(info.mechanism));
@@ -79,7 +80,7 @@ async fn forget(client: &mut Client, name: &str, hash: ScramHash) -> Result<()> 
 
 fn no_such_user(name: &str) -> anyhow::Error {
     anyhow::anyhow!(
-        "there is no user {name}; `ottla user list` shows the users, `ottla user create` makes one"
+        "there is no user {name}; `ottla user list` shows the users, and `ottla user create` creates one"
     )
 }
 

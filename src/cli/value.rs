@@ -75,7 +75,7 @@ pub(crate) fn size(text: &str) -> Result<usize, String> {
 /// Bytes a second.
 pub(crate) fn rate(text: &str) -> Result<u64, String> {
     match size(text.strip_suffix("/s").unwrap_or(text))? {
-        0 => Err("a rate of 0 would never end".to_owned()),
+        0 => Err("the rate must be greater than 0".to_owned()),
         size => Ok(size as u64),
     }
 }
@@ -106,8 +106,8 @@ pub(crate) fn absolute_moment_ms(text: &str) -> Result<i64, String> {
         Ok(ms) if ms == 0 || ms >= BARE_MS_MIN => return Ok(ms),
         Ok(_) => {
             return Err(
-                "so small a number is no time in milliseconds since 1970: seconds need three more \
-                 digits, a date is written 2026-01-31"
+                "the number is too small for a time in milliseconds since 1970: multiply seconds \
+                 by 1000, or write a date such as 2026-01-31"
                     .to_owned(),
             );
         }
@@ -125,8 +125,8 @@ pub(crate) fn absolute_moment_ms(text: &str) -> Result<i64, String> {
     });
     let timestamp = civil.and_then(|civil| TimeZone::UTC.to_timestamp(civil).ok());
     timestamp.map(Timestamp::as_millisecond).ok_or_else(|| {
-        "expected milliseconds since 1970 or a time such as 2026-01-31T08:00:00Z (UTC where it \
-         names no zone)"
+        "expected milliseconds since 1970 or a time such as 2026-01-31T08:00:00Z (UTC unless it \
+         names a time zone)"
             .to_owned()
     })
 }
@@ -189,7 +189,10 @@ pub(crate) fn escape(rest: &mut std::str::Chars<'_>) -> Result<u8, String> {
                 .ok_or_else(|| "expected two hexadecimal digits after \\x".to_owned())
         }
         Some(other) => Err(format!("unknown escape \\{other}")),
-        None => Err("a backslash at the end escapes nothing".to_owned()),
+        None => Err(
+            "the text ends in an incomplete escape: write two backslashes for a literal one"
+                .to_owned(),
+        ),
     }
 }
 

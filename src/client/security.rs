@@ -136,7 +136,7 @@ impl Security {
             _ if reason.starts_with(NO_LOGINS) => {
                 "leave out --user and --token-file, or name a SASL listener with --bootstrap"
             }
-            _ if reason.starts_with(NOT_OFFERED) => "choose with --mechanism",
+            _ if reason.starts_with(NOT_OFFERED) => "choose a mechanism with --mechanism",
             Some(Login::Password(login)) if has_stray_space(&login.password) => {
                 "the password has leading or trailing spaces, or a second line, which count as part of it: remove them from the password file or variable"
             }
@@ -160,7 +160,7 @@ pub fn tls_way_out(reason: &str) -> &'static str {
     } else if reason.contains("alert") {
         "if the listener asks for a certificate, give one that it trusts with --tls-cert and --tls-key"
     } else if reason.contains("not valid for name") {
-        "connect by a name that the certificate has"
+        "connect with a host name that the certificate lists"
     } else {
         "give --tls-ca the node's certificate, or the one that has signed it"
     }

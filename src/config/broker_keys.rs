@@ -49,7 +49,8 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The addresses clients are told to connect to, one per listener; the listeners themselves when not given.",
+        doc: "The addresses that the broker advertises to clients, one for each listener. By \
+              default, it advertises the addresses in listeners.",
     },
     ConfigKey {
         name: "auto.create.topics.enable",
@@ -58,7 +59,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Whether a client's request for the metadata of a missing topic creates it.",
+        doc: "Whether the broker creates a missing topic when a client requests its metadata.",
     },
     ConfigKey {
         name: "auto.leader.rebalance.enable",
@@ -67,7 +68,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Whether leaderships go back to the first replica of each partition once it is in sync again.",
+        doc: "Whether the controller moves leadership back to each partition's preferred (first) replica once that replica is in sync again.",
     },
     ConfigKey {
         name: "balance.enable",
@@ -85,7 +86,9 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::OneOf(Assignments::VALUES),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "What this broker is given to do: all, replicas but no leaderships that others can have, or none. Set by `ottla broker drain`, decommission and recommission.",
+        doc: "What the controller may assign to this broker: `all`, `replicas` (it leads only \
+              where no other broker can), or `none`. `ottla broker drain`, `decommission` and \
+              `recommission` set it.",
     },
     ConfigKey {
         name: "broker.heartbeat.interval.ms",
@@ -94,7 +97,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "How often a broker tells the controller that it lives.",
+        doc: "How often a broker sends a heartbeat to the controller.",
     },
     ConfigKey {
         name: "broker.id",
@@ -103,7 +106,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The old name of node.id, which goes before it.",
+        doc: "The old name of node.id. If both are set, node.id takes precedence.",
     },
     ConfigKey {
         name: "broker.rack",
@@ -121,7 +124,8 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "A broker silent for this long is fenced. Unless you set it, a broker that no node can hear is fenced after about a second.",
+        doc: "The controller fences a broker that sends no heartbeat for this long. Unless you \
+              set it, a broker that no node can reach is fenced after about a second.",
     },
     ConfigKey {
         name: crate::agreement::SIDELINE_ENABLE,
@@ -130,7 +134,8 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "Whether the controller sidelines a broker that is slow or unreachable, and fences a silent one before its session ends.",
+        doc: "Whether the controller sidelines a broker that is slow or unreachable, and fences \
+              an unresponsive one before its session times out.",
     },
     ConfigKey {
         name: "compression.gzip.level",
@@ -175,7 +180,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "A connection without a request for this long is closed.",
+        doc: "The broker closes a connection that has been idle for this long.",
     },
     ConfigKey {
         name: "controller.listener.names",
@@ -184,7 +189,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Which of the listeners is for the other nodes of the quorum.",
+        doc: "The name of the listener that carries the traffic of the metadata quorum.",
     },
     ConfigKey {
         name: "controller.quorum.advertise",
@@ -202,7 +207,9 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The first members of the quorum, `host:port,...`, where controller.quorum.voters does not name them with their ids. A node that is not among them joins their cluster.",
+        doc: "The initial members of the quorum, `host:port,...`, if controller.quorum.voters \
+              does not name them with their ids. A node that is not among them joins their \
+              cluster.",
     },
     ConfigKey {
         name: "controller.quorum.join",
@@ -229,7 +236,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(2000),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "How long a voter may be silent before the leader gives its vote to another node.",
+        doc: "How long a voter may be unresponsive before the leader gives its vote to another node.",
     },
     ConfigKey {
         name: "controller.quorum.voters",
@@ -238,7 +245,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The first members of the quorum, `id@host:port,...`: a dialling hint once the cluster exists.",
+        doc: "The initial members of the quorum, `id@host:port,...`. Once the cluster exists, nodes use the list only to find each other.",
     },
     ConfigKey {
         name: "cordoned.log.dirs",
@@ -256,7 +263,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Replicas of a topic created without a number. When not given, ottla uses min(3, brokers).",
+        doc: "The replication factor of a topic that is created without one. The default is the number of brokers, up to 3.",
     },
     ConfigKey {
         name: "delete.topic.enable",
@@ -292,7 +299,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1024),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The most one fetch response carries, whatever the client asks for.",
+        doc: "The maximum size of a fetch response in bytes, even if the client asks for more.",
     },
     ConfigKey {
         name: "flush.on.ack",
@@ -310,7 +317,8 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "How many bytes a second this broker fetches for replicas that are not in sync and that their topics name in follower.replication.throttled.replicas.",
+        doc: "The maximum bytes per second that this broker fetches for out-of-sync replicas that \
+              are listed in their topic's follower.replication.throttled.replicas.",
     },
     ConfigKey {
         name: "group.consumer.assignment.interval.ms",
@@ -319,7 +327,9 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "The shortest time between two target assignments of a group of the new consumer protocol. Longer ones spare a coordinator work while many members join, and each of them waits.",
+        doc: "The shortest time between two target assignments of a group of the new consumer \
+              protocol. A longer interval reduces the coordinator's load while many members join, \
+              but they wait longer for their partitions.",
     },
     ConfigKey {
         name: "group.consumer.assignors",
@@ -333,7 +343,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         ]),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The assignors of the new consumer protocol that groups may use, by name or by Kafka's class; the first one is what a group gets that names none.",
+        doc: "The assignors of the new consumer protocol that groups may use, by name or by Kafka's class name. The first one is the default.",
     },
     ConfigKey {
         name: "group.consumer.heartbeat.interval.ms",
@@ -342,7 +352,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "How often a member of the new consumer protocol is told to show up.",
+        doc: "How often a member of the new consumer protocol sends a heartbeat.",
     },
     ConfigKey {
         name: "group.consumer.max.assignment.interval.ms",
@@ -378,7 +388,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The most members of a group of the new consumer protocol.",
+        doc: "The maximum number of members of a group of the new consumer protocol.",
     },
     ConfigKey {
         name: "group.consumer.migration.policy",
@@ -387,7 +397,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::OneOfAnyCase(&["disabled", "downgrade", "upgrade", "bidirectional"]),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Which way a group with members may go between the classic and the new consumer protocol.",
+        doc: "The directions in which a group that has members may migrate between the classic and the new consumer protocol.",
     },
     ConfigKey {
         name: "group.consumer.min.assignment.interval.ms",
@@ -423,7 +433,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(10_000),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "How often a subscription by pattern is looked up again at the latest.",
+        doc: "The longest time before the coordinator matches a subscription's regular expression against the topics again.",
     },
     ConfigKey {
         name: "group.consumer.session.timeout.ms",
@@ -432,7 +442,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "A member of the new consumer protocol that is silent for this long is fenced.",
+        doc: "A member of the new consumer protocol is removed from its group after this time without a heartbeat.",
     },
     ConfigKey {
         name: "group.coordinator.rebalance.protocols",
@@ -441,7 +451,8 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::ListOf(&["classic", "consumer", "streams", "share"]),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The protocols of groups. Without `consumer` the new consumer protocol is refused. Share groups are always available, and ottla has no streams groups.",
+        doc: "The enabled group protocols. Without `consumer`, the new consumer protocol is \
+              refused. Share groups are always available, and ottla has no streams groups.",
     },
     ConfigKey {
         name: "group.initial.rebalance.delay.ms",
@@ -450,7 +461,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "How long the first member of a classic group waits for others.",
+        doc: "How long the coordinator waits for more members before the first rebalance of a classic group.",
     },
     ConfigKey {
         name: "group.max.session.timeout.ms",
@@ -468,7 +479,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The most members of a classic group.",
+        doc: "The maximum number of members of a classic group.",
     },
     ConfigKey {
         name: "group.min.session.timeout.ms",
@@ -495,7 +506,8 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::OneOf(&["auto", "read", "write", "off"]),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "What the console allows. auto: what the signed-in user may; without users, reading from the node's own machine.",
+        doc: "What the console allows. With `auto`, it follows the permissions of the signed-in \
+              user; without users, it is read-only and serves only the node's own machine.",
     },
     ConfigKey {
         name: "http.listener",
@@ -522,7 +534,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "How often the controller brings leaderships back, and looks for leaders of partitions without one.",
+        doc: "How often the controller moves leadership back to preferred replicas, and tries to elect leaders for partitions that have none.",
     },
     ConfigKey {
         name: "leader.replication.throttled.rate",
@@ -531,7 +543,8 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "How many bytes a second this broker sends to replicas that are not in sync, of partitions that their topics name in leader.replication.throttled.replicas.",
+        doc: "The maximum bytes per second that this broker sends to out-of-sync replicas of the \
+              partitions that are listed in their topic's leader.replication.throttled.replicas.",
     },
     ConfigKey {
         name: "listener.security.protocol.map",
@@ -551,7 +564,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The addresses to listen at, `name://host:port,...`.",
+        doc: "The addresses on which the node listens, `name://host:port,...`.",
     },
     ConfigKey {
         name: "log.cleaner.backoff.ms",
@@ -560,7 +573,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "How long a thread of the cleaner that found no log to clean waits. Read at start.",
+        doc: "How long a log cleaner thread waits when it finds no log to compact. A change needs a restart.",
     },
     ConfigKey {
         name: "log.cleaner.dedupe.buffer.size",
@@ -569,7 +582,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "Memory for the keys that one round compares, for all threads of the cleaner: 24 bytes a key. Read at start.",
+        doc: "The total memory of all log cleaner threads for deduplicating keys, at 24 bytes per key. A change needs a restart.",
     },
     ConfigKey {
         name: "log.cleaner.delete.retention.ms",
@@ -596,7 +609,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "How full the memory for keys may become. Read at start.",
+        doc: "How full the log cleaner's deduplication buffer may become. A change needs a restart.",
     },
     ConfigKey {
         name: "log.cleaner.io.buffer.size",
@@ -605,7 +618,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "Bytes that the cleaner reads and writes at once, for all its threads. Read at start.",
+        doc: "The total size of the I/O buffers of all log cleaner threads, in bytes. A change needs a restart.",
     },
     ConfigKey {
         name: "log.cleaner.io.max.bytes.per.second",
@@ -614,7 +627,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "How much the cleaner reads and writes a second, for all its threads. Read at start.",
+        doc: "The maximum bytes per second that all log cleaner threads together read and write. A change needs a restart.",
     },
     ConfigKey {
         name: "log.cleaner.max.compaction.lag.ms",
@@ -650,7 +663,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "Threads that compact logs. Read at start.",
+        doc: "The number of threads that compact logs. A change needs a restart.",
     },
     ConfigKey {
         name: "log.cleanup.policy",
@@ -677,7 +690,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "A directory whose oldest call is unfinished for this long is taken offline.",
+        doc: "The broker takes a data directory offline when a disk operation in it has been pending for this long.",
     },
     ConfigKey {
         name: "log.dir.stall.ms",
@@ -686,7 +699,9 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "A directory whose oldest call is unfinished for this long gives its leaderships up until it is over; a core that does not answer, or no directory that does, has the broker ask to be fenced.",
+        doc: "When a disk operation has been pending for this long, leadership moves away from \
+              its data directory until the disk responds. If a core or all directories stall, the \
+              broker asks to be fenced.",
     },
     ConfigKey {
         name: "log.dirs",
@@ -821,7 +836,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Default of the topic config retention.ms, in hours; the last one asked.",
+        doc: "Default of the topic config retention.ms, in hours. log.retention.ms and log.retention.minutes take precedence.",
     },
     ConfigKey {
         name: "log.retention.minutes",
@@ -830,7 +845,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Default of the topic config retention.ms, in minutes; asked before the hours.",
+        doc: "Default of the topic config retention.ms, in minutes. It takes precedence over log.retention.hours.",
     },
     ConfigKey {
         name: "log.retention.ms",
@@ -920,7 +935,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "The most connections open at once.",
+        doc: "The maximum number of open connections.",
     },
     ConfigKey {
         name: "max.connections.per.ip",
@@ -929,7 +944,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "The most connections open at once from one address.",
+        doc: "The maximum number of open connections from one IP address.",
     },
     ConfigKey {
         name: "max.decompressed.message.bytes",
@@ -956,7 +971,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The most partitions one DescribeTopicPartitions response lists.",
+        doc: "The maximum number of partitions in one DescribeTopicPartitions response.",
     },
     ConfigKey {
         name: "message.max.bytes",
@@ -974,7 +989,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The directory of the quorum's log; the first data directory when not given.",
+        doc: "The directory of the metadata quorum's log. The default is the first data directory.",
     },
     ConfigKey {
         name: "metadata.log.max.snapshot.interval.ms",
@@ -983,7 +998,8 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The longest time that a change of the metadata stays out of a snapshot; 0: no limit. One is also taken every 10000 entries.",
+        doc: "The longest time before a metadata change is written to a snapshot; 0 means no \
+              limit. The node also takes a snapshot every 10000 entries.",
     },
     ConfigKey {
         name: "min.insync.replicas",
@@ -992,7 +1008,8 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "Default of the topic config of the same name. When nobody sets it: 2 for three or more replicas, else 1.",
+        doc: "Default of the topic config of the same name. If neither is set, ottla uses 2 for \
+              topics with three or more replicas, and otherwise 1.",
     },
     ConfigKey {
         name: "node.id",
@@ -1001,7 +1018,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The number of this node, unique in the cluster.",
+        doc: "The id of this node, which must be unique in the cluster.",
     },
     ConfigKey {
         name: "num.network.threads",
@@ -1010,7 +1027,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The number of data-plane cores; one per CPU when not given.",
+        doc: "The number of data-plane cores. The default is one per CPU.",
     },
     ConfigKey {
         name: "num.partitions",
@@ -1019,7 +1036,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Partitions of a topic created without a number.",
+        doc: "The default number of partitions of a new topic.",
     },
     ConfigKey {
         name: "num.recovery.threads.per.data.dir",
@@ -1028,7 +1045,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "How many large partitions, or groups of small ones, a directory recovers at once after an unclean stop.",
+        doc: "How many large partitions, or groups of small ones, a directory recovers at once after an unclean shutdown.",
     },
     ConfigKey {
         name: "num.replica.fetchers",
@@ -1037,7 +1054,8 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Threads that fetch and append for followers, each with a connection to every leader; at least 1 and at most 64 are started.",
+        doc: "The number of threads that replicate from leaders, each with a connection to every \
+              leader. The broker starts at least 1 and at most 64.",
     },
     ConfigKey {
         name: "offset.metadata.max.bytes",
@@ -1046,7 +1064,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The longest text that a client may commit with an offset.",
+        doc: "The maximum size of the metadata that a client may commit with an offset.",
     },
     ConfigKey {
         name: "offsets.commit.timeout.ms",
@@ -1055,7 +1073,8 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "How long a group's request waits for what it wrote to be committed; then the client is told to try again.",
+        doc: "How long the group coordinator waits for a write, such as an offset commit, to be \
+              replicated. After this timeout, the client gets a retriable error.",
     },
     ConfigKey {
         name: "offsets.retention.check.interval.ms",
@@ -1064,7 +1083,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "How often offsets are looked through for those that have not been renewed for offsets.retention.minutes.",
+        doc: "How often the coordinator looks for committed offsets that have expired under offsets.retention.minutes.",
     },
     ConfigKey {
         name: "offsets.retention.minutes",
@@ -1082,7 +1101,8 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Partitions of __consumer_offsets when it is made. Changing it later moves groups away from their offsets.",
+        doc: "The number of partitions with which __consumer_offsets is created. If that number \
+              changes later, groups no longer find their offsets.",
     },
     ConfigKey {
         name: "offsets.topic.replication.factor",
@@ -1091,7 +1111,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Replicas of __consumer_offsets when it is made; as many as there are brokers, at most 3, when not given.",
+        doc: "The replication factor with which __consumer_offsets is created. The default is the number of brokers, up to 3.",
     },
     ConfigKey {
         name: "offsets.topic.segment.bytes",
@@ -1100,7 +1120,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1_048_576),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The segment size of __consumer_offsets when it is made.",
+        doc: "The segment size with which __consumer_offsets is created.",
     },
     ConfigKey {
         name: "process.roles",
@@ -1118,7 +1138,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "How often idle producers are looked for.",
+        doc: "How often the broker looks for expired producer ids.",
     },
     ConfigKey {
         name: "producer.id.expiration.ms",
@@ -1127,7 +1147,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "A producer id without a batch for this long is forgotten by a partition.",
+        doc: "A producer id expires in a partition to which it has not written for this long.",
     },
     ConfigKey {
         name: "queued.max.request.bytes",
@@ -1136,7 +1156,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The most request bytes in flight in the whole node; -1 derives it from memory.",
+        doc: "The maximum total size of the requests in flight on the node, in bytes; -1 derives the limit from the node's memory.",
     },
     ConfigKey {
         name: "replica.alter.log.dirs.io.max.bytes.per.second",
@@ -1145,7 +1165,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "How many bytes a second this broker copies for replicas that move from one of its log directories to another.",
+        doc: "The maximum bytes per second that this broker copies for replicas that move from one of its log directories to another.",
     },
     ConfigKey {
         name: "replica.fetch.max.bytes",
@@ -1154,7 +1174,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The most a follower asks for per partition.",
+        doc: "The maximum number of bytes that a follower requests for each partition in a fetch.",
     },
     ConfigKey {
         name: "replica.fetch.min.bytes",
@@ -1172,7 +1192,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(0),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The most a follower asks for per response.",
+        doc: "The maximum number of bytes that a follower requests in one fetch.",
     },
     ConfigKey {
         name: "replica.fetch.wait.max.ms",
@@ -1181,7 +1201,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "How long a follower's fetch waits for bytes.",
+        doc: "How long a follower's fetch waits for new records.",
     },
     ConfigKey {
         name: "replica.lag.time.max.ms",
@@ -1199,7 +1219,8 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "With org.apache.kafka.common.replica.RackAwareReplicaSelector consumers read from a replica in their client.rack; else from the leader.",
+        doc: "With org.apache.kafka.common.replica.RackAwareReplicaSelector, consumers read from \
+              a replica in their client.rack. Otherwise they read from the leader.",
     },
     ConfigKey {
         name: "request.slow.ms",
@@ -1208,7 +1229,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(-1),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "Requests that take this long are logged with the parts of their time; -1 logs none.",
+        doc: "The broker logs requests that take at least this long, with a breakdown of their time; -1 turns that off.",
     },
     ConfigKey {
         name: "request.timeout.ms",
@@ -1226,7 +1247,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Brokers reach each other over the listener that is called like this, unless inter.broker.listener.name names one.",
+        doc: "Brokers connect to each other over the listener with this name, unless inter.broker.listener.name is set.",
     },
     ConfigKey {
         name: "socket.listen.backlog.size",
@@ -1253,7 +1274,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The largest request accepted.",
+        doc: "The maximum size of a request in bytes.",
     },
     ConfigKey {
         name: "socket.send.buffer.bytes",
@@ -1271,7 +1292,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The most bytes of metrics that a client may push at once, compressed and decompressed.",
+        doc: "The maximum size of the metrics that a client may push at once, both before and after decompression.",
     },
     ConfigKey {
         name: "transaction.max.timeout.ms",
@@ -1289,7 +1310,9 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Whether a leader asks the coordinator before an older client begins a transaction in a partition. Without it a late batch can begin one that nobody ends.",
+        doc: "Whether a leader asks the coordinator before an older client begins a transaction \
+              in a partition. Without this check, a delayed batch can cause a hanging \
+              transaction.",
     },
     ConfigKey {
         name: "transaction.state.log.min.isr",
@@ -1298,7 +1321,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "min.insync.replicas of __transaction_state when it is made; it counts as at most the number of replicas.",
+        doc: "The min.insync.replicas with which __transaction_state is created. Its effective value is at most the number of replicas.",
     },
     ConfigKey {
         name: "transaction.state.log.num.partitions",
@@ -1307,7 +1330,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Partitions of __transaction_state when it is made.",
+        doc: "The number of partitions with which __transaction_state is created.",
     },
     ConfigKey {
         name: "transaction.state.log.replication.factor",
@@ -1316,7 +1339,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "Replicas of __transaction_state when it is made; as many as there are brokers, at most 3, when not given.",
+        doc: "The replication factor with which __transaction_state is created. The default is the number of brokers, up to 3.",
     },
     ConfigKey {
         name: "transaction.state.log.segment.bytes",
@@ -1325,7 +1348,7 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1_048_576),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "The segment size of __transaction_state when it is made.",
+        doc: "The segment size with which __transaction_state is created.",
     },
     ConfigKey {
         name: "transactional.id.expiration.ms",

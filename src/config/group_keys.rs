@@ -76,7 +76,7 @@ pub static GROUP_KEYS: &[GroupKey] = &[
         share::DELIVERY_LIMIT,
         Valid::AtLeast(2),
         "group.share.delivery.count.limit",
-        "How often a share group delivers a record before it gives the record up.",
+        "The maximum number of times that a share group delivers a record.",
     ),
     of(
         share::HEARTBEAT_INTERVAL,
@@ -95,7 +95,7 @@ pub static GROUP_KEYS: &[GroupKey] = &[
         share::LOCKS_MAX,
         Valid::AtLeast(100),
         "group.share.partition.max.record.locks",
-        "A share group lends no new batch of a partition while this many of its records are unfinished.",
+        "A share group delivers no new batch of a partition while this many of its records are unfinished.",
     ),
     of(
         share::LOCK_DURATION,

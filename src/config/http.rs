@@ -59,14 +59,14 @@ impl HttpConfig {
         let (host, port) = host_port(bare.unwrap_or(&address)).ok_or_else(|| {
             conflict(
                 KEY,
-                format!("{address:?} is no address: write HOST:PORT, :PORT, https://HOST:PORT or off (--http)"),
+                format!("{address:?} is not a valid address: write HOST:PORT, :PORT, https://HOST:PORT or off (--http)"),
             )
         })?;
         let allowed_hosts = typed.items(HOSTS);
         if let Some(name) = allowed_hosts.iter().find(|name| name.contains([':', '/'])) {
             return Err(conflict(
                 HOSTS,
-                format!("{name:?} is no host name: leave out the scheme and the port"),
+                format!("{name:?} is not a host name: leave out the scheme and the port"),
             ));
         }
         let anonymous = typed.items(ANONYMOUS);

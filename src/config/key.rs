@@ -52,7 +52,7 @@ impl Kind {
             Self::Short => "Not a number of type SHORT",
             Self::Long => "Not a number of type LONG",
             Self::Double => "Not a number of type DOUBLE",
-            Self::String | Self::List | Self::Class | Self::Password => "Not a text",
+            Self::String | Self::List | Self::Class | Self::Password => "Not a string",
         }
     }
 }
@@ -179,7 +179,8 @@ impl ConfigKey {
     pub fn normalise(&self, value: &str) -> Result<String, ValueError> {
         let text = self.canonical(value)?;
         if self.valid == Valid::OnlyDefault && Some(&*text) != self.default {
-            let rule = "ottla can't do that, and must not ignore it: leave the key out";
+            let rule =
+                "ottla does not support this value and cannot safely ignore it: remove the setting";
             return Err(self.out_of_range(value, rule.to_owned()));
         }
         Ok(text)

@@ -171,7 +171,9 @@ pub(super) fn protocol_of(name: &str, protocol_map: &str) -> Result<SecurityProt
             Some(other) => format!(
                 "listener {name}: {other} is not one of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL"
             ),
-            None => format!("no security protocol for the listener {name}"),
+            None => {
+                format!("no security protocol for the listener {name}: add it as NAME:PROTOCOL")
+            }
         };
         conflict(KEY, reason)
     })
@@ -188,7 +190,10 @@ pub(super) fn parse_peers(value: &str) -> Result<Vec<Peer>, ConfigError> {
         });
         let peer = peer.ok_or_else(|| conflict(KEY, format!("{item} is not id@host:port")))?;
         if peers.iter().any(|other| other.id == peer.id) {
-            return Err(conflict(KEY, format!("two peers are {peer}")));
+            return Err(conflict(
+                KEY,
+                format!("{peer} is listed twice: give each peer its own id"),
+            ));
         }
         peers.push(peer);
     }

@@ -146,7 +146,7 @@ impl MembershipConfig {
 fn advertised(given: &str, listener: Option<&Listener>) -> Result<Option<Peer>, ConfigError> {
     let mut given = parse_servers(ADVERTISE, given)?;
     if given.len() > 1 {
-        return Err(conflict(ADVERTISE, "give one address".to_owned()));
+        return Err(conflict(ADVERTISE, "give only one address".to_owned()));
     }
     let listener = listener.filter(|it| !it.is_wildcard() && it.port > 0);
     Ok(given.pop().or_else(|| {

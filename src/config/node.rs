@@ -333,8 +333,9 @@ impl NodeConfig {
         let open = self.open_listeners();
         if !open.is_empty() {
             tracing::error!(
-                "NO AUTHENTICATION on {}: whoever reaches it is let in. docs/security.md says how to close it; open.to.all=true says that \
-                 this is meant",
+                "NO AUTHENTICATION on {}: anybody who can connect is accepted. See \
+                 docs/security.md to turn authentication on, or set open.to.all=true if this is \
+                 intended",
                 open.join(", ")
             );
         }
@@ -475,8 +476,8 @@ impl NodeConfig {
         }
         Err(conflict(
             KEY,
-            "ottla has no ZooKeeper: name the nodes of the cluster in controller.quorum.voters (--peers), and leave \
-             this key out for a node alone"
+            "ottla has no ZooKeeper: name the nodes of the cluster in controller.quorum.voters \
+             (--peers), and leave this key out for a single node"
                 .to_owned(),
         ))
     }
@@ -486,7 +487,7 @@ impl NodeConfig {
         if self.values.text(ASSIGNMENTS).is_none() {
             return Ok(());
         }
-        let reason = "it is set in a running cluster, with `ottla broker drain`, decommission and recommission";
+        let reason = "it cannot be set at startup: use `ottla broker drain`, `decommission` or `recommission` in a running cluster";
         Err(conflict(ASSIGNMENTS, reason.to_owned()))
     }
 }
@@ -539,8 +540,8 @@ fn check_groups(group: &GroupConfig) -> Result<(), ConfigError> {
     if consumer.heartbeat_interval >= consumer.session_timeout {
         return Err(conflict(
             "group.consumer.heartbeat.interval.ms",
-            "must be less than group.consumer.session.timeout.ms: a member that shows up that \
-             rarely is fenced again and again"
+            "must be less than group.consumer.session.timeout.ms, or members time out between \
+             their heartbeats"
                 .to_owned(),
         ));
     }
@@ -622,7 +623,7 @@ impl Typed<'_> {
             .filter(|id| *id >= 0 && !given);
         let id = old_name.or_else(|| self.number(KEY));
         id.and_then(BrokerId::from_wire)
-            .ok_or_else(|| conflict(KEY, "a number from 0 is needed".to_owned()))
+            .ok_or_else(|| conflict(KEY, "must be a whole number of 0 or more".to_owned()))
     }
 
     fn storage(&self) -> Result<StorageConfig, ConfigError> {

@@ -42,7 +42,7 @@ pub(super) static REMOTE_KEYS: &[ConfigKey] = &[
         valid: Valid::BetweenOr(1000, i64::MAX, -1),
         update: Update::ReadOnly,
         effect: Effect::Used,
-        doc: "How long a backup is kept; -1 is for ever. While backup.enable is true, the newest backup is always kept.",
+        doc: "How long a backup is kept; -1 means no limit. While backup.enable is true, the newest backup is always kept.",
     },
     ConfigKey {
         name: "backup.verify.bytes.per.second",
@@ -123,7 +123,7 @@ pub(super) static REMOTE_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "The most bytes per second that a broker uploads to the object store.",
+        doc: "The maximum bytes per second that a broker uploads to the object store.",
     },
     ConfigKey {
         name: "remote.log.manager.fetch.max.bytes.per.second",
@@ -132,7 +132,7 @@ pub(super) static REMOTE_KEYS: &[ConfigKey] = &[
         valid: Valid::AtLeast(1),
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "The most bytes per second that a broker downloads from the object store for consumers.",
+        doc: "The maximum bytes per second that a broker downloads from the object store for consumers.",
     },
     ConfigKey {
         name: "remote.log.manager.task.interval.ms",

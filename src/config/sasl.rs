@@ -170,7 +170,7 @@ impl TokenConfig {
         const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
         const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
         let Some(jwks_url) = settings.text(URL) else {
-            let reason = "OAUTHBEARER accepts signed tokens only: say where the issuer's keys are";
+            let reason = "OAUTHBEARER accepts signed tokens only: set this to the URL of the issuer's key set (JWKS)";
             return Err(conflict(URL, reason.to_owned()));
         };
         let (audiences, issuer) = (settings.items(AUDIENCE), settings.text(ISSUER));
@@ -189,7 +189,9 @@ impl TokenConfig {
             if is_missing && !settings.flag(waiver) {
                 return Err(conflict(
                     key,
-                    format!("OAUTHBEARER needs it, or {waiver}=true"),
+                    format!(
+                        "OAUTHBEARER needs this setting: set it, or skip the check with {waiver}=true"
+                    ),
                 ));
             }
         }

@@ -36,7 +36,7 @@ pub(super) static SHARE_KEYS: &[ConfigKey] = &[
         "group.share.delivery.count.limit",
         "5",
         Valid::Between(2, 10),
-        "How often a share group delivers a record before it gives the record up.",
+        "The maximum number of times that a share group delivers a record.",
     ),
     number(
         "group.share.heartbeat.interval.ms",
@@ -120,7 +120,7 @@ pub(super) static SHARE_KEYS: &[ConfigKey] = &[
         "group.share.partition.max.record.locks",
         "2000",
         Valid::Between(100, 10000),
-        "A share group lends no new batch of a partition while this many of its records are unfinished.",
+        "A share group delivers no new batch of a partition while this many of its records are unfinished.",
     ),
     number(
         "group.share.record.lock.duration.ms",

@@ -150,7 +150,7 @@ pub struct StaticConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file can't be read.
-    #[error("read the configuration file {}", path.display())]
+    #[error("cannot read the configuration file {}", path.display())]
     Read {
         /// The file.
         path: PathBuf,
@@ -452,7 +452,7 @@ fn without_secret(error: ConfigError, previous: &str, path: &Path) -> ConfigErro
         format!("{name} is not followed by =")
     } else if is_secret(&previous) && suggestion.is_none() {
         format!(
-            "the line after {previous} has no known key: if the value goes on there, end its lines with \\ and no blank"
+            "the line after {previous} has no known key: if the value continues there, end its lines with \\ and no trailing space"
         )
     } else {
         return error;

@@ -82,7 +82,9 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             valid: Valid::ListOf(&["compact", "delete"]),
             update: Update::Dynamic,
             effect: Effect::Used,
-            doc: "What happens to old segments: `delete` removes them when retention says so, `compact` keeps the latest record of each key; both may be given. Empty keeps everything.",
+            doc: "What happens to old segments: `delete` removes them when they exceed the \
+                  retention limits, `compact` keeps the latest record of each key; both may be \
+                  given. Empty keeps everything.",
         },
         synonyms: &[Synonym {
             broker: "log.cleanup.policy",
@@ -127,7 +129,8 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             valid: Valid::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]),
             update: Update::Dynamic,
             effect: Effect::Used,
-            doc: "The codec batches are stored with: one of the codecs, `uncompressed`, or `producer`, which keeps what the producer chose.",
+            doc: "The compression with which the broker stores batches: one of the codecs, \
+                  `uncompressed`, or `producer`, which keeps what the producer chose.",
         },
         synonyms: &[Synonym {
             broker: "compression.type",
@@ -169,7 +172,8 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             valid: Valid::AtLeast(0),
             update: Update::Dynamic,
             effect: Effect::Used,
-            doc: "How long a compacted topic keeps the markers of deleted keys, and so how long a reader from the start may take.",
+            doc: "How long a compacted topic keeps tombstones. A consumer that reads from the \
+                  start must finish within this time to see every deletion.",
         },
         synonyms: &[Synonym {
             broker: "log.cleaner.delete.retention.ms",
@@ -331,7 +335,7 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             valid: Valid::AtLeast(1),
             update: Update::Dynamic,
             effect: Effect::Used,
-            doc: "A record of a compacted topic becomes compactable at the latest after this time.",
+            doc: "The longest time before a record of a compacted topic becomes eligible for compaction.",
         },
         synonyms: &[Synonym {
             broker: "log.cleaner.max.compaction.lag.ms",
@@ -376,7 +380,7 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             valid: Valid::AtLeast(0),
             update: Update::Dynamic,
             effect: Effect::Used,
-            doc: "How far a record's timestamp may lie in the broker's future; ignored with LogAppendTime.",
+            doc: "How far a record's timestamp may be ahead of the broker's clock; ignored with LogAppendTime.",
         },
         synonyms: &[Synonym {
             broker: "log.message.timestamp.after.max.ms",
@@ -391,7 +395,7 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             valid: Valid::AtLeast(0),
             update: Update::Dynamic,
             effect: Effect::Used,
-            doc: "How far a record's timestamp may lie in the broker's past; ignored with LogAppendTime.",
+            doc: "How far a record's timestamp may be behind the broker's clock; ignored with LogAppendTime.",
         },
         synonyms: &[Synonym {
             broker: "log.message.timestamp.before.max.ms",
@@ -421,7 +425,7 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             valid: Valid::Ratio,
             update: Update::Dynamic,
             effect: Effect::Used,
-            doc: "The share of not yet compacted bytes from which a log is compacted.",
+            doc: "The fraction of a log's bytes that must be uncompacted before the cleaner compacts it.",
         },
         synonyms: &[Synonym {
             broker: "log.cleaner.min.cleanable.ratio",
@@ -451,7 +455,8 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             valid: Valid::AtLeast(1),
             update: Update::Dynamic,
             effect: Effect::Used,
-            doc: "With acks=all a write needs this many in-sync replicas. When nobody sets it, ottla uses 2 for topics of three or more replicas, else 1.",
+            doc: "With acks=all a write needs this many in-sync replicas. If it is not set, ottla \
+                  uses 2 for topics of three or more replicas, and otherwise 1.",
         },
         synonyms: &[Synonym {
             broker: "min.insync.replicas",
@@ -587,7 +592,7 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             valid: Valid::AtLeast(1_048_576),
             update: Update::Dynamic,
             effect: Effect::Used,
-            doc: "The size at which a new segment is begun.",
+            doc: "The size at which the log rolls to a new segment.",
         },
         synonyms: &[Synonym {
             broker: "log.segment.bytes",
@@ -602,7 +607,7 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             valid: Valid::AtLeast(4),
             update: Update::Dynamic,
             effect: Effect::Used,
-            doc: "The largest size of a segment's offset index; a full index begins a new segment.",
+            doc: "The largest size of a segment's offset index. When the index is full, the log rolls to a new segment.",
         },
         synonyms: &[Synonym {
             broker: "log.index.size.max.bytes",
@@ -638,7 +643,7 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             valid: Valid::AtLeast(1),
             update: Update::Dynamic,
             effect: Effect::Used,
-            doc: "The age at which a new segment is begun even if the old one isn't full.",
+            doc: "The age at which the log rolls to a new segment, even if the current one is not full.",
         },
         synonyms: &[
             Synonym {
@@ -659,7 +664,7 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             valid: Valid::Any,
             update: Update::Dynamic,
             effect: Effect::Used,
-            doc: "Whether a replica outside of the ISR may lead when nothing else can, losing records.",
+            doc: "Whether a replica outside the ISR may become the leader as a last resort, which can lose acknowledged records.",
         },
         synonyms: &[Synonym {
             broker: "unclean.leader.election.enable",
@@ -674,7 +679,11 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             valid: Valid::OneOf(&["auto", "full", "header"]),
             update: Update::Dynamic,
             effect: Effect::Used,
-            doc: "What is checked of a batch before it is acknowledged: `full` each record, decompressed if need be; `auto` each record of an uncompressed batch, of a compressed one only the header; `header` only the header. What is not checked may be acknowledged and readable by nobody: for producers that are all trusted.",
+            doc: "How the broker validates a batch before acknowledging it. `full` checks each \
+                  record, decompressing if necessary. `auto` checks each record of an \
+                  uncompressed batch, but only the header of a compressed one. `header` checks \
+                  only the header. Unchecked records may be unreadable for consumers, so use \
+                  `auto` or `header` only if you trust all producers.",
         },
         synonyms: &[Synonym {
             broker: "validate.records",

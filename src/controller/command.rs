@@ -361,7 +361,7 @@ pub enum AssignmentError {
         broker: i32,
     },
     /// The broker is on its way out of the cluster.
-    #[error("Broker {broker} is being decommissioned, and takes no replicas.")]
+    #[error("Broker {broker} is being decommissioned, and accepts no new replicas.")]
     Leaving {
         /// The broker.
         broker: i32,
@@ -439,7 +439,7 @@ pub enum PlacementError {
 /// An operation that makes too many facts to be atomic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "The operation would make more than {max} metadata records, which is the limit of one operation; split it."
+    "The operation would create more than {max} metadata records, which is the limit of one operation; split it."
 )]
 pub struct OperationTooLarge {
     /// The limit.
@@ -545,7 +545,7 @@ pub enum CreatePartitionsError {
     Mirrored(#[from] Mirrored),
     /// What is in which of its partitions follows from their number.
     #[error(
-        "The number of partitions of {topic} can't be changed: coordinators would look for what it holds elsewhere."
+        "The number of partitions of {topic} can't be changed, because coordinators use it to locate their stored state."
     )]
     Internal {
         /// The topic.
@@ -697,8 +697,8 @@ pub enum AlterConfigsError {
     },
     /// A broker config can't change while the broker runs.
     #[error(
-        "Cannot update these configs dynamically: {key}. It is read at a start: change the configuration of the node and \
-         restart it."
+        "Cannot update these configs dynamically: {key}. The node reads it only at startup: change the node's \
+         configuration and restart it."
     )]
     ReadOnly {
         /// The key.
@@ -726,8 +726,8 @@ pub enum AlterConfigsError {
     Subscription(#[from] SubscriptionError),
     /// The cluster's level does not know what is configured.
     #[error(
-        "{what} need level {needed} of ottla.version, and the cluster works at {level}: run `ottla cluster upgrade` once \
-         every node has this release."
+        "{what} need level {needed} of ottla.version, and the cluster is at level {level}: run `ottla cluster upgrade` \
+         once every node has this release."
     )]
     Level {
         /// What needs it.
@@ -746,15 +746,15 @@ pub enum AlterConfigsError {
         key: String,
     },
     /// It is about one broker.
-    #[error("{key} is set for single brokers: name one.")]
+    #[error("{key} can only be set for single brokers: specify a broker id.")]
     OnlyPerBroker {
         /// The key.
         key: String,
     },
     /// A broker can't leave, because its replicas have nowhere to go.
     #[error(
-        "{partition} has {factor} replicas, and only {there} brokers are there that could have one: start others, or lower \
-         the number with `ottla topic alter --replication-factor`."
+        "{partition} has {factor} replicas, and only {there} brokers could hold one: start more brokers, or lower the \
+         replication factor with `ottla topic alter --replication-factor`."
     )]
     NoRoom {
         /// The partition.
@@ -765,7 +765,9 @@ pub enum AlterConfigsError {
         there: usize,
     },
     /// Nobody would be left to lead partitions.
-    #[error("No other broker is there that leads partitions.")]
+    #[error(
+        "No other broker is available to lead partitions. Start or recommission another broker first."
+    )]
     NobodyLeft,
     /// No node would be left that may vote in the quorum.
     #[error(
@@ -831,7 +833,9 @@ pub enum RegisterError {
         directory: DirectoryId,
     },
     /// The cluster's level is beyond the broker.
-    #[error("The cluster works at ottla.version {level}, the broker supports {min} to {max}.")]
+    #[error(
+        "The cluster is at ottla.version {level}, but the broker supports only {min} to {max}. Install the release that the other nodes run."
+    )]
     Feature {
         /// The cluster's.
         level: u16,
@@ -842,7 +846,7 @@ pub enum RegisterError {
     },
     /// Somebody has taken the broker out of the cluster.
     #[error(
-        "Broker {broker} was decommissioned: `ottla broker recommission {broker}` lets it in again."
+        "Broker {broker} was decommissioned: run `ottla broker recommission {broker}` to let it rejoin."
     )]
     Decommissioned {
         /// The broker.

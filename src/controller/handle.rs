@@ -35,8 +35,8 @@ pub enum ControllerError {
     OutcomeUnknown,
     /// The command makes more bytes than an entry of the quorum's log may have.
     #[error(
-        "the operation makes {size} bytes of metadata that belong together, and the limit is {max}: {}split the \
-         operation, for example by creating the topic with fewer partitions and then adding the rest",
+        "the operation needs {size} bytes of metadata in one entry, and the limit is {max}: {}split the operation, for \
+         example by creating the topic with fewer partitions and then adding the rest",
         upgrade_advice(*max)
     )]
     TooLarge {
@@ -49,7 +49,9 @@ pub enum ControllerError {
     #[error("the disk of the metadata log is full")]
     DiskFull,
     /// The facts decided don't fit the image: a bug. Nothing was carried out.
-    #[error("the controller made a decision that does not apply")]
+    #[error(
+        "the controller made a decision that does not apply to the metadata: please report this as a bug"
+    )]
     Internal,
     /// The node is stopping.
     #[error("the controller is stopping")]

@@ -119,7 +119,7 @@ impl MetadataMachine {
     }
 
     fn stop(&mut self, error: &MachineError) -> Vec<u8> {
-        tracing::error!(%error, "the metadata can't be applied: stopping");
+        tracing::error!(%error, "this node is stopping, because it cannot apply an entry of the metadata log");
         self.is_stopped = true;
         (self.on_fatal)(error);
         Applied::Invalid.encode()

@@ -71,7 +71,7 @@ impl Machine for TransactionMachine {
                 Action::WriteMarkers(markers) => outputs.push(Output::Work(markers)),
                 Action::TimedOut(id) => tracing::info!(
                     transactional_id = &*id,
-                    "transactions: aborted one that was open for longer than its transaction.timeout.ms"
+                    "transactions: aborted a transaction that was open for longer than its transaction.timeout.ms"
                 ),
             }
         }

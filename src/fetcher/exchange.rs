@@ -39,7 +39,7 @@ pub(super) enum ExchangeError {
     #[error(transparent)]
     Peer(#[from] PeerError),
     /// The bytes of the answer.
-    #[error("the answer: {0}")]
+    #[error("the response is malformed: {0}")]
     Decode(#[from] DecodeError),
 }
 

@@ -169,7 +169,7 @@ impl ConsoleRoutes {
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
         let body = body.map_err(|error| {
             bad(format!(
-                "read a request of {BODY_BYTES_MAX} bytes at most: {error}"
+                "cannot read the request, which may have at most {BODY_BYTES_MAX} bytes: {error}"
             ))
         })?;
         let request: Request =
@@ -178,7 +178,7 @@ impl ConsoleRoutes {
         if line.is_change && !may_change {
             return Err((
                 StatusCode::FORBIDDEN,
-                "this console only reads: http.console=write lets it change things".to_owned(),
+                "this console only reads: set http.console=write to allow changes".to_owned(),
             ));
         }
         let ran = self
@@ -218,7 +218,8 @@ fn may_change(guard: &Guard, client: &Client) -> Result<bool, Refusal> {
         // A port that was opened for Prometheus must not give records away.
         ConsoleMode::Auto if !client.is_local => Err((
             StatusCode::FORBIDDEN,
-            "this cluster has no users, so its console is for the node's own machine: http.console=read or write opens it to all who reach it".to_owned(),
+            "this cluster has no users, so its console is available only on the node's own machine: set http.console=read \
+             or write to open it to everyone who can reach it".to_owned(),
         )),
         ConsoleMode::Auto | ConsoleMode::Read | ConsoleMode::Off => Ok(false),
     }

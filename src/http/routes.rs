@@ -133,7 +133,7 @@ impl Routes {
                     .await
             }
         };
-        page.unwrap_or_else(|| text(StatusCode::SERVICE_UNAVAILABLE, "the node stops"))
+        page.unwrap_or_else(|| text(StatusCode::SERVICE_UNAVAILABLE, "the node is stopping"))
     }
 
     async fn metrics(&self, scope: Scope, query: &str) -> Option<Response> {
@@ -175,7 +175,7 @@ impl Routes {
         if !is_trusted {
             return Some(text(
                 StatusCode::FORBIDDEN,
-                "served to the node's own machine only: run `ottla debug bundle` there",
+                "this page is served to the node's own machine only: run `ottla debug bundle` there",
             ));
         }
         let permit = self.dumps.clone().acquire_owned().await.ok()?;

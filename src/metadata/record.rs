@@ -518,8 +518,8 @@ pub struct Entry {
 pub enum DecodeError {
     /// The format version is unknown: a newer version of ottla wrote it.
     #[error(
-        "metadata of format version {found} was written by a newer ottla, this one reads up to \
-         {supported}: upgrade me"
+        "metadata of format version {found} was written by a newer ottla, and this release reads only versions up to \
+         {supported}: upgrade me by installing that release"
     )]
     Newer {
         /// The version found.

@@ -33,13 +33,15 @@ pub enum LoadError {
     #[error(transparent)]
     Decode(#[from] DecodeError),
     /// The facts contradict each other.
-    #[error("load the metadata snapshot: {0}")]
+    #[error("cannot load the metadata snapshot: {0}")]
     Facts(Rejection),
     /// A counter is negative.
     #[error("the metadata snapshot has an illegal counter")]
     Counter,
     /// The image is not the one that was saved.
-    #[error("the metadata snapshot has digest {saved:016x}, its content {loaded:016x}")]
+    #[error(
+        "the metadata snapshot is corrupt: it records the digest {saved:016x}, but its content has {loaded:016x}"
+    )]
     Digest {
         /// What stands in the snapshot.
         saved: u64,

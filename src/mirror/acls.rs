@@ -65,12 +65,13 @@ impl Reach<'_> {
                 || (acl.principal != EVERYBODY && (self.is_creation || limits_a_right()));
             if !is_lasting {
                 note(
-                    "is not copied, because it looks like a fence for the source's producers: if it should hold here too, add it with `ottla acl add`",
+                    "is not copied, because it looks like a fence for the source's producers: if \
+                     it should apply here too, add it with `ottla acl add`",
                 );
                 return Vec::new();
             }
             note(
-                "holds here too: if it is only a fence for the source's producers, remove it after the promotion",
+                "applies here too: if it is only a fence for the source's producers, remove it after the promotion",
             );
         }
         if self.is_within(acl) {
@@ -109,12 +110,15 @@ impl Reach<'_> {
         if copies.is_empty() {
             if prefix_of(acl).is_some() || !is_about_topics || self.local.contains(&*acl.name) {
                 note(
-                    "is not copied, because it reaches beyond the mirrored topics: if it should hold here too, add it with `ottla acl add`",
+                    "is not copied, because it reaches beyond the mirrored topics: if it should \
+                     apply here too, add it with `ottla acl add`",
                 );
             }
         } else if !copies.contains(acl) {
             note(
-                "is copied only for the mirrored topics, because it also covers topics that are local, promoted or left out: if it should hold for those too, add it with `ottla acl add`",
+                "is copied only for the mirrored topics, because it also covers topics that are \
+                 local, promoted or left out: if it should apply to those too, add it with `ottla \
+                 acl add`",
             );
         }
         copies

@@ -50,7 +50,11 @@ impl Gaps {
                     ),
                     (state, Some(reason)) => add(state == PartitionState::Stopped, reason, None),
                     _ if one.lag.is_none() => {
-                        add(false, "the source has not told its end yet", None);
+                        add(
+                            false,
+                            "the source has not reported its end offset yet",
+                            None,
+                        );
                     }
                     _ => {}
                 }
@@ -79,7 +83,7 @@ impl Gaps {
             list.push(format!("{}: {reason}", names.join(", ")));
         }
         if sync.synced_at_ms.is_none() {
-            gaps.passing.push("the topics, settings, groups, ACLs and quotas have not been found equal to the source's since the mirror was changed or its broker started".to_owned());
+            gaps.passing.push("the mirror has not completed a sync of topics, settings, groups, ACLs and quotas since it was changed or its broker started".to_owned());
         }
         gaps
     }
@@ -100,7 +104,7 @@ impl Gaps {
     }
 }
 
-const HOLE: &str = "this cluster has lost these records, and has not fetched them again yet: if that lasts, delete the local topic to copy it again";
+const HOLE: &str = "this cluster has lost these records, and has not fetched them again yet: if this persists, delete the local topic to copy it again";
 const MISSING_START: &str = "the copy starts later than the source's log, so the mirror will copy the topic again: delete the local topic to begin at once";
 
 /// The offsets that the source has before the start of the copy.

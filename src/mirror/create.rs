@@ -49,7 +49,7 @@ pub(super) async fn create(
 ) -> Result<Receipt> {
     ensure!(
         check_name(name).is_ok(),
-        "the name of a mirror has up to 249 letters, digits, dots, dashes and underscores"
+        "the name of a mirror must consist of up to 249 letters, digits, dots, dashes and underscores"
     );
     let (image, is_reversal) = (local.image(), direction != Direction::Forward);
     if let Some(old) = replaced(&image, name, is_reversal)?
@@ -99,7 +99,7 @@ pub(super) async fn create(
     if wanted.is_empty() {
         sync.status
             .notes
-            .push("the source shows the mirror's user no topic that the mirror selects".to_owned());
+            .push("the mirror selects no topic that its user can see at the source".to_owned());
     }
     let (mut plan, mut own_groups) = (Plan::default(), None);
     if is_reversal {

@@ -177,7 +177,7 @@ impl Task {
             .map(|(_, log)| lane.progress.borrow().before_fetch(log));
         let log = match led.zip(verdict) {
             Some(((_, log), Ok(None))) if log.last_epoch > Some(route.leader_epoch) => {
-                lane.wait(format!("the source's leader epoch is older than the records here; if that lasts, only this copy has them: {WAYS_OUT}"));
+                lane.wait(format!("the source's leader epoch is older than the records here; if this persists, only this copy has them: {WAYS_OUT}"));
                 return None;
             }
             Some(((_, log), Ok(None))) => log,
@@ -239,7 +239,7 @@ impl Task {
                 self.session.reset();
                 return Ok(());
             }
-            code => bail!("the source refused to fetch: {}", Said(code)),
+            code => bail!("the source rejected the fetch request: {}", Said(code)),
         }
         let mut silent: BTreeSet<_> = ask.named.iter().map(|(key, _)| *key).collect();
         let (mut out_of_range, mut fed, mut pause) = (Vec::new(), BTreeSet::new(), Duration::ZERO);

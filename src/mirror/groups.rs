@@ -192,7 +192,11 @@ impl Groups {
             .collect::<Vec<_>>()
             .join(", ");
         if !names.is_empty() {
-            status.problems.push(format!("the source does not tell the offsets of the groups {names}: if that lasts, grant the mirror's user Describe on them, or choose others with --group or --no-groups"));
+            status.problems.push(format!(
+                "the source does not return the offsets of the groups {names}: if this persists, \
+                 grant the mirror's user Describe on them, or choose others with --group or \
+                 --no-groups"
+            ));
         }
     }
 

@@ -384,7 +384,7 @@ Some("the local log is damaged: if `ottla log repair` shows no progress, delete 
 }
 Some(log) => self.obstacle(now, log).or_else(|| {
                 (lag == Some(0) && age > SILENCE_MS_MAX)
-                    .then(|| "the source has not confirmed its end for a few seconds".to_owned())
+                    .then(|| "the source has not confirmed its end offset for a few seconds".to_owned())
             }),
         };
         let active = if wait.is_some() {

@@ -37,11 +37,11 @@ pub(super) async fn carry_out(
     );
     // The parser's message could quote the secret.
     let order: Order = serde_json::from_slice(order).map_err(|_| {
-        anyhow!("the order cannot be read: use the `ottla` of the brokers' release")
+        anyhow!("the broker cannot parse the mirror request: use the same release of `ottla` as the brokers")
     })?;
     ensure!(
         order.action() == action,
-        "the order is not the action that the audit log would name"
+        "the mirror request's content does not match the action that it declares for the audit log"
     );
     match order {
         Order::Create {

@@ -275,8 +275,8 @@ impl Progress {
     fn set_aside(&self, from: Offset, log: &Log) -> Verdict {
         if log.remote_end > Some(from) {
             return Err(format!(
-                "the records from offset {from} on never reached the source, and tiered storage cannot take them back: \
-                 delete the local topic to copy it again"
+                "the records from offset {from} on never reached the source, and tiered storage \
+                 cannot truncate them: delete the local topic to copy it again"
             ));
         }
         // Each replica compacts by itself, so the leader's log says nothing about what the others have removed.

@@ -263,10 +263,11 @@ impl<'a> Attempt<'a> {
             [] => Ok(ends),
             // That may have been the last write, or the marker of a transaction that has timed out.
             [moved] => bail!(NotYet(format!(
-                "the source's end has just moved in {moved}"
+                "the source's end offset has just advanced in {moved}"
             ))),
             [.., moved] => bail!(
-                "the source's end still moves in {moved}: stop the producers that write there, or deny Write to User:* with an ACL"
+                "the source's end offset is still advancing in {moved}: stop the producers that \
+                 write there, or deny Write to User:* with an ACL"
             ),
         }
     }
@@ -439,7 +440,7 @@ async fn copy_offsets(sync: &mut Syncer<'_>, bounds: &Bounds) -> Result<()> {
     groups.copy(sync, bounds, occasion).await?;
     let reading = groups.reading(bounds);
     if !reading.is_empty() {
-        sync.status.notes.push(format!("these groups still have members at the source, and will read again here what they commit there from now on: {}", listed(reading)));
+        sync.status.notes.push(format!("these groups still have members at the source, so records that they consume there from now on will be read again here: {}", listed(reading)));
     }
     sync.check()
 }

@@ -195,7 +195,7 @@ impl Plan {
     }
 
     async fn read_logs(&mut self, sync: &mut Syncer<'_>, pairs: &[Pair<'_>]) -> Result<Logs> {
-        const LEADERS: &str = "this cluster's partitions need leaders";
+        const LEADERS: &str = "cannot read this cluster's partitions, which must all have leaders";
         let (local, image, mut client) = (sync.local, sync.local.image(), sync.local.client());
         let epochs: Epochs = pairs
             .iter()
@@ -522,7 +522,7 @@ fn check(
     );
     ensure!(
         own.partition_count() <= source.partitions.len(),
-        "topic {name}: it has {} partitions here, so give it as many at the source first",
+        "topic {name}: it has {} partitions here, so increase the source's partition count to match first",
         own.partition_count()
     );
     Ok(())

@@ -293,7 +293,7 @@ pub(super) fn explained(error: ClientError) -> anyhow::Error {
             after.as_secs()
         ),
         ClientError::NeedsTls { address } => {
-            anyhow!("the source at {address} speaks TLS: set security.protocol {FILE}")
+            anyhow!("the source at {address} requires TLS: set security.protocol {FILE}")
         }
         ClientError::Tls { address, reason } => anyhow!(
             "no TLS connection to the source at {address}: {reason}; check security.protocol and ssl.* {FILE}"

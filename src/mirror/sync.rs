@@ -176,9 +176,9 @@ impl<'a> Syncer<'a> {
         let state = find(&local.image(), self.name)?.state;
         let metadata = match self.source.metadata(None).await {
             Err(error) if state == MirrorState::Promoted => {
-                self.status
-                    .notes
-                    .push(format!("late writes cannot be seen: {error}"));
+                self.status.notes.push(format!(
+                    "the mirror cannot check the source for late writes: {error}"
+                ));
                 return Ok(());
             }
             metadata => metadata?,
@@ -466,7 +466,8 @@ impl<'a> Syncer<'a> {
         if !self.source.lists_all_groups().await? {
             ensure!(
                 !groups.is_empty(),
-                "the source shows the mirror's user no group, and may be hiding them: grant the user Describe on the cluster and on the groups, or use --no-groups"
+                "the mirror's user sees no group at the source, which may be hiding them: grant \
+                 the user Describe on the cluster and on the groups, or use --no-groups"
             );
             self.status.notes.push("the mirror's user lacks Describe on the source cluster, so groups that it may not describe are left out unnoticed".to_owned());
         }

@@ -140,7 +140,9 @@ impl CoreHandle {
         let threads: Vec<_> = cores.into_iter().map(|core| core.thread).collect();
         for thread in threads {
             if thread.join().is_err() {
-                tracing::error!("a core of the data plane panicked");
+                tracing::error!(
+                    "a request thread (data core) panicked: please report this as a bug"
+                );
             }
         }
     }
@@ -194,7 +196,7 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
     let mut connections = connections.take();
     let drained = async { while connections.join_next().await.is_some() {} };
     if tokio::time::timeout(config.grace, drained).await.is_err() {
-        tracing::warn!("closed connections whose requests did not finish in time");
+        tracing::warn!("closed connections whose requests did not finish in time for the shutdown");
     }
 }
 

@@ -50,7 +50,7 @@ pub struct ListenerConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// Another process has the port, or the address is not this machine's.
-    #[error("listen on {address}: {source}")]
+    #[error("cannot listen on {address}: {source}")]
     Bind {
         /// The address asked for.
         address: SocketAddr,
@@ -58,7 +58,7 @@ pub enum StartError {
         source: io::Error,
     },
     /// No thread or no runtime.
-    #[error("start a core of the data plane: {0}")]
+    #[error("cannot start a request thread (data core): {0}")]
     Core(io::Error),
 }
 
@@ -384,7 +384,7 @@ impl Dealer {
 
     fn deal(&mut self, socket: std::net::TcpStream, peer: SocketAddr) {
         let Some(of_ip) = self.by_ip.admit(peer.ip()) else {
-            tracing::warn!(listener = %self.name, %peer, "refused a connection: too many from this address");
+            tracing::warn!(listener = %self.name, %peer, "refused a connection: too many from this address (max.connections.per.ip)");
             self.counts.refused.add(1);
             return;
         };
@@ -401,7 +401,7 @@ impl Dealer {
             self.counts.accepted.add(1);
         } else {
             self.counts.refused.add(1);
-            tracing::warn!(listener = %self.name, %peer, count, "refused a connection: too many");
+            tracing::warn!(listener = %self.name, %peer, count, "refused a connection: too many are open (max.connections) or waiting to be served");
         }
     }
 

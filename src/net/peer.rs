@@ -56,7 +56,7 @@ pub struct PeerLimits {
 #[derive(Debug, thiserror::Error)]
 pub enum PeerError {
     /// Nothing was sent.
-    #[error("connect: {0}")]
+    #[error("cannot connect: {0}")]
     Connect(#[source] io::Error),
     /// The TLS handshake failed; nothing was sent.
     #[error("TLS: {0}")]
@@ -65,22 +65,24 @@ pub enum PeerError {
     #[error("the login failed: {0}")]
     Login(String),
     /// The connection ended.
-    #[error("the connection ended: {0}")]
+    #[error("the connection was lost: {0}")]
     Closed(#[source] io::Error),
     /// The answer did not come in time. Later answers would queue behind it, so the connection is given up.
-    #[error("no answer within {} ms", after.as_millis())]
+    #[error("timeout: no answer within {} ms", after.as_millis())]
     Timeout {
         /// How long it was waited for.
         after: Duration,
     },
     /// The length of an answer is none.
-    #[error("an answer of {length} bytes")]
+    #[error(
+        "the response has an invalid length of {length} bytes: check the port and its security protocol"
+    )]
     Frame {
         /// What stood there.
         length: i32,
     },
     /// The answer is not the one that is due.
-    #[error("an answer to request {found} where {expected} was due")]
+    #[error("received a response to request {found} instead of request {expected}")]
     Correlation {
         /// The request that is due.
         expected: i32,
@@ -88,7 +90,7 @@ pub enum PeerError {
         found: i32,
     },
     /// The request can't be written.
-    #[error("the request can't be written: {0}")]
+    #[error("cannot encode the request: {0}")]
     Encode(#[source] EncodeError),
 }
 
@@ -173,7 +175,7 @@ impl PeerConnection {
                     dial::warn_seldom(
                         address.0,
                         format_args!(
-                            "no secured connection to {}:{}: {error}",
+                            "the TLS handshake or authentication with {}:{} failed: {error}",
                             address.0, address.1
                         ),
                     );

@@ -67,7 +67,7 @@ impl Peers for PeerPool {
             .runtime
             .spawn(call(slot, address, limits(api), security, encode));
         Box::pin(async {
-            let answer = task.await.map_err(|_| "this node stops".to_owned())?;
+            let answer = task.await.map_err(|_| "this node is stopping".to_owned())?;
             answer.map_err(|error| error.to_string())
         })
     }

@@ -125,7 +125,7 @@ pub enum CloseReason {
     #[error(transparent)]
     Header(#[from] HeaderError),
     /// The body is not what its header promises.
-    #[error("{api} request: {source}")]
+    #[error("malformed {api} request: {source}")]
     Body {
         /// The API that was asked.
         api: ApiKey,
@@ -136,7 +136,7 @@ pub enum CloseReason {
     #[error("produce with acks=0 failed for a partition")]
     UnacknowledgedProduceFailed,
     /// Our own answer does not fit the protocol.
-    #[error("{api} response: {source}")]
+    #[error("cannot encode the {api} response: {source}")]
     Response {
         /// The API that was asked.
         api: ApiKey,
@@ -144,13 +144,13 @@ pub enum CloseReason {
         source: EncodeError,
     },
     /// The same, among nodes.
-    #[error("answer to another node: {0}")]
+    #[error("cannot encode the response to another node: {0}")]
     Answer(EncodeError),
     /// The client has not proven who it is.
     #[error("authentication failed: {0}")]
     Refused(Refusal),
     /// The client did not log in again in time.
-    #[error("the SASL session has ended")]
+    #[error("the SASL session has expired, because the client did not re-authenticate in time")]
     SessionEnded,
     /// A client has sent the quorum's listener a request that only brokers answer.
     #[error("{0} is not served on the quorum's port: connect the client to a broker's listener")]
@@ -164,7 +164,9 @@ pub enum CloseReason {
     )]
     Anonymous(ApiKey),
     /// The client has to ask another broker.
-    #[error("this broker receives no metadata, so it does not pass on what it has")]
+    #[error(
+        "this broker receives no metadata, so its copy may be stale and the client must ask another broker"
+    )]
     StaleMetadata,
     /// A forwarded request has no answer that this broker could complete.
     #[error("the controller's answer cannot be read")]

@@ -213,14 +213,14 @@ impl Session {
         let offered = self.policy.users.offered(name);
         let (mechanism, lifetime) = offered.ok_or_else(|| {
             Refusal(format!(
-                "the SASL mechanism {:?} is not offered",
+                "the SASL mechanism {:?} is not offered on this listener: check the client's sasl.mechanism",
                 shortened(name)
             ))
         })?;
         if let Some(session) = &mut *self.established.borrow_mut() {
             if session.mechanism != mechanism || is_bare {
                 return Err(Refusal(format!(
-                    "{:?} logs in again in another way than with {}",
+                    "{:?} tried to re-authenticate with a mechanism other than {}",
                     shortened(&session.principal),
                     session.mechanism
                 )));
@@ -347,7 +347,7 @@ impl Session {
             Some(session) if session.principal == principal => session.ends = ends,
             Some(session) => {
                 return Err(Refusal(format!(
-                    "{:?} logs in again as {:?}",
+                    "{:?} tried to re-authenticate as a different user, {:?}",
                     shortened(&session.principal),
                     shortened(&principal)
                 )));
@@ -399,6 +399,6 @@ fn unexpected(key: i16) -> Reply {
     let request =
         ApiKey::from_code(key).map_or_else(|| format!("key {key}"), |api| api.to_string());
     Reply::Close(CloseReason::Refused(Refusal(format!(
-        "a request ({request}) came before the login"
+        "a request ({request}) came before the login: this listener requires SASL, so check the client's security.protocol"
     ))))
 }

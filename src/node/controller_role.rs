@@ -68,7 +68,7 @@ impl Peers for RelayedPeers {
         Box::pin(async {
             Ok(task
                 .await
-                .map_err(|_| "this node stops".to_owned())??
+                .map_err(|_| "this node is stopping".to_owned())??
                 .into())
         })
     }
@@ -86,7 +86,7 @@ impl RelayedPeers {
             .max_by_key(|(broker, _)| broker.epoch);
         let (broker, endpoint) = found.ok_or("no broker has this address")?;
         let peer =
-            member_of(self.raft.metrics(), broker.id).ok_or("it is no member of the quorum")?;
+            member_of(self.raft.metrics(), broker.id).ok_or("it is not a member of the quorum")?;
         let frame = encode(0)
             .map_err(|error| error.to_string())?
             .into_bytes()

@@ -164,7 +164,7 @@ async fn follow_settings(
                 tokio::task::spawn_blocking(move || cleaner.restart(&new).map(|()| new)).await?
             };
             now = until_started(problems.reporter(), "log-cleaner", restart).await;
-            tracing::info!("the log cleaner has other settings");
+            tracing::info!("the log cleaner's settings have changed");
         }
     }
 }

@@ -115,7 +115,7 @@ impl BrokerConnection for Caller {
             let call = match ForwardCall::decode(&body) {
                 Ok(call) => call,
                 Err(error) => {
-                    tracing::warn!(%error, "a request that was passed on can't be read");
+                    tracing::warn!(%error, "cannot decode a request that another node has forwarded");
                     return encode(&Answer::Unanswerable);
                 }
             };

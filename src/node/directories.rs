@@ -262,7 +262,7 @@ fn end_unused(dir: &LogDir) {
 fn stop(dir: &LogDir, broker_epoch: i64) {
     if let Err(error) = dir.stop(broker_epoch) {
         let dir = dir.path().display();
-        tracing::warn!(%dir, %error, "not stopped cleanly: the next start scans what it must");
+        tracing::warn!(%dir, %error, "a data directory was not stopped cleanly, so the next start will recover its logs");
     }
 }
 

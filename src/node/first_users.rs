@@ -71,9 +71,9 @@ pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), 
                     let image = broker.metadata.image();
                     if (next.is_settled)(&image) {
                         if next.principal == principal::FIRST_USERS {
-                            tracing::info!("the cluster has the users of Bitnami's variables");
+                            tracing::info!("created the users that Bitnami's variables name");
                         } else if let Some(user) = image.users().administrator() {
-                            tracing::info!(user, "the cluster has its first administrator");
+                            tracing::info!(user, "created the cluster's first administrator");
                         }
                         continue;
                     }

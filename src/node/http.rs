@@ -34,7 +34,8 @@ impl Http {
                 );
             }
             Self::Unbound(reason) => {
-                tracing::warn!(%reason, "no metrics and no health over HTTP: give this node a port with --http");
+                tracing::warn!(%reason, "the web console, metrics and health checks are unavailable, because the default HTTP port could not be \
+                     opened: choose a port with --http");
             }
         }
     }

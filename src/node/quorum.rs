@@ -456,7 +456,9 @@ pub(super) async fn tell_of_signals(endings: Endings) {
             _ = terminate.recv() => Ending::Asked,
             _ = interrupt.recv() => Ending::Asked,
         },
-        (Err(error), _) | (_, Err(error)) => Ending::Fatal(format!("listen for signals: {error}")),
+        (Err(error), _) | (_, Err(error)) => {
+            Ending::Fatal(format!("cannot listen for signals: {error}"))
+        }
     };
     endings.end(ending);
 }
@@ -469,7 +471,9 @@ async fn tell_counters(counters: Arc<Counters>) {
                 counters.say();
             }
         }
-        Err(error) => tracing::warn!(%error, "SIGUSR1 is not listened for"),
+        Err(error) => {
+            tracing::warn!(%error, "cannot install the handler for SIGUSR1, which logs the counters");
+        }
     }
 }
 

@@ -191,14 +191,16 @@ impl fmt::Display for Waiting {
                 };
                 write!(
                     f,
-                    "waiting for {}: a new cluster begins when all of {all} run. If this node's disk is new and the others' \
-                     are not, start one that has its data",
+                    "waiting for {}: this node has no cluster yet, and creating a new cluster requires an answer from \
+                     every node in {all} (later starts need only a majority). Start those nodes, or check their quorum \
+                     ports. If the cluster already exists and this node's disk is new, start a node that still has its \
+                     data",
                     List(peers)
                 )
             }
             Self::OtherPeers(peers) => write!(
                 f,
-                "{} was started with other --peers: restart it or this node, all must name the same nodes",
+                "{} was started with other --peers: give all nodes the same list, and restart those that you changed",
                 List(&nodes(peers))
             ),
             Self::OtherImport(peers) => write!(
@@ -215,7 +217,7 @@ impl fmt::Display for Waiting {
             ),
             Self::OtherCluster { peer, theirs, ours } => write!(
                 f,
-                "node {peer} belongs to cluster {theirs}, not to {ours}: point --peers or --data at the right ones"
+                "node {peer} belongs to cluster {theirs}, not to {ours}: correct --peers or --data"
             ),
             Self::Twins { node, peers } => write!(
                 f,
@@ -224,8 +226,9 @@ impl fmt::Display for Waiting {
             ),
             Self::Unnamed(peers) => write!(
                 f,
-                "none of {SERVERS} leads to this node: {}. It joins their cluster once that runs. If it is to be one of the first \
-                 nodes, all of them must name the same addresses, including that of its quorum listener",
+                "none of {SERVERS} leads to this node: {}. This node will join their cluster once it is running. If this \
+                 node should be one of the initial nodes, all of them must name the same addresses, including that of its \
+                 quorum listener",
                 List(peers)
             ),
             Self::Ambiguous(peer) => write!(
@@ -237,11 +240,13 @@ impl fmt::Display for Waiting {
             }
             Self::Called(node, address) => write!(
                 f,
-                "this node does not create a new cluster, because node {node} of an existing one calls it from {address}. To join \
-                 that cluster, start this node with --join and the quorum address of node {node} instead of --peers. If that cluster \
-                 has lost its voters, see `ottla quorum recover --help`. To create a new cluster, stop the nodes of the old one"
+                "this node has no cluster metadata, but node {node} of an existing cluster is contacting it from \
+                 {address}, so this node's disk was probably emptied or replaced. It waits instead of creating a second \
+                 cluster. To join the existing cluster, start this node with --join and the quorum address of node {node} \
+                 instead of --peers. If that cluster has lost its voters, see `ottla quorum recover --help`. To create a \
+                 new cluster, stop the nodes of the old one"
             ),
-            Self::Lowest(peer) => write!(f, "waiting for node {peer} to begin the cluster"),
+            Self::Lowest(peer) => write!(f, "waiting for node {peer} to create the cluster"),
         }
     }
 }

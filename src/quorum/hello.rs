@@ -89,7 +89,7 @@ impl PeersDigest {
 /// Why bytes are no `Hello`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum HelloError {
-    #[error("not a node of ottla")]
+    #[error("the peer is not an ottla node")]
     Magic,
     #[error("node id {0} is negative")]
     Node(i32),

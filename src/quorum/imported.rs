@@ -35,7 +35,7 @@ impl Search {
         self.doors.set_newly_imported();
         if let Some(founder) = self.await_turn().await {
             self.found(&*file, founder).map_err(failed)?;
-            tracing::info!("beginning the cluster with the imported or restored metadata");
+            tracing::info!("starting the cluster with the imported or restored metadata");
         } else if self.has_log()? {
             Raft::set_aside(disk, dir).map_err(failed)?;
         }

@@ -161,7 +161,7 @@ impl Joining {
                             admission.send_replace(Admission::Decommissioned);
                         }
                         failure = Some(Failure::Refused(format!(
-                            "this node was decommissioned: run `ottla broker recommission {}` to let it in again",
+                            "this node was decommissioned: run `ottla broker recommission {}` to let it rejoin",
                             me.node
                         )));
                     }

@@ -147,7 +147,7 @@ impl Keeper {
         match self.take(step, &metrics, &seating).await {
             Ok(()) => self.wake.notify_one(),
             Err(error) => tracing::warn!(
-                "a change of the quorum's members failed, and will be looked at again: {error}"
+                "a change of the quorum's members failed, and will be retried: {error}"
             ),
         }
     }
@@ -180,11 +180,9 @@ impl Keeper {
                     .await
                     .map_err(|error| error.to_string())?;
             }
-            Step::Transfer(to) => self
-                .raft
-                .transfer(to)
-                .await
-                .map_err(|error| format!("node {to} did not take over: {error}"))?,
+            Step::Transfer(to) => self.raft.transfer(to).await.map_err(|error| {
+                format!("the transfer of the quorum's leadership to node {to} failed: {error}")
+            })?,
         }
         Ok(())
     }

@@ -112,7 +112,7 @@ pub(super) enum CallError {
 pub(super) enum AskError {
     #[error(transparent)]
     Call(#[from] CallError),
-    #[error("the answer: {0}")]
+    #[error("the response is malformed: {0}")]
     Answer(#[from] HelloError),
 }
 

@@ -347,7 +347,8 @@ impl Directories {
             if failure == OpenFailure::Offline {
                 tracing::error!(
                     log = %log_key(replica.key()),
-                    "the replica may lie in a directory that failed: it is offline, and none is made in its place"
+                    "a replica is offline, because its log may be in a data directory that has failed: repair or replace \
+                     the disk, and restart the broker"
                 );
             }
             replica.opened(Err(failure));
@@ -410,7 +411,7 @@ impl Directories {
             Some(Err(error)) => {
                 let failure = failure_of(&error);
                 let (log, error) = (log_key(replica.key()), &error as &dyn std::error::Error);
-                tracing::warn!(%log, error, "could not open a log that was to move");
+                tracing::warn!(%log, error, "could not open a log during its move to another directory");
                 Err(failure)
             }
             None => Err(OpenFailure::Unavailable),
@@ -463,7 +464,7 @@ impl Directories {
             log,
             Box::new(move |result| {
                 if let Err(error) = result {
-                    tracing::warn!(?key, %error, "a log was not closed in order");
+                    tracing::warn!(?key, %error, "could not close a log cleanly");
                 }
                 done();
             }),

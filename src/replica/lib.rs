@@ -418,7 +418,9 @@ impl Replica {
             && self.work.send(me).is_err()
         {
             // It does not end before the replicas do.
-            tracing::error!("the thread that works for partitions has ended");
+            tracing::error!(
+                "the partitions' worker thread has exited unexpectedly: restart the node, and please report this as a bug"
+            );
         }
     }
 

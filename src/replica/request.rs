@@ -193,10 +193,10 @@ pub enum WriteFailure {
     #[error("no space left on the disk")]
     DiskFull,
     /// It passes.
-    #[error("no descriptors or no memory left")]
+    #[error("out of file descriptors or memory")]
     OutOfResources,
     /// The directory is offline.
-    #[error("the disk does not take it")]
+    #[error("the disk has failed, and its data directory is offline")]
     Disk,
 }
 

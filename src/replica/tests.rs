@@ -776,7 +776,7 @@ fn a_deadline_ends_the_wait_for_a_flush() {
     let world = World::opened(&[("flush.on.ack", "true")]);
     let part = world.produce(Acks::All, Duration::ZERO);
     world.replica().tick();
-    let late = "the in-sync replicas did not all confirm in time";
+    let late = "timed out waiting for all in-sync replicas to acknowledge the write";
     assert_eq!(world.heard(part), said(late));
     // The flush comes later, and tells nobody twice.
     world.run_io();
@@ -814,7 +814,7 @@ fn deleted_records_are_gone_for_readers() {
     let beyond = world.delete_before(Some(Offset::from(6_u32)));
     assert_eq!(
         world.heard(beyond),
-        said("the offset is outside of the partition")
+        said("the offset is out of the partition's range")
     );
 }
 

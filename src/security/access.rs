@@ -194,7 +194,7 @@ impl Access {
                 tracing::info!(?principal, %address, %operation, ?resource, "denied: {verdict}");
             }
             Due::Denial => {
-                tracing::info!(?principal, %address, %operation, ?resource, "will be denied after `ottla cluster upgrade`");
+                tracing::info!(?principal, %address, %operation, ?resource, "this request will be denied after `ottla cluster upgrade`");
             }
             Due::Omission => {
                 tracing::warn!(?principal, %address, %operation, ?resource, "too many different denials: this one and others of the next minute are not logged");

@@ -57,7 +57,7 @@ impl AuditLog {
             append_to(path).map_err(|cause| {
                 SetupError::content(
                     format_args!("audit.log={}", path.display()),
-                    format_args!("can't be written: {cause}"),
+                    format_args!("cannot be written: {cause}"),
                 )
             })?;
         }

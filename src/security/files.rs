@@ -34,8 +34,8 @@ pub(super) fn text(bytes: &[u8]) -> Option<String> {
 /// It can't be read, is empty, or is no text.
 pub fn read_secret(path: &Path) -> Result<Secret, SetupError> {
     let problem = |problem: &str| SetupError::content(path.display(), problem);
-    let text =
-        text(&read(path)?).ok_or_else(|| problem("is no text: encode random bytes with base64"))?;
+    let text = text(&read(path)?)
+        .ok_or_else(|| problem("is not a text file: encode random bytes with base64"))?;
     match text.trim_end_matches(['\r', '\n']) {
         "" => Err(problem("is empty")),
         secret => Ok(secret.to_owned().into()),

@@ -18,7 +18,7 @@ pub enum HttpError {
     Tls(String),
     #[error("no answer in time")]
     Timeout,
-    #[error("the answer is larger than {0} bytes")]
+    #[error("the response is larger than {0} bytes")]
     TooLarge(usize),
     /// The server accepted the connection and closed it before it answered.
     #[error("{0}")]

@@ -79,7 +79,7 @@ impl Issuer {
             let url = url.ok_or_else(|| {
                 SetupError::content(
                     "sasl.oauthbearer.jwks.endpoint.url",
-                    "is no file:, http: or https: URL",
+                    "is not a file:, http: or https: URL",
                 )
             })?;
             let system = TlsConfig::resolve(&Lookup::new(&|_| None))?;
@@ -130,9 +130,11 @@ impl Issuer {
                 Err(error) => {
                     let effect = match self.keys.borrow().len() {
                         0 => {
-                            "no token is accepted until that works; a private authority belongs in ssl.truststore.location of the JAAS line"
+                            "no token is accepted until they are loaded; if the issuer uses a \
+                             private certificate authority, set ssl.truststore.location in the \
+                             JAAS line"
                         }
-                        _ => "those loaded before stay in use",
+                        _ => "the previously loaded keys stay in use",
                     };
                     tracing::warn!(url, %error, "could not load the keys that sign tokens: {effect}");
                     let message = format!(
@@ -158,7 +160,11 @@ impl Issuer {
         let request = client.get(url.clone()).header(ACCEPT, "application/json");
         let response = request.send().await.map_err(http::HttpError::from)?;
         if !response.status().is_success() {
-            return Err(format!("the answer is {}", response.status()).into());
+            return Err(format!(
+                "the server responded with HTTP status {}",
+                response.status()
+            )
+            .into());
         }
         parse(&http::body(response, BYTES_MAX).await?)
     }
@@ -166,7 +172,7 @@ impl Issuer {
 
 fn parse(bytes: &[u8]) -> Result<KeySet, FetchError> {
     let text = files::text(bytes).unwrap_or_default();
-    KeySet::parse(&text).map_err(|error| format!("is no JSON web key set: {error}").into())
+    KeySet::parse(&text).map_err(|error| format!("is not a JSON web key set: {error}").into())
 }
 
 fn redirect(attempt: Attempt<'_>) -> Action {

@@ -109,7 +109,7 @@ impl Contents {
             }
         };
         let store = KeyStore::from_pkcs12(bytes, password.map_or("", Secret::expose), policy)
-            .map_err(|error| format!("does not open as PKCS12 ({error}): check {setting}"))?;
+            .map_err(|error| format!("cannot be opened as PKCS12 ({error}): check {setting}"))?;
         let der = |certificate: &p12_keystore::Certificate| {
             CertificateDer::from(certificate.as_der().to_vec())
         };

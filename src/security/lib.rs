@@ -51,14 +51,15 @@ pub enum SetupError {
     #[error("{name} {problem}")]
     Content { name: String, problem: String },
     #[error(
-        "ssl.enabled.protocols and ssl.cipher.suites leave nothing to offer: ottla has TLSv1.2 and TLSv1.3, with AES-GCM and ChaCha20"
+        "ssl.enabled.protocols and ssl.cipher.suites leave no usable cipher suite: ottla supports \
+         TLSv1.2 and TLSv1.3, with AES-GCM and ChaCha20"
     )]
     NoCipherSuite,
     #[error(transparent)]
     Rules(#[from] subject::RuleError),
     #[error(transparent)]
     Config(#[from] ConfigError),
-    #[error("start a thread: {0}")]
+    #[error("cannot start a thread: {0}")]
     Thread(io::Error),
 }
 

@@ -66,7 +66,8 @@ impl<'a> Logins<'a> {
         if password.is_empty() {
             return Err(Refusal("the password is empty".to_owned()));
         }
-        let (listeners, mut refusal) = self.reachable("no listener has passwords");
+        let (listeners, mut refusal) =
+            self.reachable("no listener accepts password authentication");
         let (users, worker) = (
             &self.security.http.users,
             self.security.http.worker.as_ref(),
@@ -99,7 +100,7 @@ impl<'a> Logins<'a> {
     /// # Errors
     /// No client listener accepts the token from this client.
     pub async fn check_token(self, token: &str) -> Result<Identity, Refusal> {
-        let (listeners, mut refusal) = self.reachable("no listener has OAUTHBEARER");
+        let (listeners, mut refusal) = self.reachable("no listener accepts OAUTHBEARER");
         for policy in listeners.filter(|policy| policy.users.issuer.is_some()) {
             match policy.users.check_token(token).await {
                 Ok(identity) => return Ok(identity),

@@ -29,7 +29,7 @@ impl NodeSecret {
         let secret = secret.expose().trim().replace("\r\n", "\n");
         if secret.len() < BYTES_MIN {
             let problem = format!(
-                "has fewer than {BYTES_MIN} bytes: make a secret with `openssl rand -base64 32`"
+                "has fewer than {BYTES_MIN} bytes: generate a secret with `openssl rand -base64 32`"
             );
             return Err(SetupError::content(path.display(), problem));
         }

@@ -58,11 +58,11 @@ pub async fn fetch(
     if !status.is_success() {
         let code = REFUSALS.iter().find(|code| answer["error"] == **code);
         let code = code.map(|code| format!(" ({code})")).unwrap_or_default();
-        return Err(format!("the answer is {status}{code}").into());
+        return Err(format!("the server responded with HTTP status {status}{code}").into());
     }
     let token = answer["access_token"]
         .as_str()
-        .ok_or("the answer has no access_token")?;
+        .ok_or("the response has no access_token")?;
     let seconds = &answer["expires_in"];
     let seconds = seconds.as_u64().or_else(|| seconds.as_str()?.parse().ok());
     Ok((

@@ -48,7 +48,7 @@ impl Encryption {
         };
         let subject = distinguished_name(certificate);
         let subject = subject.ok_or_else(|| {
-            Refusal("the subject of the client's certificate can't be read".to_owned())
+            Refusal("the subject of the client's certificate cannot be read".to_owned())
         })?;
         match self.rules.apply(&subject) {
             Some(name) => Ok(Some(principal::of_user(&name))),
@@ -157,13 +157,13 @@ impl Policy {
     pub fn admit(&self, principal: &str) -> Result<(), Refusal> {
         let way_out = match &self.admitted {
             Admitted::Nodes if !principal::is_node(principal) => {
-                "it has not proven the cluster's secret"
+                "it has not authenticated with the cluster's secret (--secret-file)"
             }
             Admitted::SuperUsers(names) if !names.contains(principal) => "it is not in super.users",
             _ => return Ok(()),
         };
         Err(Refusal(format!(
-            "{:?} is no node of this cluster: {way_out}",
+            "{:?} is not a node of this cluster: {way_out}",
             shortened(principal)
         )))
     }

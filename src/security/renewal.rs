@@ -113,7 +113,7 @@ impl Renewal {
             if !names.any(|name| name == listener) {
                 return Err(SetupError::content(
                     name,
-                    "names no TLS listener of this node in lower case",
+                    "must name a TLS listener of this node, in lower case",
                 ));
             }
             if ottla_config::providers::has_placeholder(value) {

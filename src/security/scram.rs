@@ -23,13 +23,13 @@ pub enum ScramError {
     OtherUser,
     #[error("delegation tokens are not supported")]
     DelegationToken,
-    #[error("the nonce is not that of this exchange")]
+    #[error("the SCRAM nonce does not match this exchange")]
     Nonce,
     #[error("wrong password")]
     Proof,
-    #[error("the server does not know the password")]
+    #[error("the server's SCRAM signature is wrong, so the server does not know the password")]
     Signature,
-    #[error("the server asks for {0} iterations")]
+    #[error("the server asks for {0} iterations, which is outside the supported range for SCRAM")]
     Iterations(u32),
 }
 

@@ -109,7 +109,8 @@ pub enum RuleError {
     )]
     Form(String),
     #[error(
-        "ssl.principal.mapping.rules: the pattern `{0}` is no regular expression, or looks ahead or behind, which is not supported"
+        "ssl.principal.mapping.rules: the pattern `{0}` is not a valid regular expression, or \
+         uses lookahead or lookbehind, which is not supported"
     )]
     Pattern(String),
 }

@@ -221,7 +221,9 @@ impl<T> Tls<T> {
                 self.loaded.store(Arc::new(loaded));
                 tracing::info!("{role}: new certificates are in use");
             }
-            Err(error) => tracing::warn!("{role}: the previous certificates stay in use: {error}"),
+            Err(error) => tracing::warn!(
+                "{role}: reloading failed, so the previous certificates stay in use: {error}"
+            ),
         }
     }
 }

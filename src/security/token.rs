@@ -31,7 +31,7 @@ pub enum TokenError {
     Malformed,
     #[error("the issuer's key set has no key {0:?}")]
     UnknownKey(String),
-    #[error("the token's signature ({0:?}) is not one of the issuer's keys")]
+    #[error("the token's signature ({0:?}) cannot be verified with the issuer's keys")]
     Signature(String),
     #[error("the token lacks the claim {0:?}")]
     Missing(String),
@@ -39,9 +39,13 @@ pub enum TokenError {
     Expired,
     #[error("the token is not valid yet")]
     Early,
-    #[error("the token is for the audience {0:?}")]
+    #[error(
+        "the token is for the audience {0:?}, which is not in sasl.oauthbearer.expected.audience"
+    )]
     Audience(String),
-    #[error("the token is from the issuer {0:?}")]
+    #[error(
+        "the token is from the issuer {0:?}, which differs from sasl.oauthbearer.expected.issuer"
+    )]
     Issuer(String),
 }
 

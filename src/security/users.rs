@@ -144,7 +144,7 @@ impl Users {
         worker: Option<&Worker>,
     ) -> Result<Step, Refusal> {
         let malformed =
-            |mechanism| Refusal(format!("the client's message is not one of {mechanism}"));
+            |mechanism| Refusal(format!("the client's message is not valid for {mechanism}"));
         match exchange.0 {
             State::First(mechanism @ Mechanism::Plain) => {
                 let plain = Plain::parse(message).ok_or_else(|| malformed(mechanism))?;
@@ -167,7 +167,7 @@ impl Users {
                     }
                     Ok(_) => Err(Refusal::of_user(
                         bearer.acting,
-                        "the token is another user's",
+                        "the token belongs to another user",
                     )),
                     Err(refusal) => Ok(Step::Challenge(
                         INVALID_TOKEN.into(),

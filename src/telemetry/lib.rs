@@ -33,14 +33,14 @@ use self::targets::WithLoggerNames;
 pub enum LogError {
     /// `OTTLA_LOG` is no filter.
     #[error(
-        "OTTLA_LOG={filter:?} is no log filter; write for example info or info,ottla::net=debug"
+        "OTTLA_LOG={filter:?} is not a valid log filter; use for example info or info,ottla::net=debug"
     )]
     Filter {
         /// What was given.
         filter: String,
     },
     /// `OTTLA_LOG_FORMAT` names no format.
-    #[error("OTTLA_LOG_FORMAT={format:?} is no format; write text or json")]
+    #[error("OTTLA_LOG_FORMAT={format:?} is not a valid log format; use text or json")]
     Format {
         /// What was given.
         format: String,

@@ -56,7 +56,7 @@ impl Problems {
         if !all.contains_key(&subject) && (all.len() < SHOWN_MAX || subject <= Subject::Sweep) {
             tracing::warn!(
                 problem,
-                "work with the object store has failed, and will be repeated"
+                "an operation on the object store has failed, and will be retried; see `ottla remote status`"
             );
         }
         all.insert(subject, (problem, clock::mono()));
@@ -65,7 +65,7 @@ impl Problems {
     pub(super) fn clear(&self, subject: Subject) {
         let mut all = self.0.borrow_mut();
         if let Some((problem, _)) = all.remove(&subject).filter(|_| all.len() < SHOWN_MAX) {
-            tracing::info!(problem, "a problem with the object store has ended");
+            tracing::info!(problem, "a problem with the object store is resolved");
         }
     }
 

@@ -181,7 +181,10 @@ async fn pass(
         }
         for id in gone {
             agent.record(RemoteChange::DropBackup(id)).await?;
-            tracing::warn!(id, "gave up a backup whose object is gone");
+            tracing::warn!(
+                id,
+                "removed a backup from the list, because its object is missing from the store"
+            );
         }
     };
     if order.is_dry_run {

@@ -87,9 +87,9 @@ pub enum Answer<'a> {
 /// Why bytes are none of these.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EnvelopeError {
-    #[error("an envelope of version {0}, this build reads {VERSION}")]
+    #[error("the message has envelope version {0}, but this release reads only version {VERSION}")]
     Version(i8),
-    #[error("an answer of status {0}")]
+    #[error("the response has the unknown status {0}")]
     Status(i8),
     #[error(transparent)]
     Malformed(#[from] DecodeError),

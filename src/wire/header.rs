@@ -32,7 +32,7 @@ pub enum HeaderError {
     UnknownApi { key: i16, version: i16 },
     #[error("{api} request of version {version}, which is not supported")]
     UnsupportedVersion { api: ApiKey, version: i16 },
-    #[error("request header: {0}")]
+    #[error("malformed request header: {0}")]
     Malformed(#[from] DecodeError),
 }
 

@@ -24,15 +24,15 @@ pub enum DecodeError {
         needed: usize,
         remaining: usize,
     },
-    #[error("length {length} at byte {at}")]
+    #[error("invalid length {length} at byte {at}")]
     NegativeLength { at: usize, length: i32 },
-    #[error("null at byte {at}, where this version has a value")]
+    #[error("null at byte {at}, where this version requires a value")]
     NullNotAllowed { at: usize },
-    #[error("string of {length} bytes at byte {at}")]
+    #[error("string of {length} bytes at byte {at} is too long")]
     StringTooLong { at: usize, length: usize },
     #[error("varint at byte {at} has more than 32 bits")]
     VarintTooLong { at: usize },
-    #[error("tag {tag} at byte {at} does not ascend")]
+    #[error("tag {tag} at byte {at} is out of order")]
     TagOrder { at: usize, tag: u32 },
     #[error("tag {tag} ends {left} bytes after its value, at byte {at}")]
     TagSize { at: usize, tag: u32, left: usize },

@@ -26,7 +26,7 @@ pub trait Versioned<'a>: Sized {
 /// Why bytes are not the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VersionedError {
-    #[error("{name} of version {version}, where {known} are known")]
+    #[error("{name} has version {version}, but this release supports only {known}")]
     UnknownVersion {
         name: &'static str,
         version: i16,
@@ -146,7 +146,7 @@ mod tests {
         let refused = decode::<Subscription<'_>>(&bytes).unwrap_err();
         assert_eq!(
             refused.to_string(),
-            "ConsumerProtocolSubscription of version 9, where 0-3 are known"
+            "ConsumerProtocolSubscription has version 9, but this release supports only 0-3"
         );
     }
 

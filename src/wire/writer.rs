@@ -15,13 +15,13 @@ use crate::{
 /// Why a message cannot be put into bytes: a fault of the program that built it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
-    #[error("string of {length} bytes; the protocol has room for 32767")]
+    #[error("a string of {length} bytes exceeds the protocol's limit of 32767")]
     StringTooLong { length: usize },
-    #[error("array or bytes of length {length}; the protocol has room for 2147483647")]
+    #[error("an array or byte field of length {length} exceeds the protocol's limit of 2147483647")]
     TooLong { length: usize },
-    #[error("null, where this version has a value")]
+    #[error("a field is null, but this version requires a value")]
     NullNotAllowed,
-    #[error("message of {length} bytes; a frame has room for 2147483647")]
+    #[error("a message of {length} bytes exceeds the protocol's limit of 2147483647")]
     FrameTooLong { length: u64 },
 }
 

@@ -45,16 +45,16 @@ pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
     /// A write met a full disk. It may be done again.
-    #[error("no space left")]
+    #[error("no space left on the disk")]
     Full,
     /// The process or the machine has no descriptors or no memory left. It may be done again.
-    #[error("no descriptors or no memory left")]
+    #[error("out of file descriptors or memory")]
     OutOfResources(#[source] io::Error),
     /// A sync failed: nobody knows what is on the disk (S7).
-    #[error("sync")]
+    #[error("fsync failed")]
     Sync(#[source] io::Error),
     /// Another call failed.
-    #[error("file system call")]
+    #[error("a file system call failed")]
     Call(#[source] io::Error),
 }
 
@@ -218,7 +218,7 @@ impl Directory {
     /// A write met a full disk.
     pub(crate) fn met_full_disk(&self) {
         if !self.is_full.swap(true, Ordering::AcqRel) {
-            tracing::error!(path = %self.path.display(), "disk full: appends are refused until there is room");
+            tracing::error!(path = %self.path.display(), "disk full: appends are refused until you free some space, enlarge the disk, or lower the retention of the largest topics");
             self.events.directory(self.id, DirectoryEvent::DiskFull);
             self.queue.post(Box::new(ballast::heal));
         }
@@ -227,7 +227,7 @@ impl Directory {
     /// There is room again.
     pub(crate) fn has_space_again(&self) {
         if self.is_full.swap(false, Ordering::AcqRel) {
-            tracing::info!(path = %self.path.display(), "there is room on the disk again");
+            tracing::info!(path = %self.path.display(), "there is room on the disk again, so the directory accepts writes");
             self.events.directory(self.id, DirectoryEvent::SpaceBack);
         }
     }
@@ -240,7 +240,7 @@ impl Directory {
         // Every append may meet it.
         if last == MonoMillis::ZERO || now.since(last) >= RETRY_AFTER {
             said_at.store(now.as_millis().max(1), Ordering::Relaxed);
-            tracing::warn!(path = %self.path.display(), %error, "no descriptors or no memory left: tried again later");
+            tracing::warn!(path = %self.path.display(), %error, "out of file descriptors or memory, so a disk operation will be retried; check the node's limits on open files and memory");
         }
     }
 

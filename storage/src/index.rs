@@ -55,7 +55,7 @@ pub enum IndexError {
         offset: Offset,
     },
     /// The entry does not lie behind the last one.
-    #[error("entry {entry} of the index of segment {base} does not rise")]
+    #[error("entry {entry} of the index of segment {base} is out of order")]
     NotRising {
         /// The segment's base offset.
         base: Offset,
@@ -63,7 +63,7 @@ pub enum IndexError {
         entry: usize,
     },
     /// The file's size is no multiple of the entry's.
-    #[error("index of segment {base} has {size} bytes, no multiple of {entry_size}")]
+    #[error("index of segment {base} has {size} bytes, which is not a multiple of {entry_size}")]
     Size {
         /// The segment's base offset.
         base: Offset,

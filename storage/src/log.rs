@@ -308,7 +308,7 @@ impl PartitionLog {
     fn replay(&mut self, batch: &BatchView<'_>) {
         if let Err(error) = self.transactions.replay(&mut self.producers, batch) {
             // It is in the log all the same; a marker that can not be read ends no transaction.
-            tracing::error!(log = %self.shared.key, %error, "producer state");
+            tracing::error!(log = %self.shared.key, %error, "cannot read a transaction marker, so its transaction stays open");
         }
     }
 

@@ -380,7 +380,10 @@ impl LogDir {
 
     /// Takes the directory offline, because a call has not come back for `age` (S7: for good, even if it does).
     pub fn give_up(&self, age: Duration) {
-        let text = format!("a call has not come back for {} ms", age.as_millis());
+        let text = format!(
+            "the disk hangs: a file system call has not returned for {} ms",
+            age.as_millis()
+        );
         let source = std::io::Error::new(std::io::ErrorKind::TimedOut, text);
         self.directory.fail(source);
     }

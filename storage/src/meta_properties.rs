@@ -31,10 +31,10 @@ pub enum MetaPropertiesError {
         version: i32,
     },
     /// The node's id is not a number from 0.
-    #[error("meta.properties has no legal node.id")]
+    #[error("meta.properties has no valid node.id")]
     NodeId,
     /// The directory's id is not an id.
-    #[error("meta.properties has no legal directory.id")]
+    #[error("meta.properties has no valid directory.id")]
     DirectoryId(#[from] ParseIdError),
 }
 

@@ -15,7 +15,7 @@ pub enum PartitionMetadataError {
     #[error("partition.metadata is malformed")]
     Malformed,
     /// It was written by a version that this code does not know.
-    #[error("partition.metadata has version {version}")]
+    #[error("partition.metadata has the unsupported version {version}")]
     Version {
         /// The version found.
         version: u32,

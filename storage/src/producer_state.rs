@@ -43,7 +43,7 @@ pub enum AppendOrigin {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProducerError {
     /// The producer's epoch is over (`INVALID_PRODUCER_EPOCH`).
-    #[error("producer {id} sent epoch {found}, its current one is {current}")]
+    #[error("producer {id} sent epoch {found}, but its current epoch is {current}")]
     InvalidEpoch {
         /// The producer.
         id: ProducerId,
@@ -53,7 +53,7 @@ pub enum ProducerError {
         current: ProducerEpoch,
     },
     /// A sequence is missing or came twice (`OUT_OF_ORDER_SEQUENCE_NUMBER`).
-    #[error("producer {id} sent sequence {found} where {expected} must follow")]
+    #[error("producer {id} sent sequence {found} out of order; expected {expected}")]
     OutOfOrderSequence {
         /// The producer.
         id: ProducerId,
@@ -77,7 +77,7 @@ pub enum ProducerError {
     },
     /// A later coordinator has written a marker for the producer (`TRANSACTION_COORDINATOR_FENCED`).
     #[error(
-        "a marker for producer {id} from coordinator epoch {found}, the current one is {current}"
+        "a marker for producer {id} has coordinator epoch {found}, but the current epoch is {current}"
     )]
     CoordinatorFenced {
         /// The producer.
@@ -115,7 +115,7 @@ pub struct CompletedTxn {
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
     /// The records section could not be opened.
-    #[error("control batch at offset {base}")]
+    #[error("the control batch at offset {base} is malformed")]
     Records {
         /// The batch's base offset.
         base: Offset,
@@ -123,7 +123,7 @@ pub enum ReplayError {
         source: RecordsError,
     },
     /// The record could not be read.
-    #[error("control batch at offset {base}")]
+    #[error("the control batch at offset {base} is malformed")]
     Record {
         /// The batch's base offset.
         base: Offset,

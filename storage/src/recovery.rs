@@ -112,13 +112,13 @@ pub enum OpenError {
     #[error("the log is being removed")]
     Leaving,
     /// The log has not been scanned since an unclean stop: wait for `LogEvent::Recovered`.
-    #[error("the log waits for its recovery")]
+    #[error("the log is waiting to be recovered")]
     Unrecovered,
     /// The queue of the I/O thread is full: try again later.
     #[error(transparent)]
     Busy(#[from] crate::directory::queue::QueueFull),
     /// The log is offline since the start, or since its recovery.
-    #[error("the log is offline")]
+    #[error("the log is offline, because it could not be opened")]
     LogOffline {
         /// Why.
         source: Arc<OpenError>,
@@ -168,13 +168,13 @@ pub enum OpenError {
     #[error("no space left on the disk")]
     DiskFull,
     /// The process or the machine has no descriptors or no memory left: try again later.
-    #[error("no descriptors or no memory left")]
+    #[error("out of file descriptors or memory")]
     OutOfResources {
         /// What the system said.
         source: io::Error,
     },
     /// The file system failed; the directory is offline.
-    #[error("file system")]
+    #[error("a file system call failed")]
     Io {
         /// What it said.
         source: io::Error,
@@ -286,7 +286,7 @@ fn check_metadata(site: &Site) -> Result<(), OpenError> {
         Err(error @ OpenError::DamagedMetadata(_)) => error,
         Err(error) => return Err(error),
     };
-    tracing::warn!(dir = %home.dir.display(), %problem, "writing partition.metadata again");
+    tracing::warn!(dir = %home.dir.display(), %problem, "writing partition.metadata again, because it is missing or damaged");
     home.fs.create_dir(&home.dir).map_err(Fault::of_call)?;
     replace_file(
         &*home.fs,

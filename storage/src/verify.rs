@@ -59,7 +59,7 @@ pub enum VerifyError {
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// A file cannot be read.
-    #[error("read {path}")]
+    #[error("cannot read {path}")]
     Io {
         /// The file, or the directory that holds it.
         path: PathBuf,

@@ -81,7 +81,7 @@ pub struct ReadLimits {
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The offset is not in the log.
-    #[error("offset {offset} is not in {log_start}..={log_end}")]
+    #[error("offset {offset} is outside the log's range of {log_start} to {log_end}")]
     OutOfRange {
         /// What was asked for.
         offset: Offset,
@@ -91,7 +91,7 @@ pub enum ReadError {
         log_end: Offset,
     },
     /// The log's files do not hold what they should.
-    #[error("segment {base}")]
+    #[error("cannot read segment {base}")]
     Segment {
         /// The segment's base offset.
         base: Offset,
@@ -107,7 +107,7 @@ pub enum ReadError {
         last: Offset,
     },
     /// A compressed batch has to be looked into, and that takes more work than the caller gives.
-    #[error("the lookup takes longer")]
+    #[error("the lookup exceeded its limit on decompression work")]
     Longer,
     /// A batch can not be walked for a timestamp.
     #[error("the records of the batch at offset {base_offset} can not be read")]

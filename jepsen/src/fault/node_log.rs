@@ -118,7 +118,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut log = NodeLog::create(dir.path().join("node-1.log")).unwrap();
         let mut node = File::options().append(true).open(log.path()).unwrap();
-        let full = "error: the disk that holds /data is full: free 67108864 bytes";
+        let full = "error: the disk that holds /data is full: free up space or use a larger disk";
         let registered = "INFO ottla::broker: registered with the controller epoch=1";
         let excused = [full, "error: the address is in use", registered, full].map(|line| {
             writeln!(node, "{line}").unwrap();

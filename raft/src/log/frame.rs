@@ -128,7 +128,7 @@ pub(crate) fn decode(segment: &[u8], position: usize) -> Result<Frame, FrameErro
         return Err(if is_blank {
             Empty
         } else {
-            Invalid("the header is cut off")
+            Invalid("the header is truncated")
         });
     };
     if header.iter().all(|byte| *byte == 0) {
@@ -144,7 +144,7 @@ pub(crate) fn decode(segment: &[u8], position: usize) -> Result<Frame, FrameErro
         Some((magic, version, kind, size, durable, sequence, checksum))
     };
     let (magic, version, kind, size, durable, sequence, checksum) =
-        fields().ok_or(Invalid("the header is cut off"))?;
+        fields().ok_or(Invalid("the header is truncated"))?;
     if magic != MAGIC {
         return Err(Invalid("no frame begins here"));
     }
@@ -153,7 +153,7 @@ pub(crate) fn decode(segment: &[u8], position: usize) -> Result<Frame, FrameErro
     let range = body_at..body_at.saturating_add(size);
     let body = segment
         .get(range.clone())
-        .ok_or(Invalid("the body is cut off"))?;
+        .ok_or(Invalid("the body is truncated"))?;
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(header.get(..HEADER_SIZE - 4).unwrap_or_default());
     hasher.update(body);
@@ -164,7 +164,7 @@ pub(crate) fn decode(segment: &[u8], position: usize) -> Result<Frame, FrameErro
     if version != VERSION {
         return Err(Newer(version));
     }
-    let content = decode_content(kind, body).ok_or(Invalid("the body is not what it claims"))?;
+    let content = decode_content(kind, body).ok_or(Invalid("the body is malformed"))?;
     let end = position + size_of(size);
     Ok(Frame {
         content,

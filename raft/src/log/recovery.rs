@@ -98,7 +98,7 @@ fn read(fs: &dyn Fs, dir: &Path, numbers: &[u64]) -> Result<(Replay, Option<Tail
             Some(tail) => StartError::Corrupt {
                 path: dir.join(segment::name(tail.number)),
                 position: position64(tail.end),
-                reason: "the log ends here, but more of it was synced",
+                reason: "the log ends here, although later entries had been synced to disk",
             },
             None => StartError::Corrupt {
                 path: dir.to_owned(),
@@ -137,7 +137,7 @@ fn replay_sealed(
         FrameError::Invalid(reason) => return Err(segment.corrupt(reason)),
     }
     if segment.position == 0 {
-        return Err(segment.corrupt("a segment with successors is blank"));
+        return Err(segment.corrupt("a segment is blank although later segments exist"));
     }
     replay.sealed.push(Sealed {
         number,
@@ -208,7 +208,7 @@ impl Tail {
                 segment = self.number,
                 cut = self.end,
                 bytes = self.torn_size,
-                "cut the torn tail of the log"
+                "removed an incomplete write (a torn tail) from the end of the quorum log, which is normal after a crash"
             );
             file.write_at(position64(self.end), &vec![0; self.torn_size])
                 .map_err(io_error("repair segment", &path))?;
@@ -271,7 +271,7 @@ impl Replay {
             Content::Entry(id) => {
                 self.entries
                     .append(*id, archive)
-                    .map_err(|_| "an entry does not follow")?;
+                    .map_err(|_| "an entry's index is out of sequence")?;
             }
             Content::Vote(vote) => self.vote = Some(*vote),
             Content::Committed(id) => self.committed = Some(*id),
@@ -352,12 +352,12 @@ impl<'a> SegmentReplay<'a> {
             };
             let is_header = matches!(frame.content, Content::Segment(_));
             if is_header != (self.position == 0) {
-                return Err(self.corrupt("a segment's header is not where it belongs"));
+                return Err(self.corrupt("a segment's header is missing or misplaced"));
             }
             if let Content::Segment(header) = &frame.content
                 && header.number != self.number
             {
-                return Err(self.corrupt("the segment is another one than its name says"));
+                return Err(self.corrupt("the segment's header does not match its file name"));
             }
             let archive = self.content.slice(frame.body.clone());
             replay

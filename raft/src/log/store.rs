@@ -149,7 +149,9 @@ impl Shared {
             // Not an error yet: the active segment still has room. New commands are refused.
             Err(error) if is_full(error) => {
                 if self.room.set_next(Next::Full) != Next::Full {
-                    tracing::warn!("no space for the quorum log: new commands are refused");
+                    tracing::warn!(
+                        "disk full: there is no space for the quorum log, so metadata changes are rejected until you free some space"
+                    );
                 }
             }
             Err(error) => self.fail(error),
@@ -160,7 +162,8 @@ impl Shared {
     pub(super) fn waits_for_space(&self) -> bool {
         if !self.room.set_blocked(true) {
             tracing::warn!(
-                "no space to write the quorum log: this node takes no part until there is some"
+                "disk full: there is no space to write the quorum log, so this node cannot take part in the quorum until \
+                 you free some space"
             );
         }
         !self.is_closing()
@@ -170,7 +173,7 @@ impl Shared {
         self.failure.send_if_modified(|failure| {
             let is_first = failure.is_none();
             if is_first {
-                tracing::error!(%error, "the quorum log failed");
+                tracing::error!(%error, "the quorum log failed, so this node cannot continue: check its disk, and then restart the node");
                 let copy = io::Error::new(error.kind(), error.to_string());
                 *failure = Some(Fatal(Arc::new(copy)));
             }
@@ -368,7 +371,7 @@ impl LogStore {
         };
         drop(self.queue.send(job).await);
         done.await
-            .map_err(|_| io::Error::other("the log's writer is gone"))?
+            .map_err(|_| io::Error::other("the thread that writes the quorum log has stopped"))?
     }
 
     /// Whether the next segment is there. If it is not, the writer looks for space again.
@@ -395,7 +398,7 @@ impl LogStore {
         let Some((truncated, last)) = truncated else {
             return Ok(());
         };
-        tracing::info!(?last, %snapshot, "the log is older than the snapshot and goes");
+        tracing::info!(?last, %snapshot, "discarding the quorum log's entries, because a newer snapshot replaces them");
         // One group: a power cut that tears it leaves what the next start replaces again.
         let ops = vec![truncated, Op::Purge(snapshot.into())];
         self.submit_and_wait(ops).await
@@ -445,14 +448,14 @@ impl LogStore {
         self.queue
             .send(job)
             .await
-            .map_err(|_| io::Error::other("the log's writer is gone"))
+            .map_err(|_| io::Error::other("the thread that writes the quorum log has stopped"))
     }
 
     async fn submit_and_wait(&self, ops: Vec<Op>) -> io::Result<()> {
         let (reply, done) = oneshot::channel();
         self.submit(ops, Done::Reply(reply)).await?;
         done.await
-            .map_err(|_| io::Error::other("the log's writer is gone"))?
+            .map_err(|_| io::Error::other("the thread that writes the quorum log has stopped"))?
     }
 
     async fn wait_for_coverage(&mut self, index: u64) -> io::Result<()> {
@@ -462,7 +465,7 @@ impl LogStore {
         let covered = coverage
             .wait_for(|coverage| coverage.has_failed || coverage.last >= Some(index))
             .await
-            .map_err(|_| io::Error::other("the state machine is gone"))?;
+            .map_err(|_| io::Error::other("the state machine has stopped"))?;
         if covered.has_failed {
             return Err(io::Error::other("a snapshot could not be written"));
         }

@@ -505,7 +505,8 @@ impl Writer {
     fn settle_spare(&mut self) -> io::Result<()> {
         match std::mem::replace(&mut self.spare, Spare::Missing) {
             Spare::Pending(thread) => {
-                let panicked = |_| io::Error::other("making the spare segment panicked");
+                let panicked =
+                    |_| io::Error::other("the thread that creates the spare segment panicked");
                 let created = thread.join().map_err(panicked)?;
                 self.note_spare(created)
             }

@@ -47,7 +47,7 @@ pub enum OrderError {
     InProgress,
     /// The order was begun, and may still take effect.
     #[error(
-        "the change was begun but is not confirmed: `ottla quorum status` shows whether it has taken effect"
+        "the change has started but is not confirmed: `ottla quorum status` shows whether it has taken effect"
     )]
     OutcomeUnknown,
     /// The membership does not name the node.

@@ -50,7 +50,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<View<'_>, DecodeError> {
         let (meta_size, state_size) = (cursor.u32()?, cursor.u64()?);
         Some((magic, version, meta_size, state_size, cursor.u32()?))
     };
-    let fields = fields().ok_or(Invalid("the header is cut off"))?;
+    let fields = fields().ok_or(Invalid("the header is truncated"))?;
     let (magic, version, meta_size, state_size, checksum) = fields;
     if magic != MAGIC {
         return Err(Invalid("not a snapshot"));
@@ -65,13 +65,14 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<View<'_>, DecodeError> {
     if version != VERSION {
         return Err(DecodeError::Newer(version));
     }
-    let meta_size = usize::try_from(meta_size).map_err(|_| Invalid("the sizes are wrong"))?;
+    let meta_size = usize::try_from(meta_size)
+        .map_err(|_| Invalid("the recorded sizes do not match the file"))?;
     let (meta, state) = body
         .split_at_checked(meta_size)
-        .ok_or(Invalid("the sizes are wrong"))?;
+        .ok_or(Invalid("the recorded sizes do not match the file"))?;
     if u64::try_from(state.len()) != Ok(state_size) {
-        return Err(Invalid("the sizes are wrong"));
+        return Err(Invalid("the recorded sizes do not match the file"));
     }
-    let meta = archive::from_bytes(meta).ok_or(Invalid("the meta data is damaged"))?;
+    let meta = archive::from_bytes(meta).ok_or(Invalid("the snapshot's metadata is damaged"))?;
     Ok(View { meta, state })
 }

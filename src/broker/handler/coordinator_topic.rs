@@ -49,7 +49,7 @@ async fn make(
         ..with_defaults(name)
     };
     for (topic, code) in create_needed(cx, vec![topic]).await {
-        tracing::warn!(topic, %code, "cannot create the internal topic");
+        tracing::warn!(topic, %code, "cannot create the internal topic, so clients find no coordinator; see `ottla cluster health`");
         let message = format!(
             "clients find no coordinator, because the internal topic {name} cannot be created ({code})"
         );

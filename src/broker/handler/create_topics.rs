@@ -159,7 +159,9 @@ pub(crate) async fn create_needed(
                 }
             }
         }
-        Err(error) => tracing::warn!(%error, "the controller's answer can't be read"),
+        Err(error) => {
+            tracing::warn!(%error, "cannot decode the controller's response to an automatic topic creation");
+        }
     }
     refusals
 }

@@ -161,7 +161,7 @@ fn describe(dir: &Arc<LogDir>, topics: Topics) -> DescribeLogDirsResult<'static>
         Ok(space) if dir.is_disk_full() => (wire_bytes(space.total), 0),
         Ok(space) => (wire_bytes(space.total), wire_bytes(space.available)),
         Err(error) => {
-            tracing::warn!(path = %dir.path().display(), %error, "could not ask for free space");
+            tracing::warn!(path = %dir.path().display(), %error, "could not determine the free space of a data directory");
             (-1, -1)
         }
     };

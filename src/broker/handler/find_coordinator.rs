@@ -106,7 +106,7 @@ fn find<'r>(
             port: -1,
             error_code,
             error_message: Some(if is_level_too_low {
-                "This cluster's level has no transactions: run `ottla cluster upgrade`.".into()
+                "This cluster's feature level does not support transactions: run `ottla cluster upgrade`.".into()
             } else {
                 error_code.message().into()
             }),

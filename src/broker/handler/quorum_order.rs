@@ -43,7 +43,7 @@ pub(super) async fn carry_out(
     let image = cx.broker.metadata.image();
     let own = cx.broker.cluster_id(&image);
     if cluster_id.is_some_and(|given| given != own) {
-        let message = format!("the request names another cluster than this one, whose id is {own}");
+        let message = format!("the request names another cluster; this cluster's id is {own}");
         return refused(ErrorCode::InconsistentClusterId, message);
     }
     let order = match order {

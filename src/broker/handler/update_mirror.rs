@@ -28,7 +28,7 @@ async fn update(cx: &Context, request: &UpdateMirrorRequest<'_>) -> (ErrorCode, 
     let Some(change) = MirrorChange::decode(&request.change) else {
         return (
             ErrorCode::InvalidRequest,
-            Some("the change cannot be read".to_owned()),
+            Some("the requested change cannot be decoded".to_owned()),
         );
     };
     let command = UpdateMirror {

@@ -36,7 +36,7 @@ async fn update(cx: &Context, change: &[u8]) -> Result<u64, (ErrorCode, String)>
     let change = RemoteChange::decode(change).ok_or_else(|| {
         (
             ErrorCode::InvalidRequest,
-            "the change cannot be read".to_owned(),
+            "the requested change cannot be decoded".to_owned(),
         )
     })?;
     let answer = cx

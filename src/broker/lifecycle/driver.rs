@@ -217,7 +217,8 @@ impl Driver {
         let is_sound = self.watchman.look(now, &self.broker);
         Called::Event(if self.broker.pauses.look(now) {
             tracing::info!(
-                "this process was stopped for a while: the controller is asked what it still leads"
+                "this process was stopped for a while (suspended or starved of CPU), so it asks the controller which \
+                 partitions it still leads"
             );
             Event::Urgent
         } else {
@@ -254,14 +255,14 @@ impl Driver {
     fn directory_lost(&self) -> Called {
         let directories = self.broker.replicas.directories();
         if directories.iter().all(|dir| dir.failure().is_some()) {
-            return fatal("every data directory has failed; the reasons are above".to_owned());
+            return fatal("every data directory has failed; the earlier log lines give the causes. Repair or replace the disks, and restart the node".to_owned());
         }
         let of_quorum = |dir: &&Arc<LogDir>| dir.path() == self.broker.config.metadata_dir;
         let of_quorum = directories.iter().find(of_quorum);
         let failure = of_quorum.and_then(|dir| dir.failure());
         if failure.is_some_and(|failure| failure.source.kind() == ErrorKind::TimedOut) {
             return fatal(
-                "the data directory that holds the quorum's log hangs; the reason is above"
+                "the data directory that holds the quorum's log hangs: check the disk and the kernel's log, and restart the node"
                     .to_owned(),
             );
         }
@@ -361,7 +362,7 @@ async fn register(
             | ErrorCode::UnsupportedVersion),
             _,
         ) => fatal(format!(
-            "the controller does not register this broker: {}",
+            "the controller rejected this broker's registration: {}",
             code.message()
         )),
         (code, _) => {
@@ -371,7 +372,7 @@ async fn register(
                 }
                 _ => code.message(),
             };
-            tracing::warn!(reason, "not registered yet");
+            tracing::warn!(reason, "this broker is not registered yet, and will retry");
             Called::Event(Event::Failed)
         }
     }
@@ -456,7 +457,7 @@ fn failed(error: Unanswered, what: &str) -> Called {
     if error == Unanswered::Diverged {
         return fatal(error.to_string());
     }
-    tracing::info!(what, %error, "the controller did not answer");
+    tracing::info!(what, %error, "the controller did not answer, so this broker will retry; if this continues, see `ottla quorum status`");
     Called::Event(Event::Failed)
 }
 

@@ -143,7 +143,7 @@ impl Walk {
                 tracing::warn!(
                     topic = replica.as_ref().map(|it| &**it.topic()),
                     partition = reading.key.partition.get(),
-                    "the scrubber left out a log that is offline or does not open"
+                    "the scrubber skipped a log that is offline or cannot be opened"
                 );
                 reading.is_unread = true;
                 self.finish(&reading);

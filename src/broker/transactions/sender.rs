@@ -99,7 +99,8 @@ pub(super) async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachin
                 topic = &*of.topic,
                 partition = of.partition,
                 reason,
-                "transactions: a marker is not written yet, and its producer waits"
+                "transactions: cannot write a commit or abort marker yet, so the producer waits; check that the partition \
+                 has a leader and enough in-sync replicas"
             );
         }
         tokio::time::sleep(backoff.fail()).await;

@@ -39,7 +39,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         let answer = client.call_any(&request).await?;
         for (acl, result) in acls.iter().zip(&answer.decode()?.results) {
             told(result.error_code, result.error_message.as_deref())
-                .with_context(|| format!("add \"{acl}\""))?;
+                .with_context(|| format!("cannot add \"{acl}\""))?;
         }
     }
     print(&Acls::of(&acls), options.reporting.format())

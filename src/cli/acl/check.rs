@@ -75,7 +75,7 @@ fn target(text: &str) -> Result<Target, &'static str> {
 
 fn operation(word: &str) -> Result<Operation, String> {
     match words::operation(word)? {
-        Operation::All => Err("a request does one operation: name it".to_owned()),
+        Operation::All => Err("name a single operation to check, such as read or write".to_owned()),
         operation => Ok(operation),
     }
 }
@@ -117,7 +117,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let is_open_to_doubt = options.host.is_none() && verdict != Verdict::SuperUser;
     if is_open_to_doubt && names_hosts(&rules.acls, &options.principal, resource) {
         say(
-            "some ACLs of this user and resource hold for certain addresses only: give the client's with --host",
+            "some ACLs of this user and resource apply only to certain addresses: give the client's address with --host",
         );
     }
     let checked = Checked {
@@ -140,7 +140,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
 /// Kafka's defaults, for a broker that does not tell its settings.
 fn assumed() -> AccessStatus {
     say(
-        "this broker does not tell its super.users and allow.everyone.if.no.acl.found: only the ACLs are checked",
+        "this broker does not report its super.users and allow.everyone.if.no.acl.found: only the ACLs are checked",
     );
     AccessStatus {
         has_authorizer: true,

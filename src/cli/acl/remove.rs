@@ -30,7 +30,7 @@ pub(crate) struct Options {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     if options.filter.is_open() {
-        bail!("say which ACLs to remove, for example with --principal USER or --topic NAME");
+        bail!("specify which ACLs to remove, for example with --principal USER or --topic NAME");
     }
     let mut client = options.reporting.connect.client()?;
     let acls = options.filter.find(&mut client, Reach::Named).await?;
@@ -62,7 +62,7 @@ async fn remove(client: &mut Client, acls: &[Acl]) -> Result<()> {
     };
     let answer = client.call_any(&request).await?;
     for (acl, result) in acls.iter().zip(&answer.decode()?.filter_results) {
-        let what = || format!("remove \"{acl}\"");
+        let what = || format!("cannot remove \"{acl}\"");
         told(result.error_code, result.error_message.as_deref()).with_context(what)?;
         for matched in &result.matching_acls {
             told(matched.error_code, matched.error_message.as_deref()).with_context(what)?;

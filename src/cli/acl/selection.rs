@@ -76,24 +76,24 @@ impl Selection {
     /// Each principal with each host, operation and resource.
     pub(super) fn spelled_out(&self) -> Result<Vec<Acl>> {
         if self.principals().next().is_none() {
-            bail!("say who, with --allow USER or --deny USER");
+            bail!("no user is given: add --allow USER or --deny USER");
         }
         if self.resources().next().is_none() {
-            bail!("say on what, with --topic, --group, --transactional-id or --cluster");
+            bail!("no resource is given: add --topic, --group, --transactional-id or --cluster");
         }
         if self.operation.is_empty() && !self.has_role() {
-            bail!("say what, with --operation, --producer or --consumer");
+            bail!("no operation is given: add --operation, --producer or --consumer");
         }
         let hosts = self.hosts()?;
         let (mut acls, mut size) = (BTreeSet::new(), 0);
         for (resource_type, pattern_type, name) in self.resources() {
             check_name(pattern_type, name)?;
             if resource_type == ResourceType::Topic && name.contains(',') {
-                bail!("no topic has a comma in its name: repeat --topic for each of {name}");
+                bail!("a topic name cannot contain a comma: repeat --topic for each of {name}");
             }
             let operations = self.operations(resource_type);
             if operations.is_empty() {
-                bail!("--group goes with --consumer, and --transactional-id with --producer");
+                bail!("--group needs --consumer, and --transactional-id needs --producer");
             }
             for operation in operations {
                 words::check_fit(operation, resource_type)?;
@@ -162,7 +162,7 @@ impl Selection {
             if host != WILDCARD && host.parse::<IpAddr>().is_err() && host.parse::<IpNet>().is_err()
             {
                 bail!(
-                    "--host {host}: ACLs know clients by address; give one such as 10.0.0.7, or a range such as 10.0.0.0/24"
+                    "--host {host}: ACLs match clients by IP address; give one such as 10.0.0.7, or a range such as 10.0.0.0/24"
                 );
             }
         }
@@ -209,7 +209,7 @@ impl Selection {
 fn check_name(pattern: PatternType, name: &str) -> Result<()> {
     if name.ends_with(WILDCARD) && (name != WILDCARD || pattern == PatternType::Prefixed) {
         bail!(
-            "{name} would match only names with that star in them: give the beginning of the names with --prefixed, or * alone without it"
+            "{name} would match only names with a literal * in them: give the prefix with --prefixed, or * alone without it"
         );
     }
     Ok(())

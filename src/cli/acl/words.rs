@@ -21,7 +21,7 @@ pub(super) fn principal(text: &str) -> Result<String, &'static str> {
         return Err("expected a user's name, or * for everybody");
     }
     if name.trim() != name {
-        return Err("the blank would be part of the name: leave it out");
+        return Err("the space would be part of the name: leave it out");
     }
     // The subject of a certificate has commas too.
     if name == text && name.contains(',') && !name.contains('=') {
@@ -74,7 +74,7 @@ pub(super) fn check_fit(operation: Operation, kind: ResourceType) -> Result<()> 
     };
     if operation != All && !possible.contains(&operation) {
         bail!(
-            "{operation} is no operation on a {kind}; these are: {}",
+            "{operation} is not an operation on a {kind}; the valid operations are: {}",
             joined(possible)
         );
     }

@@ -57,7 +57,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         };
         ensure!(
             waiting.pause(&reason).await,
-            "the time of --within has passed ({reason}). The restore goes on: repeat this command to wait for it, or delete {name} to cancel it"
+            "the --within timeout has expired ({reason}). The restore continues: repeat this \
+             command to wait for it, or delete {name} to cancel it"
         );
     }
     // Deleting the topic also ends its restore.

@@ -47,7 +47,7 @@ pub(super) async fn list(reporting: Reporting) -> Result<()> {
     };
     anyhow::ensure!(
         status.configured || status.url.is_none(),
-        "the broker in charge runs an older release: use `ottla cluster restore --list`"
+        "the broker that manages backups runs an older release: use `ottla cluster restore --list`"
     );
     print(
         &Listed {

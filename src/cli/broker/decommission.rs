@@ -88,7 +88,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         return Err(refusal);
     }
     say(&format!(
-        "the replicas of broker {id} move to others: {summary}"
+        "the replicas of broker {id} are moving to other brokers: {summary}"
     ));
     if options.wait {
         wait(&mut client, id).await?;
@@ -96,7 +96,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             unthrottle(&mut client, finished).await?;
         }
         say(&format!(
-            "broker {id} has left the cluster, and its node ends: its data are not needed any more"
+            "broker {id} has left the cluster, and its node exits: its data is no longer needed"
         ));
     } else if is_throttled {
         say(&format!(

@@ -139,7 +139,7 @@ impl Report for Described {
         let Some(directories) = &self.directories else {
             return writeln!(
                 out,
-                "\nit does not answer, or not to this user: what lies on its disks is not known"
+                "\nthe broker's disk usage is unknown, because it does not answer or this user lacks permission"
             );
         };
         writeln!(out)?;

@@ -64,7 +64,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         let staying: Vec<_> = staying.map(|(index, _)| *index).collect();
         if !staying.is_empty() {
             say(&format!(
-                "{name}, partitions {}: no other replica is in sync to take over",
+                "{name}, partitions {}: no other replica is in sync to become the leader",
                 joined(&staying)
             ));
         }

@@ -63,7 +63,7 @@ impl BadDirectory {
             State::Full => Problem::new(
                 Code::DiskFull,
                 format!(
-                    "the disk of {path} on broker {broker} is full: free some room, or shorten what topics keep"
+                    "the disk of {path} on broker {broker} is full: free some space, or lower the retention of its topics"
                 ),
             ),
             State::Failed => Problem::new(

@@ -76,7 +76,10 @@ impl Enforcement {
         )?;
         if !self.incomplete_nodes.is_empty() {
             let nodes = joined(&self.incomplete_nodes);
-            writeln!(out, "There were more than node {nodes} remembers.")?;
+            writeln!(
+                out,
+                "The list is incomplete, because there were more denials than node {nodes} can keep."
+            )?;
         }
         for Unasked { node, reason } in &self.unasked_nodes {
             writeln!(out, "Node {node} could not be asked: {}", printable(reason))?;

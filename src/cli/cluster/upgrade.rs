@@ -21,7 +21,7 @@ use crate::output::{Report, print};
 const UPGRADE: i8 = 1;
 
 const REPLICATION_DENIED: &str = "replication would be denied (ClusterAction): restart the nodes with --secret-file, or with \
-     their principal in super.users; --force upgrades all the same";
+     their principal in super.users; --force upgrades anyway";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -58,7 +58,9 @@ pub(crate) async fn levels(client: &mut Client) -> Result<(i16, i16)> {
     answer.check(versions.error_code)?;
     let mut supported = versions.supported_features.iter();
     let Some(supported) = supported.find(|feature| feature.name == FEATURE) else {
-        bail!("the broker asked has no {FEATURE}: it is not one of ottla");
+        bail!(
+            "the broker does not report the feature {FEATURE}, so it is not an ottla broker: check --bootstrap"
+        );
     };
     let mut finalized = versions.finalized_features.iter();
     let finalized = finalized.find(|feature| feature.name == FEATURE);

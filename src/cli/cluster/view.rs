@@ -219,7 +219,12 @@ impl View {
                 let message = format!("{} of {wanted} brokers are live", self.live_brokers);
                 Some(Problem::new(Code::BrokerDown, message).affecting("broker", &fenced))
             }
-            _ => of_ids(Code::BrokerDown, "fenced: broker", "broker", &fenced),
+            _ => of_ids(
+                Code::BrokerDown,
+                "down or fenced: broker",
+                "broker",
+                &fenced,
+            ),
         });
         if let Some(quorum) = self.quorum.as_ref().filter(|it| it.leader().is_some()) {
             // Stopping another voter now could cost the majority.
@@ -474,7 +479,7 @@ mod tests {
         let missing = view(true, None, counts).verdict(None).missing.join("; ");
         assert_eq!(
             missing,
-            "fenced: broker 2; the metadata quorum has no leader; partitions without a leader: 3; \
+            "down or fenced: broker 2; the metadata quorum has no leader; partitions without a leader: 3; \
              under-replicated partitions: 4"
         );
     }

@@ -198,7 +198,7 @@ impl Found {
                 ""
             };
             say(&format!(
-                "stopped after {searched} records: {longer}go on with --resume {resume}"
+                "stopped after {searched} records: {longer}continue with --resume {resume}"
             ));
         } else if self.records.is_empty() && !self.is_obstructed() {
             say(&format!("no match in {searched} records"));
@@ -247,7 +247,7 @@ fn partitions(options: &Options, metadata: &Metadata) -> Result<(Vec<i32>, Vec<i
         .find(|wanted| !all.contains_key(wanted))
     {
         bail!(
-            "topic {topic} has {} partitions, none numbered {wanted}",
+            "topic {topic} has {} partitions, numbered from 0, so there is no partition {wanted}",
             all.len()
         );
     }
@@ -474,7 +474,7 @@ impl Search<'_> {
         }
         let fetched = self.client.ask_brokers(self.options.topics(), ask).await?;
         let metadata = self.client.metadata(self.options.topics()).await;
-        self.metadata = metadata.context("find the leaders")?;
+        self.metadata = metadata.context("cannot find the partition leaders")?;
         Ok(fetched)
     }
 }

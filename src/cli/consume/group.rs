@@ -20,8 +20,9 @@ impl Options {
             StartAt::Start => Ok(At::Earliest),
             StartAt::End => Ok(At::Latest),
             _ => bail!(
-                "with --group, reading goes on from the group's offsets: --offset can only be start or end, for \
-                 partitions without one; `ottla group reset-offsets` moves the others"
+                "with --group, reading continues from the group's offsets: --offset can only be \
+                 start or end, for partitions without one; `ottla group reset-offsets` moves the \
+                 others"
             ),
         }
     }
@@ -46,7 +47,7 @@ pub(super) async fn run(
     let outcome = read(&mut reader, &mut session, printer, &mut signals).await;
     let finished = tokio::select! {
         finished = session.finish(&mut reader) => finished,
-        () = signals.next() => bail!("left without a last commit, as told"),
+        () = signals.next() => bail!("interrupted before the final offset commit was confirmed; the last records may be read again"),
     };
     // Why reading ended comes first; what remains is told as well.
     match (outcome, finished) {

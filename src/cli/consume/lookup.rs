@@ -28,7 +28,7 @@ pub(super) async fn span(
     let mut ask = async |at| {
         let offsets = client.all_offsets(&key, at, isolation).await?;
         let mut offsets = offsets.into_values().flatten();
-        offsets.next().context("the broker names no offset")
+        offsets.next().context("the broker returned no offset")
     };
     Ok(Span {
         start: ask(At::Earliest).await?,

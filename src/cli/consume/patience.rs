@@ -16,7 +16,7 @@ impl Patience {
         let now = clock::mono();
         let since = *self.0.get_or_insert(now);
         if now.since(since) >= limit {
-            bail!("gave up after {} s: {why}", limit.as_secs());
+            bail!("timed out after {} s: {why}", limit.as_secs());
         }
         Ok(())
     }

@@ -139,7 +139,7 @@ impl Worker<'_> {
             // Another round would get the released records again, until they reach their delivery limit.
             if self.options.release && self.last_loan.is_some() {
                 say(
-                    "each released record has used up one delivery, and is dead if that was its last",
+                    "each released record has used up one delivery attempt, and is not delivered again if that was its last",
                 );
                 break;
             }

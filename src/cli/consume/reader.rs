@@ -339,7 +339,7 @@ impl Reader {
                 let next = next_position(bytes, wanted.position);
                 if next == wanted.position {
                     bail!(
-                        "{wanted} at offset {next}: {} bytes hold no whole batch",
+                        "{wanted} at offset {next}: the {} bytes that the broker returned contain no complete batch",
                         bytes.len()
                     );
                 }
@@ -484,7 +484,7 @@ fn find<'w>(
 /// The log was cut, or is another one.
 pub(super) fn say_moved((topic, index): &Key, from: i64, to: i64) {
     say(&format!(
-        "warning: offset {from} of {topic}-{index} is gone, going on at {to}"
+        "warning: offset {from} of {topic}-{index} no longer exists; continuing at offset {to}"
     ));
 }
 

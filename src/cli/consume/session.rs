@@ -214,8 +214,8 @@ impl Session {
         match committed {
             Ok(outcome) => outcome,
             Err(_) => bail!(
-                "group {}: the last offsets could not be committed; what was printed since the \
-                 last commit will be read again",
+                "group {}: the last offsets could not be committed within --timeout; records \
+                 printed since the last commit will be read again",
                 self.terms.group
             ),
         }
@@ -418,7 +418,7 @@ impl Session {
         let topics = topics.map(|(name, indexes)| format!("{name}:{}", indexes.join(",")));
         match topics.collect::<Vec<_>>().join(" ") {
             none if none.is_empty() => say(&format!(
-                "group {group}: no partition for this member now, others read them all"
+                "group {group}: no partition for this member now, because all are assigned to other members"
             )),
             topics => say(&format!("group {group}: reading {topics}")),
         }
@@ -520,7 +520,7 @@ impl Session {
         self.settle_patience();
         self.told = None;
         say(&format!(
-            "warning: group {} took this member for dead and gave its partitions away; what was \
+            "warning: group {} has removed this member and reassigned its partitions; records \
              printed since the last commit may be read again",
             self.terms.group
         ));

@@ -95,7 +95,7 @@ impl<'a> Site<'a> {
             }
             Some(Login::Token(token)) => request.bearer_auth(token.expose()),
             Some(Login::Node(_)) => {
-                bail!("HTTP does not take --secret-file: give --user or --token-file")
+                bail!("HTTP does not accept --secret-file: give --user or --token-file")
             }
         };
         let response = request

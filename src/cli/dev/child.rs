@@ -40,8 +40,9 @@ impl Child {
     ) -> Result<Self> {
         let log = home.join(format!("node-{id}.log"));
         let opened = OpenOptions::new().create(true).append(true).open(&log);
-        let opened = opened.with_context(|| format!("open {}", log.display()))?;
-        let program = std::env::current_exe().context("find the program that runs")?;
+        let opened = opened.with_context(|| format!("cannot open {}", log.display()))?;
+        let program =
+            std::env::current_exe().context("cannot find the path of the running executable")?;
         let mut command = Command::new(program);
         for name in ignored_variables {
             command.env_remove(name);
@@ -61,7 +62,7 @@ impl Child {
             // Ctrl-C goes to this process alone, which asks its nodes to end.
             .process_group(0)
             .spawn()
-            .with_context(|| format!("start node {id}"))?;
+            .with_context(|| format!("cannot start node {id}"))?;
         let output = process.stdout.take();
         let node = Self { id, process, log };
         if let Some(output) = output {

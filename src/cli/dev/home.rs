@@ -30,7 +30,7 @@ impl Home {
         } else {
             fs::create_dir_all(&path)
         };
-        made.with_context(|| format!("create {}", path.display()))?;
+        made.with_context(|| format!("cannot create {}", path.display()))?;
         Ok(Self { path, is_temporary })
     }
 
@@ -43,7 +43,7 @@ impl Home {
         let file = self.path.join(PORTS);
         let text = match fs::read_to_string(&file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-            text => text.with_context(|| format!("read {}", file.display()))?,
+            text => text.with_context(|| format!("cannot read {}", file.display()))?,
         };
         let Ok(mut ports) = text
             .lines()
@@ -51,7 +51,7 @@ impl Home {
             .collect::<Result<Vec<u16>, _>>()
         else {
             bail!(
-                "{} does not hold a port in each line: was it changed?",
+                "{} is damaged: each line must contain one port number",
                 file.display()
             );
         };
@@ -59,17 +59,17 @@ impl Home {
         if count < ports.len() {
             // The others would wait for a majority of more nodes than there are.
             bail!(
-                "{} holds {} nodes: start as many",
+                "{} holds {} nodes: start at least that many, or use another data directory",
                 self.path.display(),
                 ports.len()
             );
         }
-        ports.extend(free_ports(count - ports.len()).context("find free ports")?);
+        ports.extend(free_ports(count - ports.len()).context("cannot find free ports")?);
         // A node alone has no quorum listener, and can be joined by others later.
         if count > 1 {
             let lines: Vec<_> = ports.iter().map(|port| format!("{port}\n")).collect();
             fs::write(&file, lines.concat())
-                .with_context(|| format!("write {}", file.display()))?;
+                .with_context(|| format!("cannot write {}", file.display()))?;
         }
         let peers = (1..)
             .zip(&ports)

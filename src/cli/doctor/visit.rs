@@ -128,7 +128,7 @@ pub(super) async fn note_failure(
             "correct the name, or add it to the DNS or to /etc/hosts; brokers take theirs from advertised.listeners",
         ),
         ClientError::Connect { cause, .. } => {
-            notes.find(check, format!("{subject} accepts no connection: {cause}"), cure);
+            notes.find(check, format!("{subject} does not accept connections: {cause}"), cure);
         }
         ClientError::Tls { reason, .. } => notes.find(
             Check::Certificates,
@@ -185,7 +185,7 @@ async fn ask<T: DeserializeOwned>(client: &mut Client, name: &'static str) -> Re
     let Some(json) = result.configs.first().and_then(|one| one.value.as_deref()) else {
         bail!("the broker does not report this; it is Apache Kafka or an older release of ottla");
     };
-    serde_json::from_str(json).context("read the broker's report")
+    serde_json::from_str(json).context("cannot parse the broker's report")
 }
 
 /// The replication factor of new topics, as the broker would choose it.

@@ -101,7 +101,7 @@ async fn delete(client: &mut Client, group: &str) -> Result<Outcome> {
     let answer = client.call_coordinator(group, &request).await?;
     let response = answer.decode()?;
     let Some(result) = response.results.first() else {
-        bail!("the coordinator's answer leaves it out");
+        bail!("the group is missing from the coordinator's response");
     };
     let code = match result.error_code {
         // The try before was carried out, and its answer was that it may not have been.

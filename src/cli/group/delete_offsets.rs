@@ -123,8 +123,12 @@ fn failure(deleted: &Deleted) -> Option<String> {
     let has = |code: ErrorCode| errors.contains(&code.name());
     let group = &deleted.group;
     let failed = errors.len();
-    let stay =
-        (failed > 0).then(|| format!("{failed} of {} offsets stay", deleted.partitions.len()))?;
+    let stay = (failed > 0).then(|| {
+        format!(
+            "{failed} of {} offsets were not deleted",
+            deleted.partitions.len()
+        )
+    })?;
     let are_read = has(ErrorCode::GroupSubscribedToTopic).then(|| {
         format!(
             ": members of the group read the topic; `ottla group describe {group} --members` \
@@ -133,8 +137,8 @@ fn failure(deleted: &Deleted) -> Option<String> {
     });
     let are_gone = has(ErrorCode::UnknownTopicOrPartition).then(|| {
         format!(
-            ": in a topic that exists no more they go with the group \
-             (`ottla group delete {group}`), or after offsets.retention.minutes"
+            ": the offsets of a deleted topic are removed with the group (`ottla group delete \
+             {group}`), or after offsets.retention.minutes"
         )
     });
     Some(
@@ -224,7 +228,10 @@ mod tests {
         assert_eq!(failure(&deleted(&[None])), None);
         let gone = Some(ErrorCode::UnknownTopicOrPartition);
         let said = failure(&deleted(&[None, gone, gone])).unwrap();
-        assert!(said.starts_with("2 of 3 offsets stay"), "{said}");
+        assert!(
+            said.starts_with("2 of 3 offsets were not deleted"),
+            "{said}"
+        );
         assert!(said.contains("ottla group delete g"), "{said}");
         let read = Some(ErrorCode::GroupSubscribedToTopic);
         let said = failure(&deleted(&[read])).unwrap();

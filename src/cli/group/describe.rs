@@ -267,7 +267,9 @@ async fn ends(client: &mut Client, keys: &[(String, i32)]) -> BTreeMap<(String, 
     let level = Isolation::ReadUncommitted;
     let asked = client.offsets_now(keys, At::Latest, level).await;
     if let Some(error) = asked.failure {
-        say(&format!("warning: not every lag is known: {error}"));
+        say(&format!(
+            "warning: the lag of some partitions is unknown: {error}"
+        ));
     }
     let ends = asked.answers.into_iter().map(|(key, found)| {
         let end = found.map_err(Some);

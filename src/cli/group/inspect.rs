@@ -98,7 +98,7 @@ pub(super) async fn share_group(client: &mut Client, group: &str) -> Result<Opti
         answer => answer?,
     };
     let Some(found) = answer.decode()?.groups.pop() else {
-        bail!("the coordinator's answer leaves it out");
+        bail!("the group is missing from the coordinator's response");
     };
     match found.error_code {
         ErrorCode::None => Ok(Some(Group::of_share(found))),
@@ -119,7 +119,7 @@ async fn consumer_group(client: &mut Client, group: &str) -> Result<Option<Group
     };
     let response = answer.decode()?;
     let Some(found) = response.groups.into_iter().next() else {
-        bail!("the coordinator's answer leaves it out");
+        bail!("the group is missing from the coordinator's response");
     };
     match found.error_code {
         ErrorCode::None => Ok(Some(Group::of_consumers(found))),
@@ -136,7 +136,7 @@ async fn classic_group(client: &mut Client, group: &str) -> Result<Option<Group>
     let answer = client.call_coordinator(group, &request).await?;
     let response = answer.decode()?;
     let Some(found) = response.groups.into_iter().next() else {
-        bail!("the coordinator's answer leaves it out");
+        bail!("the group is missing from the coordinator's response");
     };
     match found.error_code {
         // How brokers before version 6 say that there is none.

@@ -36,7 +36,9 @@ pub(super) async fn of_groups(
         ends.extend(answers.filter_map(|(key, found)| Some((key, found.ok()?.offset?))));
     }
     if let Some(error) = failure {
-        say(&format!("warning: not every lag is known: {error}"));
+        say(&format!(
+            "warning: the lag of some partitions is unknown: {error}"
+        ));
     }
     let lags = committed.into_iter();
     lags.filter_map(|(group, offsets)| Some((group, total(&offsets, &ends)?)))

@@ -100,7 +100,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         !wanted.is_empty() && groups.iter().any(|one: &Listed| said(one).is_empty())
     };
     if lacks(&options.state, |one| &one.state) || lacks(&options.types, |one| &one.group_type) {
-        bail!("a broker is too old to say the states or types of groups: leave the filter out");
+        bail!("a broker is too old to report the states or types of groups: leave the filter out");
     }
     let is_wanted = |wanted: &[&str], said: &str| {
         wanted.is_empty() || wanted.iter().any(|one| one.eq_ignore_ascii_case(said))

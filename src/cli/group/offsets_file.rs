@@ -59,7 +59,7 @@ pub(super) fn parse(bytes: &[u8], group: &str) -> Result<OffsetsFile> {
     match (own.is_empty(), others.as_slice()) {
         (_, []) => {}
         (true, [other]) => file.remarks.push(format!(
-            "the offsets of group {other} are taken for group {group}"
+            "the offsets of group {other} are used for group {group}"
         )),
         (true, _) => bail!(
             "it has offsets of several groups ({}), but none of {group}",

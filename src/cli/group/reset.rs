@@ -213,7 +213,7 @@ fn of_all_topics(committed: &CommittedOffsets, metadata: &Metadata) -> BTreeSet<
             chosen.insert((topic.clone(), *partition));
         } else {
             say(&format!(
-                "warning: {topic}-{partition} does not exist any more, its offset stays"
+                "warning: {topic}-{partition} does not exist any more, so its offset is not changed"
             ));
         }
     }
@@ -228,7 +228,9 @@ fn of_scopes(scopes: &[TopicScope], metadata: &Metadata) -> Result<BTreeSet<(Str
         for wanted in scope.partitions.iter().flatten() {
             if !topic.partitions.contains_key(wanted) {
                 let count = topic.partitions.len();
-                bail!("topic {name} has {count} partitions, none numbered {wanted}");
+                bail!(
+                    "topic {name} has {count} partitions, numbered from 0, so there is no partition {wanted}"
+                );
             }
         }
         let wanted = topic
@@ -305,8 +307,8 @@ async fn execute(client: &mut Client, reset: &mut Reset) -> Result<()> {
         let code = code.copied().unwrap_or(ErrorCode::UnknownServerError);
         if matches!(code, ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup) {
             bail!(
-                "group {0} has got members meanwhile: stop them first; \
-                 `ottla group describe {0} --members` shows them",
+                "group {0} has gained members in the meantime: stop them first; `ottla group \
+                 describe {0} --members` shows them",
                 reset.group
             );
         }
@@ -327,8 +329,8 @@ impl PartitionReset {
         } = self;
         if let Some(asked) = self.asked {
             say(&format!(
-                "warning: offset {asked} of {topic}-{partition} is outside of the log, \
-                 which spans {start} to {end}; {after} is taken"
+                "warning: offset {asked} of {topic}-{partition} is outside of the log, which \
+                 spans {start} to {end}; using {after} instead"
             ));
         }
     }

@@ -89,7 +89,7 @@ pub(crate) async fn partitions(client: &mut Client, group: &str) -> Result<Share
     };
     let answer = client.call_coordinator(group, &request).await?;
     let found = answer.decode()?.groups.pop();
-    let found = found.context("the coordinator's answer leaves the group out")?;
+    let found = found.context("the group is missing from the coordinator's response")?;
     told(found.error_code, found.error_message.as_deref())?;
     let mut partitions = SharePartitions::new();
     for topic in &found.topics {

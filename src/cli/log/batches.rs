@@ -175,7 +175,7 @@ pub(super) fn dump(
         let header = BatchHeader::decode(&batch).with_context(at)?;
         let batch_size = u64::try_from(header.size())?;
         if batch_size > left {
-            bail!("the batch at position {position} is cut: {left} of {batch_size} bytes");
+            bail!("the batch at position {position} is truncated: {left} of {batch_size} bytes");
         }
         read_up_to(&mut input, &mut batch, header.size() - HEADER_SIZE)?;
         let view = BatchView::parse(&batch).with_context(at)?;

@@ -69,7 +69,7 @@ impl Line for AbortedLine {
 pub(super) fn aborted(bytes: &[u8], sink: &mut Sink) -> Result<()> {
     let entries = AbortedTransaction::decode_all(bytes);
     for entry in
-        entries.context("the index is damaged; the node makes it anew when it opens the log")?
+        entries.context("the index is damaged; the node rebuilds it when it opens the log")?
     {
         sink.line(&AbortedLine {
             producer_id: entry.producer_id.get(),

@@ -206,12 +206,12 @@ impl Repairs {
             ),
             (
                 has(State::Lost),
-                "consumers stop at lost offsets until you give them up with `ottla log repair --skip-lost`",
+                "consumers stop at lost offsets until you skip them with `ottla log repair --skip-lost`",
             ),
             (
                 is_waiting,
-                "a repair waits for a replica that has not answered: start its broker, or give up the missing offsets \
-                 with --skip-lost --force",
+                "a repair waits for a replica that has not answered: start its broker, or skip \
+                 the missing offsets with --skip-lost --force",
             ),
             (
                 has(State::Conflict),

@@ -167,7 +167,7 @@ pub(super) fn journal(bytes: &[u8], sink: &mut Sink) -> Result<()> {
     match body.get(end..) {
         None | Some([]) => Ok(()),
         Some(rest) => bail!(
-            "{} bytes after the last whole record are a torn tail",
+            "{} bytes after the last complete record are a torn tail (an incomplete write)",
             rest.len()
         ),
     }
@@ -274,6 +274,6 @@ pub(super) fn partition_metadata(bytes: &[u8], sink: &mut Sink) -> Result<()> {
 }
 
 pub(super) fn clean_shutdown(bytes: &[u8], sink: &mut Sink) -> Result<()> {
-    let epoch = marker::decode(bytes).context("this is not a marker of a clean stop")?;
+    let epoch = marker::decode(bytes).context("this is not a valid clean-shutdown marker")?;
     property(sink, "brokerEpoch", Some(epoch.to_string()))
 }

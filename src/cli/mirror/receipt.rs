@@ -11,7 +11,8 @@ use super::{besides_topics, counted, write_remarks};
 use crate::confirm;
 use crate::output::{Report, Table, joined, optional, printable};
 
-pub(super) const STILL_WRITTEN: &str = "the cluster that is to follow has accepted more records since the check, so nothing was changed: stop its producers, and run the command again";
+pub(super) const STILL_WRITTEN: &str = "the future standby cluster has accepted more records since the check, so nothing was \
+     changed: stop its producers, and run the command again";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {

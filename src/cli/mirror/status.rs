@@ -132,7 +132,7 @@ async fn wait(
         };
         if !waiting.pause(&reason).await {
             return Ok(Some(format!(
-                "the time of --within has passed, and {reason}"
+                "the --within timeout has expired, and {reason}"
             )));
         }
         match ask(client, options).await {

@@ -151,7 +151,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         let receipt = repeat(&mut there, back, &order, options.within)
             .await
             .context(
-                "the other cluster cannot follow this one. It speaks for itself in what follows, so \"here\", \"this\" and \"local\" mean the other cluster",
+                "the other cluster cannot follow this one. The following error comes from that \
+                 cluster, so \"here\", \"this\" and \"local\" mean the other cluster",
             )?;
         anyhow::Ok(Some(Outcome {
             mirror: back,

@@ -111,7 +111,7 @@ impl Verification<'_> {
             let piece = send(client, self.mirror, &order)
                 .await?
                 .compared
-                .context("the broker has compared nothing")?;
+                .context("the broker returned no result of the comparison")?;
             self.equal_records += piece.equal;
             (from, goal, different, first) = (
                 piece.next,

@@ -52,7 +52,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if let Some(id) = options.id {
         if !brokers.contains_key(&id) {
             bail!(
-                "node {id} is not live; these are: {}",
+                "node {id} is not live; the live nodes are: {}",
                 joined(&brokers.keys().collect::<Vec<_>>())
             );
         }

@@ -209,9 +209,7 @@ impl Decoder {
             .with_context(|| format!("line {line}"))?;
         if let Some(names) = unknown(&fields) {
             self.warn(Doubt::UnknownFields, || {
-                format!(
-                    "line {line}: a record has no place for {names}, so such fields are not sent"
-                )
+                format!("line {line}: fields that are not part of a record are not sent: {names}")
             });
         }
         let timestamp = given.timestamp.map(WallMillis::as_millis);
@@ -459,7 +457,10 @@ mod tests {
     fn a_consumed_record_with_an_added_field_is_sent_with_a_warning() {
         let decoded = decode(&format!("{CONSUMED},\"note\":1}}")).unwrap();
         assert!(matches!(decoded.entries[..], [Entry::Record(_)]));
-        assert!(decoded.warnings[0].starts_with("line 1: a record has no place for `note`"));
+        assert!(
+            decoded.warnings[0]
+                .starts_with("line 1: fields that are not part of a record are not sent: `note`")
+        );
     }
 
     #[test]

@@ -113,7 +113,7 @@ pub(super) fn read(
         };
         let read = match given {
             Some(given) => lines(given.as_slice(), ends, &mut Decoder::new(decoding), sink)
-                .context("read the input"),
+                .context("cannot read the input"),
             None => {
                 check(&files, ends, &decoding).and_then(|()| read_all(&files, ends, decoding, sink))
             }
@@ -137,7 +137,8 @@ fn check(files: &[PathBuf], ends: Ends, decoding: &Decoding) -> Result<()> {
 fn read_all(files: &[PathBuf], ends: Ends, decoding: Decoding, sink: &mut Sink<'_>) -> Result<()> {
     let decoder = &mut Decoder::new(decoding);
     if files.is_empty() {
-        return lines(io::stdin().lock(), ends, decoder, sink).context("read the standard input");
+        return lines(io::stdin().lock(), ends, decoder, sink)
+            .context("cannot read the standard input");
     }
     for file in files {
         let read = if file == Path::new("-") {
@@ -146,7 +147,7 @@ fn read_all(files: &[PathBuf], ends: Ends, decoding: Decoding, sink: &mut Sink<'
             let opened = File::open(file).map_err(Into::into);
             opened.and_then(|file| lines(file, ends, decoder, sink))
         };
-        read.with_context(|| format!("read {}", file.display()))?;
+        read.with_context(|| format!("cannot read {}", file.display()))?;
     }
     Ok(())
 }

@@ -94,7 +94,7 @@ impl Sender {
                 .contains_key(&partition)
         {
             bail!(
-                "topic {} has {count} partitions, none numbered {partition}",
+                "topic {} has {count} partitions, numbered from 0, so there is no partition {partition}",
                 sending.topic
             );
         }
@@ -206,7 +206,7 @@ impl Sender {
         let mut chosen = || self.chooser.choose(record.key, rand::random());
         let partition = match self.sending.partition {
             Some(partition) => partition,
-            None => i32::try_from(chosen()).context("partition number")?,
+            None => i32::try_from(chosen()).context("the partition number is out of range")?,
         };
         self.push_to(partition, record, now)?;
         Ok(partition)
@@ -356,7 +356,7 @@ impl Sender {
             .unwrap_or_default();
         if waited >= self.sending.delivery_timeout {
             bail!(
-                "partition {partition} took nothing for {} s: {why}",
+                "writing to partition {partition} timed out after {} s: {why}",
                 self.sending.delivery_timeout.as_secs()
             );
         }
@@ -393,7 +393,11 @@ impl Sender {
                     self.settle_one(&answer, now, source)?;
                 }
                 for partition in unanswered {
-                    self.retry(partition, &"the broker left it out of its answer", now)?;
+                    self.retry(
+                        partition,
+                        &"the partition is missing from the broker's response",
+                        now,
+                    )?;
                 }
                 Ok(())
             }

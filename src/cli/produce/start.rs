@@ -82,14 +82,17 @@ pub(super) async fn init_producer(
         }
         let checked = answer.check(response.error_code);
         if response.error_code == ErrorCode::ClusterAuthorizationFailed {
-            checked.context("this user may write to no topic")?;
+            checked.context("this user is not authorized to write to any topic")?;
         } else {
             checked?;
         }
         let id = ProducerId::from_wire(response.producer_id);
         let epoch = ProducerEpoch::from_wire(response.producer_epoch);
-        return id
-            .zip(epoch)
-            .ok_or_else(|| anyhow!("the broker gave producer id {}", response.producer_id));
+        return id.zip(epoch).ok_or_else(|| {
+            anyhow!(
+                "the broker returned an invalid producer id or epoch (producer id {})",
+                response.producer_id
+            )
+        });
     }
 }

@@ -14,7 +14,7 @@ use ottla_wire::messages::end_txn::EndTxnRequest;
 use ottla_wire::messages::init_producer_id::InitProducerIdRequest;
 
 const UNKNOWN: &str =
-    "it is not known whether the transaction was committed; `ottla txn describe` tells";
+    "it is not known whether the transaction was committed; check with `ottla txn describe`";
 
 /// What the user asks of it.
 #[derive(Clone, Debug)]
@@ -50,7 +50,8 @@ impl Transaction {
         let producer = ProducerId::from_wire(response.producer_id)
             .zip(ProducerEpoch::from_wire(response.producer_epoch));
         Ok(Self {
-            producer: producer.context("the coordinator named no producer")?,
+            producer: producer
+                .context("the transaction coordinator returned no valid producer id")?,
             added: BTreeSet::new(),
             id,
         })

@@ -87,7 +87,8 @@ impl Store {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>),
         };
-        let entries = entries.with_context(|| format!("read {}", self.directory.display()))?;
+        let entries =
+            entries.with_context(|| format!("cannot read {}", self.directory.display()))?;
         let mut names: Vec<_> = entries
             .iter()
             .filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(ENDING)?.to_owned()))
@@ -171,14 +172,14 @@ impl Store {
         };
         write()
             .inspect_err(|_| drop(fs::remove_file(&draft)))
-            .with_context(|| format!("write {}", path.display()))
+            .with_context(|| format!("cannot write {}", path.display()))
     }
 }
 
 fn remove(path: &Path) -> Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        outcome => outcome.with_context(|| format!("remove {}", path.display())),
+        outcome => outcome.with_context(|| format!("cannot remove {}", path.display())),
     }
 }
 

@@ -63,7 +63,7 @@ pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
     let mut survivors = Vec::new();
     for file in &options.survivor {
         let name = file.display();
-        let bytes = crate::input_file::read(file).with_context(|| format!("read {name}"))?;
+        let bytes = crate::input_file::read(file).with_context(|| format!("cannot read {name}"))?;
         let (text, _, _) = encoding_rs::UTF_8.decode(&bytes);
         survivors.push(serde_json::from_str(&text).with_context(|| {
             format!("{name} is not the output of `ottla quorum recover --dry-run --json`")
@@ -85,7 +85,9 @@ pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
             report::write_findings(&report, &mut findings)?;
             say(&String::from_utf8_lossy(&findings));
             let question = match report.plan {
-                Some(_) => "Are all other voters stopped for good, and do you accept these losses?",
+                Some(_) => {
+                    "Are all other voters stopped permanently, and do you accept these losses?"
+                }
                 None => "Set this node's metadata aside?",
             };
             confirm::ask(question, "nothing was changed")?;

@@ -27,7 +27,7 @@ impl FromStr for Part {
         };
         if word.eq_ignore_ascii_case(USER) && name == Some("*") {
             return Err(
-                "quotas have no wildcard: default-user is each user without a quota of its own",
+                "quotas have no wildcard: default-user applies to each user without a quota of its own",
             );
         }
         let mut kinds = [USER, CLIENT_ID, IP].into_iter();
@@ -57,7 +57,7 @@ pub(super) fn of_parts(parts: &[Part]) -> Result<QuotaEntity> {
         }
     }
     if entity.ip.is_some() && parts.len() > 1 {
-        bail!("the quota of an address can't be combined with a user or a client id");
+        bail!("the quota of an address cannot be combined with a user or a client id");
     }
     Ok(entity)
 }

@@ -86,7 +86,8 @@ pub(super) async fn find(
 
     let answer = client.call_any(&request).await?;
     let response = answer.decode()?;
-    told(response.error_code, response.error_message.as_deref()).context("list the quotas")?;
+    told(response.error_code, response.error_message.as_deref())
+        .context("cannot list the quotas")?;
     let mut quotas = Vec::new();
     for entry in response.entries.iter().flatten() {
         let mut entity = QuotaEntity::default();

@@ -84,7 +84,7 @@ impl Limits {
             let fits = (key == QuotaKey::ConnectionCreationRate) == entity.ip.is_some();
             match limit {
                 Some(_) if !fits => bail!(
-                    "{} can't have a {}: --connections is for addresses, all others for users and client ids",
+                    "{} cannot have a {}: --connections is for addresses, all others for users and client ids",
                     Words(entity),
                     key.name()
                 ),
@@ -131,7 +131,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let answer = client.call_any(&request).await?;
     for entry in &answer.decode()?.entries {
         told(entry.error_code, entry.error_message.as_deref())
-            .with_context(|| format!("set the quotas of {}", Words(&entity)))?;
+            .with_context(|| format!("cannot set the quotas of {}", Words(&entity)))?;
     }
     let quotas = changes.iter();
     let quotas = quotas.map(|(key, Limit(limit))| Quota::new(&entity, key.name(), *limit));

@@ -84,7 +84,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     )?;
     if failed > 0 {
         bail!(
-            "{failed} of {all} partitions were refused after the plan was checked: `ottla reassign cancel` takes the others back"
+            "{failed} of {all} partitions were refused after the plan was checked: `ottla reassign cancel` cancels the other moves"
         );
     }
     moving.finish(&mut client, &targets).await
@@ -98,7 +98,7 @@ impl Moving {
                 .filter_map(|(name, obstacle)| {
                     let reason = match (obstacle.can_be_forced(), self.force) {
                         (true, true) => return None,
-                        (true, false) => format!("{obstacle} (--force moves it all the same)"),
+                        (true, false) => format!("{obstacle} (--force moves it anyway)"),
                         (false, _) => obstacle.to_string(),
                     };
                     Some((name, (obstacle.code(), reason)))
@@ -160,7 +160,9 @@ impl Moving {
             let (all, missed) = (targets.len(), outcomes.count(&["elsewhere", "absent"]));
             if missed > 0 {
                 bail!(
-                    "{missed} of {all} moves were cancelled, replaced or given up, or their topic was deleted: the nodes' logs say why, and the same command begins them again"
+                    "{missed} of {all} moves were cancelled, replaced or abandoned, or their \
+                     topic was deleted: the nodes' logs say why, and the same command starts them \
+                     again"
                 );
             }
         }

@@ -34,7 +34,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     say(if is_on {
         "the controller balances the brokers: `ottla reassign status` shows its moves"
     } else {
-        "the controller does not balance; moves that have begun go on"
+        "the controller does not balance the brokers; moves that have already started continue"
     });
     Ok(())
 }

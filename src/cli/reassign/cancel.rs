@@ -108,7 +108,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
     let (all, failed) = (outcomes.partitions.len(), outcomes.count(&["failed"]));
     if failed > 0 {
-        bail!("{failed} of {all} moves could not be taken back");
+        bail!("{failed} of {all} moves could not be cancelled");
     }
     Ok(())
 }

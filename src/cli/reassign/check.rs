@@ -23,7 +23,7 @@ pub(super) enum Obstacle {
     Twice(i32),
     #[error("there is no broker {0}: `ottla broker list` shows them")]
     NoBroker(i32),
-    #[error("broker {0} is being decommissioned: `ottla broker recommission {0}` takes that back")]
+    #[error("broker {0} is being decommissioned: `ottla broker recommission {0}` cancels that")]
     Decommissioned(i32),
     #[error("broker {0} has no working directory {1}: `ottla broker describe {0}` shows them")]
     NoDirectory(i32, String),
@@ -33,7 +33,7 @@ pub(super) enum Obstacle {
     Cordoned(String),
     #[error("broker {0} is fenced: start it first")]
     Fenced(i32),
-    #[error("{place} has {} free, and the plan brings it {}", bytes(*free), bytes(*needed))]
+    #[error("{place} has {} free, and the plan needs {} there", bytes(*free), bytes(*needed))]
     Full {
         place: String,
         free: u64,

@@ -99,7 +99,7 @@ pub(super) fn silent(dirs: &[LogDir], brokers: impl Iterator<Item = i32>) -> Vec
 pub(super) fn warn_of(silent: &[i32]) {
     for id in silent {
         say(&format!(
-            "broker {id} does not answer: if it was moving replicas between its directories, it goes on when it is back"
+            "broker {id} does not answer: if it was moving replicas between its directories, it continues when it is back"
         ));
     }
 }

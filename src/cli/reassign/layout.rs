@@ -136,10 +136,7 @@ impl Layout {
                 "broker {id} is being decommissioned"
             );
             // A move to it would not end.
-            ensure!(
-                !broker.is_fenced,
-                "broker {id} is not there: start it first"
-            );
+            ensure!(!broker.is_fenced, "broker {id} is fenced: start it first");
         }
         let places = self.brokers.iter().filter_map(|(id, broker)| {
             let room = if broker.is_decommissioned || (!only.is_empty() && !only.contains(id)) {

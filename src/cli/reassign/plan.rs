@@ -151,7 +151,7 @@ pub(crate) async fn without(
         layout.dirs.clear();
     }
     let targets = targets(&layout, &BTreeSet::new(), (None, Extent::Needed))
-        .with_context(|| format!("broker {id} can't leave"))?;
+        .with_context(|| format!("broker {id} cannot be decommissioned"))?;
     let plan = Plan::of(&layout, &targets, throttle);
     if let Some(Problem {
         topic,
@@ -161,7 +161,7 @@ pub(crate) async fn without(
     }) = plan.problems.first()
     {
         bail!(
-            "broker {id} can't leave: {topic}-{partition}: {message} (--force begins all the same)"
+            "broker {id} cannot be decommissioned: {topic}-{partition}: {message} (--force starts anyway)"
         );
     }
     Ok((topics, plan.summary()))
@@ -197,7 +197,7 @@ pub(super) fn targets(
     let moves = ottla_balance::plan(&layout.places(only)?, &movable, extent).map_err(|error| {
         let (topic, index) = name(error.partition);
         anyhow!(
-            "{topic}-{index}: {error}; brokers that are fenced, full, cordoned or decommissioned get none"
+            "{topic}-{index}: {error}; brokers that are fenced, full, cordoned or decommissioned get no new replicas"
         )
     })?;
     let targets = moves.into_iter().map(|one| {

@@ -104,7 +104,7 @@ impl PlanFile {
         let plan: Self = input_file::json(text)?;
         ensure!(
             plan.version == VERSION,
-            "its version is {}, and only {VERSION} is known",
+            "its version is {}, and only {VERSION} is supported",
             plan.version
         );
         let mut named = BTreeSet::new();
@@ -134,15 +134,15 @@ impl PlanFile {
         let name = path.display();
         ensure!(
             !path.exists(),
-            "{name} exists, and may be somebody's way back: remove it, or choose another name"
+            "{name} already exists, and may be the rollback plan of another reassignment: remove it, or choose another name"
         );
-        let file = fs::File::create_new(path).with_context(|| format!("create {name}"))?;
+        let file = fs::File::create_new(path).with_context(|| format!("cannot create {name}"))?;
         let mut file = io::BufWriter::new(file);
         serde_json::to_writer(&mut file, self)
             .map_err(io::Error::from)
             .and_then(|()| file.write_all(b"\n"))
             .and_then(|()| file.flush())
-            .with_context(|| format!("write {name}"))
+            .with_context(|| format!("cannot write {name}"))
     }
 }
 

@@ -169,7 +169,8 @@ impl Status {
             return match rate {
                 None => "nothing moves".to_owned(),
                 Some(rate) => format!(
-                    "nothing moves, and later moves are held to {rate} a second: `ottla reassign throttle --off` ends that"
+                    "nothing moves, and later moves are throttled to {rate} a second: `ottla \
+                     reassign throttle --off` removes the throttle"
                 ),
             };
         }
@@ -190,7 +191,7 @@ impl Status {
             let brokers: Vec<_> = brokers.into_iter().copied().collect();
             let (count, brokers) = (waiting.count(), joined(&brokers));
             parts.push(format!(
-                "{count} wait for broker {brokers}, which is not there and has their only records"
+                "{count} wait for broker {brokers}, which is unavailable and has the only copy of their records"
             ));
         }
         for id in self
@@ -198,7 +199,9 @@ impl Status {
             .iter()
             .filter(|id| self.moves.iter().any(|one| one.replicas.contains(id)))
         {
-            parts.push(format!("moves to broker {id} can't end until it is back"));
+            parts.push(format!(
+                "moves to broker {id} cannot finish until it is back"
+            ));
         }
         parts.join("; ")
     }

@@ -41,13 +41,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
         // Only here: a default of all brokers is meant to outlast a move.
         set_default(&mut client, None).await?;
         clear(&mut client).await?;
-        say("moves are not held back");
+        say("moves are not throttled");
         return Ok(());
     };
     let ongoing = moves::ongoing(&mut client).await?;
     let has_directories = Status::ask(&mut client, None).await?.has_directory_moves();
     if ongoing.is_empty() && !has_directories {
-        bail!("nothing moves, so there is nothing to hold back");
+        bail!("no reassignment is running, so there is nothing to throttle");
     }
     set(&mut client, &ongoing, has_directories, rate).await?;
     say(&format!(

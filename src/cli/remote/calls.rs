@@ -77,7 +77,8 @@ pub(crate) async fn run_job(
         };
         if !waiting.pause(&reason).await {
             bail!(
-                "the time of --within has passed, and {reason}; the {noun} was not cancelled, and `ottla remote status` will show it if it succeeds"
+                "the --within timeout has expired, and {reason}; the {noun} was not cancelled, \
+                 and `ottla remote status` will show it if it succeeds"
             );
         }
     }

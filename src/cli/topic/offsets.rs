@@ -52,7 +52,7 @@ impl FromStr for Time {
             "max-timestamp" | "-3" => At::MaxTimestamp,
             text => match moment_ms(text)? {
                 ms if ms >= 0 => At::TimestampMs(ms),
-                _ => return Err("a time before 1970 is no record's time".to_owned()),
+                _ => return Err("the time must not be before 1970".to_owned()),
             },
         }))
     }
@@ -111,7 +111,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let failed = report.partitions.iter().filter(|one| one.error.is_some());
     match failed.count() {
         0 => Ok(()),
-        failed => bail!("{failed} of {all} partitions gave no answer"),
+        failed => bail!("the offsets of {failed} of {all} partitions could not be read"),
     }
 }
 

@@ -80,7 +80,9 @@ pub(crate) fn partitions(
         for wanted in numbers {
             if !topic.partitions.contains_key(wanted) {
                 let count = topic.partitions.len();
-                bail!("topic {name} has {count} partitions, none numbered {wanted}");
+                bail!(
+                    "topic {name} has {count} partitions, numbered from 0, so there is no partition {wanted}"
+                );
             }
         }
         for index in topic.partitions.keys() {

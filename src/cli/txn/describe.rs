@@ -86,7 +86,7 @@ pub(super) async fn describe(client: &mut Client, id: &str) -> Result<Described>
     };
     let answer = client.call_coordinator(id, &request).await?;
     let state = answer.decode()?.transaction_states.pop();
-    let state = state.context("the coordinator's answer names no transactional id")?;
+    let state = state.context("the transactional id is missing from the coordinator's response")?;
     if state.error_code == ErrorCode::TransactionalIdNotFound {
         bail!(
             "there is no transactional id {}; `ottla txn list` shows them",

@@ -19,7 +19,7 @@ use crate::producer::{self, Producer};
 pub(super) async fn find(client: &mut Client, topics: &[String]) -> Result<Vec<Producer>> {
     let open = producer::list(client, topics, None).await;
     let mut open =
-        open.context("not every partition could be asked (--topic looks at some topics only)")?;
+        open.context("some partitions could not be queried (--topic limits the search to the topics that you name)")?;
     open.retain(|one| one.start_offset.is_some());
     let owners = owners(client, &open).await?;
     let mut unknown = open
@@ -52,7 +52,7 @@ pub(super) async fn owners(client: &mut Client, open: &[Producer]) -> Result<Vec
         async |client: &Client, metadata: &Metadata| list_whole(client, metadata, &request).await;
     let listed = client.ask_brokers(Topics::NONE, ask).await;
     for listed in
-        listed.context("not every coordinator could be asked, so it is not known what hangs")?
+        listed.context("cannot tell which transactions are hanging, because some coordinators could not be queried")?
     {
         let described = describe(client, &listed.transactional_id).await?;
         known.insert(

@@ -47,7 +47,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         let hashes = users.remove(name);
         for hash in hashes.iter().flatten() {
             let forgotten = forget(&mut client, name, *hash).await;
-            forgotten.with_context(|| format!("delete the user {name}"))?;
+            forgotten.with_context(|| format!("cannot delete the user {name}"))?;
         }
         outcomes = outcomes.with(name, hashes.map_or("absent", |_| "deleted"));
     }

@@ -60,7 +60,7 @@ pub(super) async fn create(CreateOptions { if_not_exists, new }: CreateOptions) 
         if if_not_exists {
             return new.report("exists");
         }
-        bail!("the user {name} exists; `ottla user passwd` gives it another password");
+        bail!("the user {name} already exists; `ottla user passwd` changes its password");
     }
     new.apply(&mut client, &[]).await?;
     new.report("created")
@@ -92,7 +92,7 @@ impl NewPassword {
         for (step, hash) in ScramHash::ALL.into_iter().filter(is_wanted).enumerate() {
             let set = alter(client, &upsertion(name, hash, &password)).await;
             set.with_context(|| match step {
-                0 => format!("set the password of {name}"),
+                0 => format!("cannot set the password of {name}"),
                 _ => unfinished(hash),
             })?;
         }
@@ -140,10 +140,10 @@ fn piped(input: impl std::io::Read) -> Result<Secret> {
     let mut bytes = Vec::new();
     let mut input = input.take(INPUT_BYTES_MAX as u64);
     let read = input.read_to_end(&mut bytes);
-    let count = read.context("read the new password from the standard input")?;
+    let count = read.context("cannot read the new password from the standard input")?;
     let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
     if is_malformed || count == INPUT_BYTES_MAX {
-        bail!("the standard input is no password: it is too long, or no text");
+        bail!("the standard input is not a valid password: it is too long, or is not text");
     }
     Ok(text.trim_end_matches(['\r', '\n']).to_owned().into())
 }

@@ -55,7 +55,10 @@ impl TokenLogin {
             .unwrap_or_default();
         let find = |key, option| settings.text(key).or_else(|| options.get(option).cloned());
         let need = |key, option| {
-            let reason = format!("a token endpoint needs it, or {option} in {}", jaas::KEY);
+            let reason = format!(
+                "a token endpoint needs this setting, or {option} in {}",
+                jaas::KEY
+            );
             find(key, option).ok_or_else(|| ConfigError::refused(key, reason))
         };
         let origin = match (settings.text(URL), settings.text(TOKEN)) {
@@ -76,7 +79,8 @@ impl TokenLogin {
                 })),
             },
             _ => {
-                let reason = format!("a login with OAUTHBEARER needs either it or {TOKEN}");
+                let reason =
+                    format!("a login with OAUTHBEARER needs either this setting or {TOKEN}");
                 return Err(ConfigError::refused(URL, reason));
             }
         };

@@ -88,7 +88,7 @@ impl<'a> Lookup<'a> {
         let text = self.text(key).unwrap_or_default();
         let known = security_keys::find(key).and_then(|key| key.normalise(&text).ok());
         let number = known.and_then(|text| text.parse::<i64>().ok());
-        let number = number.ok_or_else(|| conflict(key, format!("{text:?} is no number")))?;
+        let number = number.ok_or_else(|| conflict(key, format!("{text:?} is not a number")))?;
         Ok(number.max(0).unsigned_abs())
     }
 }

@@ -110,7 +110,7 @@ impl NodeConfig {
                 && !self.is_used(name)
         });
         let mut warnings: Vec<String> = astray
-            .map(|name| format!("{name} has no effect: it names no listener of this node, or no mechanism, in lower case"))
+            .map(|name| format!("{name} has no effect: its prefix must name a listener of this node, and any SASL mechanism, in lower case"))
             .collect();
         for listener in security.listeners.iter().chain([&security.quorum]) {
             warnings.extend(listener.sasl.unsupported.iter().map(|name| {

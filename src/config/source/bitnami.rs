@@ -58,7 +58,8 @@ impl Users {
         if names.len() != passwords.len() {
             let (names, passwords) = (names.len(), passwords.len());
             let reason = format!(
-                "needs one password for each of the {names} users in KAFKA_CLIENT_USERS, and has {passwords}: commas, semicolons and blanks separate them"
+                "needs one password for each of the {names} users in KAFKA_CLIENT_USERS, and has \
+                 {passwords}: commas, semicolons and spaces separate them"
             );
             return Err(ConfigError::refused("KAFKA_CLIENT_PASSWORDS", reason));
         }

@@ -39,10 +39,10 @@ pub enum ElectionError {
     #[error("the partition needs no election")]
     NotNeeded,
     /// The preferred replica is not in sync, or its broker is fenced or stops.
-    #[error("the preferred replica is not in sync, or its broker is away")]
+    #[error("the preferred replica is not in sync, or its broker is unavailable")]
     PreferredNotAvailable,
     /// No replica's broker is there.
-    #[error("the brokers of all replicas are away")]
+    #[error("the brokers of all replicas are unavailable")]
     NobodyAvailable,
     /// The election compares the replicas' logs, and they have not been described yet.
     #[error(

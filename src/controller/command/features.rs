@@ -50,7 +50,7 @@ pub struct FeatureError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FeatureErrorKind {
     /// No such feature.
-    #[error("ottla has no such feature: the level of a cluster is that of ottla.version.")]
+    #[error("ottla has no such feature: use ottla.version to set the cluster's feature level.")]
     Unknown,
     /// The level is beyond the controller's build.
     #[error("The controller only supports versions {}-{}.", range.min, range.max)]
@@ -87,7 +87,8 @@ pub enum FeatureErrorKind {
     },
     /// The same for users, ACLs and quotas.
     #[error(
-        "Users, ACLs and quotas would be deleted, and nobody would be denied anything: remove them first, or ask for an unsafe downgrade."
+        "Users, ACLs and quotas would be deleted, and every client would have full access: remove them first, or ask for \
+         an unsafe downgrade."
     )]
     LosesSecurity,
     /// The same for the settings of share groups.
@@ -126,12 +127,13 @@ pub enum FeatureErrorKind {
     Recovered,
     /// Transactions were used, and a release that works at the lower level takes their records for plain ones.
     #[error(
-        "Transactions were used, and an older release would show aborted records to every consumer: ask for an unsafe downgrade if that does no harm."
+        "Transactions were used, and an older release would show aborted records to every consumer: ask for an unsafe \
+         downgrade if that is acceptable."
     )]
     LosesTransactions,
     /// A release that works at the lower level would give them replicas, or let them in again.
     #[error(
-        "{count} brokers are drained or decommissioned: `ottla broker recommission` takes that back."
+        "{count} brokers are drained or decommissioned: run `ottla broker recommission` for them first."
     )]
     Limited {
         /// How many brokers.
@@ -154,7 +156,9 @@ pub enum FeatureErrorKind {
         broker: BrokerId,
     },
     /// A release that works at the lower level would not know how to go on with moves of partitions.
-    #[error("{count} partitions move to other brokers: let the moves end, or cancel them.")]
+    #[error(
+        "{count} partitions are being reassigned: wait for the moves to finish, or run `ottla reassign cancel`."
+    )]
     Moving {
         /// How many partitions.
         count: usize,

@@ -35,7 +35,7 @@ pub enum NodeError {
     Level,
     /// The node does not know the cluster's level.
     #[error(
-        "the cluster works at feature level {0}, which this node's release does not support: install the release that the other nodes run"
+        "the cluster is at feature level {0}, which this node's release does not support: install the release that the other nodes run"
     )]
     Feature(u16),
     /// A broker wants to be only a controller.

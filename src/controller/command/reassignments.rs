@@ -65,7 +65,8 @@ pub enum ReassignError {
     },
     /// None of the former replicas has all records any more.
     #[error(
-        "{topic}-{partition} can't go back: none of its former replicas is in sync, so records would be lost. Let the move end, and move it back then."
+        "The move of {topic}-{partition} cannot be cancelled: none of its former replicas is in sync, so records would be \
+         lost. Wait for the move to finish, and then move the partition back."
     )]
     Unclean {
         /// The topic's name.
@@ -75,7 +76,7 @@ pub enum ReassignError {
     },
     /// An older release in the cluster would not know how to go on with the move.
     #[error(
-        "The cluster works at level {level} of ottla.version, and partitions move from level {since} on: run `ottla cluster upgrade`."
+        "The cluster is at level {level} of ottla.version, but reassignments need level {since}: run `ottla cluster upgrade`."
     )]
     Level {
         /// The cluster's.

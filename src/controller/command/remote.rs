@@ -12,7 +12,7 @@ pub enum RemoteError {
         "the partition's leader, its remote log or the store's generation has changed meanwhile"
     )]
     Outdated,
-    #[error("the change contradicts itself")]
+    #[error("the requested change is inconsistent")]
     Invalid,
     #[error("the clock of the broker in charge is behind all backups: correct it")]
     Clock,

@@ -88,7 +88,9 @@ pub enum AlterPartitionError {
     #[error("the topic has no such partition")]
     UnknownPartition,
     /// The leader knows of a later state than this controller.
-    #[error("the request is ahead of this controller, which may be deposed")]
+    #[error(
+        "the request has a newer epoch than this controller knows, so another controller may have been elected"
+    )]
     NotController,
     /// The sender's leader epoch is over.
     #[error("the partition is in leader epoch {current}")]
@@ -115,7 +117,7 @@ pub enum AlterPartitionError {
     #[error("the partition can't have this recovery state")]
     RecoveryState,
     /// A member is not registered, fenced, stopping, another process by now, or its directory is offline.
-    #[error("broker {broker} can't be in sync")]
+    #[error("broker {broker} is not eligible to join the ISR")]
     IneligibleReplica {
         /// The first such member.
         broker: BrokerId,

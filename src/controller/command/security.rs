@@ -36,7 +36,8 @@ pub struct AlterQuotas {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecurityError {
     #[error(
-        "users, ACLs and quotas need level {SECURITY_SINCE} of ottla.version, and the cluster works at {0}: run `ottla cluster upgrade`"
+        "users, ACLs and quotas need level {SECURITY_SINCE} of ottla.version, and the cluster is at level {0}: run `ottla \
+         cluster upgrade`"
     )]
     Level(u16),
     /// The cluster has no level yet.

@@ -288,34 +288,40 @@ impl Consequences {
         if let Some(partitions) = self.unclean.field() {
             tracing::warn!(
                 partitions,
-                "led by replicas that may lack acknowledged records"
+                "unclean leader election: these partitions are now led by replicas that may lack acknowledged records"
             );
         }
     }
 
     const fn text(&self, why: Why) -> &'static str {
         match why {
-            Why::Session => "silent for a session",
-            Why::Silent => "no node hears the broker",
-            Why::Sick => "a broker is sidelined",
-            Why::Probe => "its process is gone",
-            Why::Asked => "the broker can't vouch for itself",
-            Why::Stop => "the broker stops",
-            Why::Restart => "another process of the broker",
+            Why::Session => {
+                "the broker's session timed out without a heartbeat: it is down, hangs or is unreachable"
+            }
+            Why::Silent => {
+                "no node gets a response from the broker: it is down, hangs or is unreachable"
+            }
+            Why::Sick => "a broker is sidelined as slow or unreachable, or has recovered",
+            Why::Probe => {
+                "its process is gone: the broker crashed, was killed or exited without a controlled shutdown"
+            }
+            Why::Asked => "the broker asked to be fenced; its own log gives the reason",
+            Why::Stop => "the broker is shutting down",
+            Why::Restart => {
+                "the broker has restarted, and its new registration replaces the previous one"
+            }
             Why::Leader if self.moved.count > 0 => "the new replicas of a move have caught up",
-            Why::Leader if self.grown.count == 0 => "a follower does not keep up",
+            Why::Leader if self.grown.count == 0 => "a follower is lagging or has stopped fetching",
             Why::Leader if self.shrunk.count == 0 => "a follower has caught up",
-            Why::Leader => "one follower does not keep up, another one has caught up",
-            Why::LetIn => "a broker is let in",
+            Why::Leader => "one follower is lagging, and another has caught up",
+            Why::LetIn => "a broker is ready and was unfenced",
             Why::Directory => {
                 "a directory failed, hangs, or is back, or a replica is damaged or repaired"
             }
             Why::Room => "a disk is full, or has room again",
-            Why::Preferred => "preferred replicas lead",
-            Why::Recovery => {
-                "the replicas have described their logs, and the most complete one leads"
-            }
-            Why::Operator => "somebody asked",
+            Why::Preferred => "automatic balancing, such as the election of preferred leaders",
+            Why::Recovery => "unclean recovery elected the replica with the most complete log",
+            Why::Operator => "an admin request",
         }
     }
 }

@@ -113,7 +113,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
         for broker in image.leaving().filter_map(|id| image.brokers().find(id)) {
             if !image.has_any_replica(broker.id) && !self.quorum.has_vote(broker.id) {
-                tracing::info!(broker = %broker.id, "has nothing any more, and leaves the cluster");
+                tracing::info!(broker = %broker.id, "a decommissioned broker has no replicas and no vote left, and leaves the cluster");
                 let to = BrokerState::Unregistered;
                 self.change(broker.id, broker.epoch, to);
             }
@@ -130,7 +130,9 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             obstacle = checked.err().map(|error| error.to_string());
         }
         if let Some(obstacle) = obstacle.as_ref().filter(|_| obstacle != self.obstacle) {
-            tracing::warn!("replicas can't leave their brokers: {obstacle}");
+            tracing::warn!(
+                "cannot move replicas off the brokers that are being decommissioned: {obstacle}"
+            );
         }
         self.obstacle = obstacle;
     }

@@ -123,7 +123,7 @@ impl ClassicGroup {
         let has_nothing = |member: &Member| member.known.assignment.is_empty();
         let is_unsettled = !self.members.is_empty() && self.members.iter().all(has_nothing);
         if is_unsettled || self.members.len() > cx.settings.size_max {
-            let why = "its assignment is not in the log, or it is too large";
+            let why = "the loaded group has no stored assignment, or has more members than group.max.size";
             self.rebalance(cx, format_args!("{why}"), fx);
         }
     }

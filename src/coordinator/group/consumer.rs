@@ -129,11 +129,15 @@ impl ConsumerGroup {
         let mut late = Vec::new();
         while let Some((id, timer)) = self.timers.pop_due(cx.now) {
             let why = match timer {
-                Timer::Session => "its session ended",
-                Timer::Rebalance => "it did not give up what it was told to in time",
-                Timer::Join | Timer::Sync => "it did not join again in time",
+                Timer::Session => "its session timed out without a heartbeat",
+                Timer::Rebalance => {
+                    "it did not release its revoked partitions within the rebalance timeout (max.poll.interval.ms)"
+                }
+                Timer::Join | Timer::Sync => {
+                    "it did not rejoin within the rebalance timeout (max.poll.interval.ms)"
+                }
             };
-            fx.note(format_args!("{id} is out: {why}"));
+            fx.note(format_args!("member {id} was removed: {why}"));
             late.push(id);
         }
         late.sort_unstable();

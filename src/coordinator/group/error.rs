@@ -15,13 +15,15 @@ pub enum GroupError {
     #[error("the group is being loaded")]
     LoadInProgress,
     /// What was decided is not known to be committed; the client asks again.
-    #[error("the group's log takes no records now, or did not confirm them in time")]
+    #[error("the coordinator cannot write to __consumer_offsets, or the write timed out")]
     NotAvailable,
     /// A group without a name, or one that is not allowed.
     #[error("the group's id is not valid")]
     InvalidGroupId,
     /// Outside of `group.min.session.timeout.ms` and `group.max.session.timeout.ms`.
-    #[error("the session timeout is not within the limits of the broker")]
+    #[error(
+        "the session timeout is outside the range from group.min.session.timeout.ms to group.max.session.timeout.ms"
+    )]
     InvalidSessionTimeout,
     /// A field makes no sense.
     #[error("{0}")]
@@ -30,13 +32,13 @@ pub enum GroupError {
     #[error("the group has no such member")]
     UnknownMemberId,
     /// The member shall ask again with the id that it is given.
-    #[error("the member needs the id that it is given here")]
+    #[error("the member must rejoin with the member id in this response")]
     MemberIdRequired,
     /// `group.max.size`.
-    #[error("the group has as many members as it may have")]
+    #[error("the group has reached its maximum number of members")]
     GroupMaxSizeReached,
     /// The members have no protocol in common, or not this one.
-    #[error("the group's members have no such protocol in common")]
+    #[error("the member's protocols or assignors are incompatible with those of the group")]
     InconsistentGroupProtocol,
     /// The request is of another generation.
     #[error("the group is in another generation")]
@@ -45,31 +47,31 @@ pub enum GroupError {
     #[error("the group is rebalancing")]
     RebalanceInProgress,
     /// A newer member has taken the instance id.
-    #[error("another member has taken over the instance id")]
+    #[error("another member has joined with the same group.instance.id")]
     FencedInstanceId,
     /// The instance id is in use.
     #[error("the instance id belongs to another member")]
     UnreleasedInstanceId,
     /// The member's epoch is not the one that the coordinator knows; it must join again.
-    #[error("the member's epoch is not that of the group: {0}")]
+    #[error("the member's epoch does not match the coordinator's, so the member must rejoin: {0}")]
     FencedMemberEpoch(&'static str),
     /// The member's epoch is not its newest.
-    #[error("the member has a newer epoch")]
+    #[error("the member epoch in the request is stale")]
     StaleMemberEpoch,
     /// Another leader has loaded a share group's progress, or an operator has reset it.
-    #[error("the progress of the share group has another writer")]
+    #[error("another leader has loaded the share group's progress, or an operator has reset it")]
     FencedStateEpoch,
     /// No such assignor here.
-    #[error("the assignor is none of those that the broker has")]
+    #[error("the broker does not support this assignor")]
     UnsupportedAssignor,
     /// The subscription's pattern is none.
     #[error("the regular expression is not valid: {0}")]
     InvalidRegularExpression(String),
     /// The metadata of a commit is longer than `offset.metadata.max.bytes`.
-    #[error("the metadata of the offset is too long")]
+    #[error("the offset's metadata is longer than offset.metadata.max.bytes")]
     OffsetMetadataTooLarge,
     /// More than one batch of the log may hold.
-    #[error("what the group's log would have to take is too large for one batch")]
+    #[error("the group's records are too large for one batch of __consumer_offsets")]
     TooLarge,
     /// No such group.
     #[error("there is no such group")]

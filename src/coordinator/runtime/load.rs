@@ -14,13 +14,13 @@ const CHUNK_BYTES: u64 = 1 << 20;
 /// Why a log can't be read back.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LoadError {
-    #[error("read at offset {at}")]
+    #[error("cannot read the log at offset {at}")]
     Read { at: Offset, source: ReadError },
-    #[error("read at offset {at}")]
+    #[error("cannot read the log at offset {at}")]
     Io { at: Offset, source: std::io::Error },
-    #[error("a batch at offset {at}")]
+    #[error("cannot parse a batch at offset {at}")]
     Batch { at: Offset, source: BatchError },
-    #[error("the batch at offset {at}")]
+    #[error("cannot load the batch at offset {at}")]
     Contents { at: Offset, source: UnreadableError },
 }
 

@@ -296,7 +296,7 @@ impl<M: Machine> Partition<M> {
             State::Settling(epoch, end, mut shard) if may_serve(end, high_watermark) => {
                 let (partition, count) = (self.index.get(), shard.start(cx));
                 if count > 0 {
-                    tracing::info!(partition, %epoch, count, "{}: coordinating", M::SUBJECT);
+                    tracing::info!(partition, %epoch, count, "{}: this broker is now coordinating a partition", M::SUBJECT);
                 }
                 self.reporter.clear();
                 State::Serving(Box::new(Serving::new(epoch, *shard)))
@@ -325,7 +325,7 @@ impl<M: Machine> Partition<M> {
                 let until = now.saturating_add(LOAD_PAUSE);
                 self.state = State::Broken(*epoch, until);
                 self.warn(
-                    "the log can't be read back, and the partition has no coordinator",
+                    "cannot load this partition of the internal topic, so it has no coordinator until a retry succeeds",
                     &error,
                 );
             }
@@ -403,7 +403,7 @@ impl<M: Machine> Partition<M> {
 
     /// What was decided is not in the log: the shard is again what the log says.
     fn read_again(&mut self, now: MonoMillis, error: &(dyn std::error::Error + 'static)) {
-        self.warn("the log took no records, and is read back", error);
+        self.warn("a write to this partition of the internal topic failed, so the coordinator's state is read back from the log", error);
         let State::Serving(serving) = &self.state else {
             return;
         };

@@ -37,7 +37,10 @@ pub enum RecordError {
     #[error("illegal {0}")]
     Field(&'static str),
     /// The feature level is beyond this build: the node must stop.
-    #[error("feature {FEATURE} is at level {0}, this ottla works up to {FEATURE_MAX}: upgrade me")]
+    #[error(
+        "feature {FEATURE} is at level {0}, but this release supports only levels up to {FEATURE_MAX}: upgrade me by \
+         installing a newer ottla"
+    )]
     Upgrade(u16),
 }
 

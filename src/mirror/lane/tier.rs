@@ -113,7 +113,7 @@ impl Lane {
     /// Why the store keeps the partition from being copied. Uploads that are merely slow show as lag.
     pub(super) fn store_fault(&self, log: &Log) -> Option<String> {
         if self.doubts_remote_log() {
-            return Some("the object store may have records that the metadata do not know: see `ottla remote status`".to_owned());
+            return Some("the object store may have records that the metadata does not list: see `ottla remote status`".to_owned());
         }
         let tier = self.tier.borrow();
         let (_, reason) = tier.upload.failure.as_ref()?;

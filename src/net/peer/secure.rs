@@ -31,8 +31,11 @@ pub(super) async fn encrypt(
     within: Duration,
 ) -> Result<Stream, PeerError> {
     let name = host.to_owned().try_into();
-    let name =
-        name.map_err(|_| PeerError::Tls(format!("{host} is no name that a certificate can have")))?;
+    let name = name.map_err(|_| {
+        PeerError::Tls(format!(
+            "{host} is not a valid host name for a TLS certificate"
+        ))
+    })?;
     let connecting = TlsStream::establish(socket, || ClientConnection::new(tls.current(), name));
     match timeout(within, connecting).await {
         Ok(Ok((stream, _))) => Ok(Stream::Tls(stream)),
@@ -112,6 +115,6 @@ fn read<R: Request>(frame: &[u8]) -> Result<R::Response<'_>, PeerError> {
     let response = decode_response_header(&mut reader, R::API, VERSION)
         .and_then(|_| R::decode_response(&mut reader, VERSION));
     response.map_err(|error| {
-        PeerError::Login(format!("the answer to {} can't be read: {error}", R::API))
+        PeerError::Login(format!("cannot decode the response to {}: {error}", R::API))
     })
 }

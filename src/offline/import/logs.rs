@@ -119,7 +119,8 @@ pub(super) fn find(
             if partition.last_known_elr.contains(&node) && !found.contains(&key) {
                 report.refused.push(Finding::new(
                     format!("partition {}-{index}", topic.name()),
-                    &"Kafka counts on this node's replica, but no DIR holds it. Give all of the node's log.dirs, or start Kafka once and stop it cleanly",
+                    &"Kafka's metadata assigns a replica to this node, but no DIR holds it. \
+                         Give all of the node's log.dirs, or start Kafka once and stop it cleanly",
                 ));
             }
         }
@@ -239,7 +240,7 @@ impl Job {
         }
         if log.torn_bytes > 0 {
             let reason = format!(
-                "a write at offset {end} is incomplete, and Kafka would cut the log there too"
+                "a write at offset {end} is incomplete, and Kafka would truncate the log there too"
             );
             report.left_out.push(Finding::new(
                 format!("the last {} bytes of {name}", log.torn_bytes),

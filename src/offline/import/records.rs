@@ -237,7 +237,7 @@ impl KafkaMetadata {
             // 0 is a cluster that never had ZooKeeper, and 3 one that has left it.
             (kind::MIGRATION_STATE, 0) => self.is_migrating = !matches!(reader.i8()?, 0 | 3),
             _ => bail!(
-                "its type {kind} in version {version} is not one of Apache Kafka 4.4: use a newer ottla, or `ottla mirror`"
+                "its type {kind} in version {version} is unknown to Apache Kafka 4.4: use a newer ottla, or `ottla mirror`"
             ),
         }
         Ok(())

@@ -60,7 +60,7 @@ pub(super) fn of_cluster(
     {
         report.warnings.push(format!(
             "Kafka's metadata has no min.insync.replicas for the cluster, and this node's settings say {}. Only the value that is given to the import of the voter with the lowest id counts.",
-            config.values.text(MIN_INSYNC_REPLICAS).unwrap_or("nothing, which means 2 from three replicas on and otherwise 1")
+            config.values.text(MIN_INSYNC_REPLICAS).unwrap_or("nothing, which means 2 for three or more replicas and otherwise 1")
         ));
     }
 

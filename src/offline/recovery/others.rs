@@ -124,7 +124,7 @@ pub(super) fn incarnation_at(
                 "that node has not been recovered. Name the node on which you ran `ottla quorum recover`"
             }
             _ if incarnation == own.incarnation() && !own.is_unfinished() => {
-                "this node already belongs to that incarnation. Start it"
+                "this node already belongs to the recovered cluster. Start it"
             }
             // A node whose command did not finish has never run in the generation that it has stored.
             _ if generation(incarnation)

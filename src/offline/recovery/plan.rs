@@ -39,7 +39,7 @@ pub(super) fn decide(
         let node = inventory.node;
         let refused = |problem| RecoveryError::Survivor { node, problem };
         if inventory.cluster_id != own.cluster_id {
-            return Err(refused("its report is of another cluster"));
+            return Err(refused("its report is from another cluster"));
         } else if request.lost.contains(&node) {
             return Err(refused("--lost names it too"));
         } else if !seen.insert(node) {
@@ -268,7 +268,8 @@ pub(super) fn warnings(
     match old.feature_level() {
         0 => warnings.push("all users, ACLs, quotas and dynamic settings are lost, and the first users get their initial passwords again. Keep clients away until you have restored them.".to_owned()),
         level @ 1..NODES_SINCE => warnings.push(format!(
-            "the feature level rises from {level} to {NODES_SINCE} for good. Install this release on every node before you start it; see docs/upgrade.md."
+            "the feature level rises from {level} to {NODES_SINCE} permanently. Install this \
+             release on every node before you start it; see docs/upgrade.md."
         )),
         _ => {}
     }

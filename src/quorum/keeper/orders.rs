@@ -66,10 +66,10 @@ impl QuorumHandle {
             return;
         };
         if self.0.raft.transfer(to).await.is_ok() {
-            tracing::info!("stopping: node {to} has taken over the quorum");
+            tracing::info!("stopping: transferred the quorum's leadership to node {to}");
         } else {
             tracing::info!(
-                "stopping: node {to} did not take over the quorum, so the voters will elect a leader"
+                "stopping: could not transfer the quorum's leadership to node {to}, so the voters will elect a leader"
             );
         }
     }

@@ -66,10 +66,10 @@ pub(in crate::quorum) enum OpenError {
     #[error("{address}: {source}")]
     Connect { address: String, source: PeerError },
     /// The other end accepted and did not introduce itself.
-    #[error("{address} did not introduce itself: {source}")]
+    #[error("{address} did not identify itself as a quorum node: {source}")]
     Silent { address: String, source: PeerError },
     /// The answer is no introduction: it is no node of ottla, or one that does not know its identity yet.
-    #[error("{address} did not introduce itself: {source}")]
+    #[error("{address} did not identify itself as a quorum node: {source}")]
     Unknown { address: String, source: HelloError },
     /// Somebody else answers.
     #[error("{address} is node {} with directory {}", found.node, found.directory)]
@@ -88,10 +88,10 @@ pub(in crate::quorum) enum OpenError {
     )]
     Twin { address: String, twin: String },
     /// It goes on, and the caller no longer waits.
-    #[error("no connection within {} ms", after.as_millis())]
+    #[error("the connection attempt timed out after {} ms", after.as_millis())]
     Late { after: Duration },
     /// The runtime ended meanwhile.
-    #[error("the node stops")]
+    #[error("the node is stopping")]
     Stopping,
 }
 

@@ -15,7 +15,7 @@ use ottla_security::http;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-pub(crate) const SILENT: &str = "no answer in time (remote.storage.request.timeout.ms)";
+pub(crate) const SILENT: &str = "timeout: no answer in time (remote.storage.request.timeout.ms)";
 
 const PIECE_BYTES: usize = 128 << 10;
 

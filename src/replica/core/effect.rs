@@ -215,11 +215,11 @@ pub enum Refusal {
     Gone,
     #[error("the partition's directory is offline")]
     Offline,
-    #[error("fewer replicas are in sync than min.insync.replicas asks for")]
+    #[error("fewer replicas are in sync than min.insync.replicas requires")]
     NotEnoughReplicas,
-    #[error("the in-sync replicas did not all confirm in time")]
+    #[error("timed out waiting for all in-sync replicas to acknowledge the write")]
     TimedOut,
-    #[error("the offset is outside of the partition")]
+    #[error("the offset is out of the partition's range")]
     OffsetOutOfRange,
     #[error(
         "the topic is a read-only mirror: write to its source, or make it writable with `ottla mirror promote`. If it is being restored from a backup, wait until that has finished"

@@ -59,9 +59,11 @@ impl Removal {
     /// The reason, as the node's log states it.
     pub(crate) fn reason(&self) -> &'static str {
         match self {
-            Self::Diverged(_) => "the leader's epochs end elsewhere",
-            Self::LeaderEnds(_) => "the leader's log ends there",
-            Self::BehindLeader(_) | Self::LeaderDeleted(_) => "the leader's log begins there",
+            Self::Diverged(_) => "this replica's log has diverged from the leader's",
+            Self::LeaderEnds(_) => "the leader's log ends before this replica's",
+            Self::BehindLeader(_) | Self::LeaderDeleted(_) => {
+                "the leader has deleted the earlier records"
+            }
             Self::Retention | Self::Expired(_) => "retention has expired the records",
             Self::DeleteRecords(_) => "a client has deleted the records",
             Self::SourceDeleted(..) => "the mirror's source has deleted the records",
@@ -70,9 +72,11 @@ impl Removal {
             Self::MissesRemoteLog { .. } => {
                 "the new leader's log does not have all uploaded records, so it is set aside and continues at the end of the remote log"
             }
-            Self::DamagedEnd(_) => "the records from there on are damaged, and are fetched again",
+            Self::DamagedEnd(_) => {
+                "the records at the end of the log are damaged, and will be fetched again"
+            }
             Self::LenderDeleted { .. } => "another replica has deleted the records of a hole",
-            Self::GivenUp { .. } => "an operator has given up the lost records",
+            Self::GivenUp { .. } => "an operator has skipped the lost records",
         }
     }
 }
@@ -278,15 +282,16 @@ impl Eviction {
             Self::Purged => (Fate::Deleted, "its topic was purged"),
             Self::Reassigned => (Fate::Deleted, "the replica was moved to another broker"),
             Self::Moved { .. } => (Fate::Deleted, "the replica was copied to another directory"),
-            Self::Superseded { is_twin: true } => {
-                (Fate::Deleted, "removing the twin that a move has left")
-            }
+            Self::Superseded { is_twin: true } => (
+                Fate::Deleted,
+                "removing the twin (a second copy) that a move between directories has left",
+            ),
             Self::Superseded { .. } => {
                 (Fate::SetAside, "the replica continues in another directory")
             }
             Self::Stray => (
                 Fate::SetAside,
-                "the metadata give this broker no such replica",
+                "the metadata do not assign this replica to this broker",
             ),
         })
     }

@@ -93,7 +93,7 @@ impl<C: Fn() -> bool> Mover<C> {
                 // What goes wrong here is met again when its turn comes.
                 let _ = dir.note_future(log, replica.topic());
             } else if let Err(error) = dir.remove_future(log) {
-                tracing::warn!(%log, %error, "could not remove the copy of a replica that does not move");
+                tracing::warn!(%log, %error, "could not remove the copy that a cancelled move between directories has left");
             }
         }
     }
@@ -101,19 +101,20 @@ impl<C: Fn() -> bool> Mover<C> {
     fn take_turn(&self, wanted: Move, copy: Option<FutureLog>) -> Course {
         let (key, log) = (wanted.key, log_key(wanted.key));
         let replica = self.replicas.find(key.topic, key.partition);
-        let course =
-            match replica.map_or(Ok(Course::Over), |one| self.carry_out(&one, wanted, copy)) {
-                Ok(course) => course,
-                Err(MoveError::Stopped) => Course::Waits,
-                Err(error @ (MoveError::Offline | MoveError::NoRoom)) => {
-                    tracing::error!(%log, %error, "a move to another directory is given up");
-                    Course::Over
-                }
-                Err(error) => {
-                    tracing::warn!(%log, %error, "a replica moves to another directory later");
-                    Course::Waits
-                }
-            };
+        let course = match replica
+            .map_or(Ok(Course::Over), |one| self.carry_out(&one, wanted, copy))
+        {
+            Ok(course) => course,
+            Err(MoveError::Stopped) => Course::Waits,
+            Err(error @ (MoveError::Offline | MoveError::NoRoom)) => {
+                tracing::error!(%log, %error, "the move of a replica to another directory failed, and will not be retried");
+                Course::Over
+            }
+            Err(error) => {
+                tracing::warn!(%log, %error, "the move of a replica to another directory failed, and will be retried");
+                Course::Waits
+            }
+        };
         if matches!(course, Course::Over) {
             self.moves().end(wanted);
         }

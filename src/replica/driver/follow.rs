@@ -155,11 +155,11 @@ impl Driver {
         let (topic, partition) = (replica.topic(), replica.key().partition.get());
         let error = error as &dyn std::error::Error;
         if is_told {
-            tracing::debug!(%topic, partition, error, "could not append what the leader sent yet");
+            tracing::debug!(%topic, partition, error, "could not append the records fetched from the leader, and will retry");
         } else if is_passing {
-            tracing::warn!(%topic, partition, error, "could not append what the leader sent yet");
+            tracing::warn!(%topic, partition, error, "could not append the records fetched from the leader, and will retry");
         } else {
-            tracing::error!(%topic, partition, error, "could not append what the leader sent");
+            tracing::error!(%topic, partition, error, "could not append the records fetched from the leader");
         }
     }
 }

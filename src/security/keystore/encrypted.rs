@@ -42,7 +42,7 @@ pub(super) fn open(
     };
     // One wrong password in 256 yields valid padding.
     let key = key.filter(|key| PrivateKeyInfoRef::from_der(key).is_ok());
-    let key = key.ok_or("has a key that ssl.key.password does not open")?;
+    let key = key.ok_or("has a key that ssl.key.password does not decrypt")?;
     Ok(PrivateKeyDer::Pkcs8(key.into()))
 }
 

@@ -91,7 +91,7 @@ fn check_digest(
         decoder.update_digest(part);
     }
     let checked = decoder.verify_digest();
-    checked.map_err(|_| format!("does not open as JKS: check {setting}"))
+    checked.map_err(|_| format!("cannot be opened as JKS: check {setting}"))
 }
 
 /// The crate's own conversion is right for ASCII only.

@@ -264,7 +264,7 @@ fn a_value_of_a_newer_version_is_refused_by_name() {
     let refused = decode::<OffsetCommitValue<'_>>(bytes("0005 000000000000002a")).unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "OffsetCommitValue of version 5, where 0-4 are known"
+        "OffsetCommitValue has version 5, but this release supports only 0-4"
     );
 }
 

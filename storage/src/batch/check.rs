@@ -10,7 +10,9 @@ use crate::ids::{LeaderEpoch, Offset};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckError {
     /// The batch is not what its sender hashed.
-    #[error("batch at offset {base}: crc {claimed:08x} claimed, {computed:08x} found")]
+    #[error(
+        "the batch at offset {base} is corrupt: its stored checksum (crc) is {claimed:08x}, but its content has {computed:08x}"
+    )]
     Crc {
         /// The batch's base offset.
         base: Offset,
@@ -20,7 +22,9 @@ pub enum CheckError {
         computed: u32,
     },
     /// The header's offsets or counts cannot all be true.
-    #[error("batch at offset {base}: {count} records in {last_offset_delta} + 1 offsets")]
+    #[error(
+        "the batch at offset {base} claims {count} records, but spans {last_offset_delta} + 1 offsets"
+    )]
     Header {
         /// The batch's base offset.
         base: Offset,
@@ -30,7 +34,7 @@ pub enum CheckError {
         last_offset_delta: i32,
     },
     /// The batch begins before the one before it ends.
-    #[error("batch at offset {found} where {expected} or later must follow")]
+    #[error("found a batch at offset {found}, but expected offset {expected} or later")]
     Offset {
         /// The lowest base offset that may follow.
         expected: Offset,
@@ -38,7 +42,9 @@ pub enum CheckError {
         found: Offset,
     },
     /// The batch's leader epoch is below the one before it.
-    #[error("batch at offset {base}: leader epoch {found:?} after {last}")]
+    #[error(
+        "the batch at offset {base} has leader epoch {found:?}, which cannot follow epoch {last}"
+    )]
     Epoch {
         /// The batch's base offset.
         base: Offset,

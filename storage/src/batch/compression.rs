@@ -61,7 +61,7 @@ impl Default for CompressionLevels {
 
 /// Why a section could not be compressed.
 #[derive(Debug, thiserror::Error)]
-#[error("compress with {codec:?}")]
+#[error("cannot compress with {codec:?}")]
 pub struct CompressError {
     /// The codec in use.
     pub codec: Compression,
@@ -79,7 +79,7 @@ pub enum DecompressError {
         size_max: usize,
     },
     /// It is not what the codec writes.
-    #[error("this is not {}: {source}", codec.name())]
+    #[error("the data is not valid {}: {source}", codec.name())]
     Corrupt {
         /// The codec named by the batch.
         codec: Compression,

@@ -145,19 +145,21 @@ impl Frame {
         let descriptor = input.rest();
         let [flags, block] = input.array().ok_or_else(cut)?;
         if flags & (VERSION_MASK | RESERVED) != VERSION || block & 0b1000_1111 != 0 {
-            return Err(invalid("a frame of an unknown version"));
+            return Err(invalid("the frame has an unknown version"));
         }
         if flags & DICTIONARY != 0 {
-            return Err(invalid("a frame that needs a dictionary"));
+            return Err(invalid(
+                "the frame needs a dictionary, which is not supported",
+            ));
         }
         if is_strict && flags & INDEPENDENT == 0 {
             return Err(invalid(
-                "blocks that refer to each other, which Kafka's clients do not read",
+                "the frame has blocks that refer to each other, which Kafka's clients do not read",
             ));
         }
         let block_size_max = match block >> 4 {
             id @ 4..=7 => 1 << (2 * id + 8),
-            _ => return Err(invalid("an unknown block size")),
+            _ => return Err(invalid("the frame has an unknown block size")),
         };
         let content_size = if flags & CONTENT_SIZE == 0 {
             None
@@ -199,7 +201,9 @@ impl Frame {
 
     fn end(&self, input: &mut Cursor<'_>) -> io::Result<()> {
         if self.content_size.is_some_and(|size| size != self.size) {
-            return Err(invalid("a frame does not hold as much as it says"));
+            return Err(invalid(
+                "the frame's content does not have the declared size",
+            ));
         }
         if self.has(CONTENT_CHECKSUM) {
             check(self.hasher.finish_32(), input)?;

@@ -48,7 +48,9 @@ pub enum RecordError {
         delta: i32,
     },
     /// The record is longer than whoever decompresses it accepts.
-    #[error("record {index} takes {size} bytes after decompression, {size_max} are allowed")]
+    #[error(
+        "record {index} takes {size} bytes after decompression, but only {size_max} are allowed"
+    )]
     TooLarge {
         /// Its index in the batch.
         index: u32,

@@ -6,7 +6,7 @@ use super::header::{BatchHeader, CRC_START, HEADER_SIZE};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// The bytes are the beginning of what may be a batch.
-    #[error("a batch of at least {need} bytes is cut after {have}")]
+    #[error("a batch of at least {need} bytes is truncated after {have} bytes")]
     Truncated {
         /// How many bytes there are.
         have: usize,
@@ -20,13 +20,13 @@ pub enum BatchError {
         magic: i8,
     },
     /// No format that exists.
-    #[error("unknown magic {magic}")]
+    #[error("unknown magic byte (message format) {magic}")]
     UnknownMagic {
         /// The byte found.
         magic: i8,
     },
     /// The length field is negative or does not even hold the header.
-    #[error("batch length {length} is below the header's")]
+    #[error("batch length {length} is too small for a batch header")]
     Length {
         /// The length field.
         length: i32,

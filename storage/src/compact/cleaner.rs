@@ -274,17 +274,22 @@ fn say_failed(log: &CompactedLog, error: &CleanError) {
             tracing::warn!(
                 topic,
                 partition,
-                "no room for a cleaned copy: tried again later"
+                "compaction failed, because the disk has no space for the cleaned copy; the cleaner will retry"
             );
         }
         _ if error.is_about_the_log() => {
-            tracing::error!(topic, partition, error = reason, "the log can't be cleaned");
+            tracing::error!(
+                topic,
+                partition,
+                error = reason,
+                "the log can't be cleaned, so compaction has stopped for it: correct the cause, and restart the broker"
+            );
         }
         _ => tracing::warn!(
             topic,
             partition,
             error = reason,
-            "a round failed: tried again later"
+            "compaction failed; the cleaner will retry"
         ),
     }
 }

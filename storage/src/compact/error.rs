@@ -13,16 +13,16 @@ use crate::view::ReadError;
 pub enum CleanError {
     /// The log was truncated or closed, is not compacted any more, or lost segments to retention; its writer or its disk does
     /// not answer; a transaction has to end first; or the cleaner is to end.
-    #[error("the round was given up")]
+    #[error("the compaction was aborted")]
     Aborted,
     /// The disk is full: there is no room for the copy.
     #[error("no space left on the disk")]
     DiskFull,
     /// The process or the machine has no descriptors or no memory left.
-    #[error("no descriptors or no memory left")]
+    #[error("out of file descriptors or memory")]
     OutOfResources,
     /// The file system failed; the directory is offline if that is final.
-    #[error("file system")]
+    #[error("a file system call failed")]
     Io {
         /// What it said.
         source: io::Error,
@@ -30,7 +30,7 @@ pub enum CleanError {
         is_sync: bool,
     },
     /// A segment can't be read.
-    #[error("segment {base}")]
+    #[error("cannot read segment {base}")]
     Segment {
         /// The segment's base offset.
         base: Offset,
@@ -38,7 +38,7 @@ pub enum CleanError {
         source: ScanError,
     },
     /// A batch can't be judged.
-    #[error("the batch at offset {base_offset}")]
+    #[error("cannot compact the batch at offset {base_offset}")]
     Batch {
         /// The batch's base offset.
         base_offset: Offset,

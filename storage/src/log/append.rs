@@ -64,7 +64,7 @@ pub enum Prepared {
 #[derive(Debug, thiserror::Error)]
 pub enum PrepareError {
     /// The group has no room for it: write and commit the group, begin a new one and prepare again.
-    #[error("the group is full")]
+    #[error("the group of batches for one write is full")]
     GroupFull,
     /// The files of a truncation are being put in place: try again after `LogEvent::FilesReady`.
     #[error("a truncation is under way")]
@@ -73,7 +73,7 @@ pub enum PrepareError {
     #[error("no space left on the disk")]
     DiskFull,
     /// The disk is so far behind with file work that the log may not roll; try again later.
-    #[error("the directory is behind with its file work")]
+    #[error("the data directory has too many pending disk operations")]
     Backlogged,
     /// The directory is offline for good.
     #[error(transparent)]
@@ -82,7 +82,7 @@ pub enum PrepareError {
     #[error("the log's end is not known after a failed write")]
     Failed,
     /// The log has a batch of a later leader (S3).
-    #[error("leader epoch {found} after {last}")]
+    #[error("leader epoch {found} is older than the log's latest epoch {last}")]
     StaleEpoch {
         /// The epoch in the log.
         last: LeaderEpoch,
@@ -121,10 +121,10 @@ pub enum WriteError {
     #[error("no space left on the disk")]
     DiskFull,
     /// The process or the machine has no descriptors or no memory left: try again later.
-    #[error("no descriptors or no memory left")]
+    #[error("out of file descriptors or memory")]
     OutOfResources,
     /// The file system failed; the directory is offline.
-    #[error("write to segment {base}")]
+    #[error("cannot write to segment {base}")]
     Io {
         /// The segment's base offset.
         base: Offset,
@@ -452,7 +452,7 @@ impl PartitionLog {
         let position = u32::try_from(self.active.size).unwrap_or(u32::MAX);
         if let Err(error) = self.active.index.observe(header, position) {
             // The segment was rolled in time, so this is a bug; the index is a cache, so the log goes on (S8).
-            tracing::error!(log = %self.shared.key, %error, "index of the active segment");
+            tracing::error!(log = %self.shared.key, %error, "could not update the index of the active segment; no records are affected, but please report this as a bug");
         }
         if self.active.first_timestamp.is_none() && header.max_timestamp() > WallMillis::NONE {
             self.active.first_timestamp = Some(header.max_timestamp());

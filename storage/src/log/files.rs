@@ -128,7 +128,7 @@ pub(crate) fn remove_later(
         let mut left = Vec::new();
         for segment in removed {
             if let Err(error) = segment.remove(&home) {
-                tracing::warn!(dir = %home.dir.display(), base = %segment.base, %error, "remove segment");
+                tracing::warn!(dir = %home.dir.display(), base = %segment.base, %error, "could not delete the files of a segment");
                 let fault = Fault::of_call(error);
                 if fault.is_passing() {
                     left.push(segment);
@@ -210,7 +210,7 @@ pub(crate) fn rebuild_producers(
             // An earlier one with more to replay does as well.
             Err(error) => {
                 let dir = home.dir.display();
-                tracing::warn!(%dir, %offset, %error, "a producer snapshot can't be used");
+                tracing::warn!(%dir, %offset, %error, "a producer snapshot can't be used, so the producers' state is rebuilt from the log");
                 remove_snapshot(home, offset);
             }
         }
@@ -260,7 +260,7 @@ fn remove_stray_snapshots(home: &Home, view: &LogView, snapshots: &[Offset], use
 fn remove_snapshot(home: &Home, offset: Offset) {
     let path = home.path(offset, FileKind::ProducerSnapshot);
     if let Err(error) = ignore_missing(home.fs.remove(&path)) {
-        tracing::warn!(path = %path.display(), %error, "remove a producer snapshot");
+        tracing::warn!(path = %path.display(), %error, "could not delete a producer snapshot");
     }
 }
 
@@ -297,7 +297,7 @@ fn replay(
             if !header.attributes().is_control() {
                 producers.replay_data(header);
             } else if let Err(error) = Transactions::replay_into(aborted, producers, &batch) {
-                tracing::error!(dir = %visible.segment.home().dir.display(), %error, "producer state");
+                tracing::error!(dir = %visible.segment.home().dir.display(), %error, "cannot read a transaction marker, so its transaction stays open");
             }
         }
     }

@@ -44,7 +44,7 @@ pub enum FollowerAppendError {
     #[error(transparent)]
     NotWritable(#[from] PrepareError),
     /// The bytes are no batch: fetch again.
-    #[error("after offset {log_end}")]
+    #[error("the fetched data after offset {log_end} is not a valid batch")]
     Batch {
         /// The log end so far.
         log_end: Offset,
@@ -52,7 +52,7 @@ pub enum FollowerAppendError {
         source: BatchError,
     },
     /// The batch would break the log: fetch again.
-    #[error("after offset {log_end}")]
+    #[error("the fetched data after offset {log_end} is not a valid batch")]
     Check {
         /// The log end so far.
         log_end: Offset,

@@ -76,13 +76,13 @@ struct Truncation {
 pub enum TruncateError {
     /// Files of another truncation, or of cleaned segments, are being put in place: try again after
     /// `LogEvent::FilesReady`.
-    #[error("files are being put in place")]
+    #[error("an earlier truncation or compaction is still replacing files")]
     Truncating,
     /// The disk is full, or there are no descriptors or no memory left: try again later.
-    #[error("no room on the disk, or no descriptors or memory left")]
+    #[error("out of disk space, file descriptors or memory")]
     Shortage,
     /// The batch at the cut can not be found.
-    #[error("segment {base}")]
+    #[error("cannot read segment {base}")]
     Segment {
         /// The segment's base offset.
         base: Offset,
@@ -90,7 +90,7 @@ pub enum TruncateError {
         source: ScanError,
     },
     /// The journal did not take the new positions.
-    #[error("journal")]
+    #[error("cannot write to the partition journal")]
     Journal {
         /// What it said.
         source: std::io::Error,
@@ -456,7 +456,7 @@ impl Truncation {
             }
             Err(Err(error)) => {
                 let reason = &error as &dyn std::error::Error;
-                tracing::error!(log = %log.key, error = reason, "a truncated log can't be read");
+                tracing::error!(log = %log.key, error = reason, "cannot read a log after truncating it, so it is treated as damaged");
                 directory.events.partition(log.key, LogEvent::Damaged);
             }
         }

@@ -41,7 +41,7 @@ pub type Pace<'a> = &'a mut dyn FnMut(u64, Offset) -> bool;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MoveError {
     /// The disk is full, or there are no descriptors or no memory left: try again later.
-    #[error("no room on the disk, or no descriptors or memory left")]
+    #[error("out of disk space, file descriptors or memory")]
     Shortage,
     /// The copy would fill its disk, which other logs need.
     #[error("the log does not fit on the other disk")]

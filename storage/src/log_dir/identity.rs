@@ -48,7 +48,9 @@ pub enum IdentityError {
         version: i32,
     },
     /// The file can not be understood.
-    #[error("{path}: restore the file, or move the directory away to start anew")]
+    #[error(
+        "{path} is invalid: restore the file, or move the directory away to start with an empty one"
+    )]
     Damaged {
         /// The directory.
         path: PathBuf,

@@ -269,7 +269,7 @@ fn load_if_closed(
     }
     load(directory, catalog, key, config).inspect_err(|error| {
         if is_about_the_log(error) {
-            tracing::error!(%key, error = error as &dyn std::error::Error, "the log is offline");
+            tracing::error!(%key, error = error as &dyn std::error::Error, "the log is offline, because it could not be opened");
         }
     })
 }
@@ -312,7 +312,7 @@ fn load(
         if !tried.insert(suspect) {
             return Err(error);
         }
-        tracing::warn!(%key, "not as it was closed: scanned");
+        tracing::warn!(%key, "a log is not as it was closed, because a segment has changed or is corrupt; scanning it to recover the intact records");
         state = recover(directory, catalog, (key, config), suspect.as_slice())?;
     }
 }

@@ -159,7 +159,9 @@ fn take_up(
     };
     let Some(key) = key else {
         // The topic id is on disk before the first byte of a log, so this directory has probably never held one.
-        tracing::warn!(dir = %dir.display(), "ignoring a directory without a readable partition.metadata");
+        tracing::warn!(dir = %dir.display(), "ignoring a directory that is named like a partition, but is not in the partition journal and has no readable \
+             partition.metadata. A crash during a partition's creation can leave one behind; you can delete it if it holds no \
+             records");
         return Ok(());
     };
     let files = directory.fs.list(&dir)?;
@@ -180,7 +182,7 @@ fn take_up(
     if first > Offset::ZERO && directory.journal.was_there() && !was_retained() {
         // An intact journal hears of a log, durably, before anything is flushed or removed. So this log lost its beginning in a
         // power failure. Taken up as it is, it would claim that the beginning was deleted.
-        tracing::error!(dir = %dir.display(), start = %first, "what was not synced is lost at the log's beginning: set aside");
+        tracing::error!(dir = %dir.display(), start = %first, "setting a log aside, because its first segments are missing; a power failure probably lost them before they were synced");
         remove::set_aside(directory, &dir, topic, key)?;
         return directory.fs.sync_dir(&directory.path);
     }

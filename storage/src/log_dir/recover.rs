@@ -58,7 +58,7 @@ impl LogDir {
         if keys.is_empty() {
             return Ok(());
         }
-        tracing::info!(path = %self.directory.path.display(), logs = keys.len(), "scanning after an unclean stop");
+        tracing::info!(path = %self.directory.path.display(), logs = keys.len(), "scanning after an unclean stop (a crash, kill or power failure) to recover the logs");
         let pending: Arc<Pending> = Arc::new(Mutex::new(keys.into()));
         if self.tuning.threads == 0 {
             work_off(
@@ -114,7 +114,7 @@ fn scan(directory: &Arc<Directory>, catalog: &Arc<Catalog>, key: LogKey, config:
     let (status, event) = match recover(directory, catalog, (key, config), &[]) {
         Ok(LogState { log_end, .. }) => (LogStatus::Closed, LogEvent::Recovered { log_end }),
         Err(error) if error.is_passing() => {
-            tracing::warn!(%key, error = &error as &dyn std::error::Error, "the log is recovered later");
+            tracing::warn!(%key, error = &error as &dyn std::error::Error, "could not recover a log, and will retry");
             open::draw_consequence(directory, &error);
             return scan_later(directory, catalog, key, config);
         }

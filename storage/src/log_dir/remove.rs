@@ -277,7 +277,7 @@ pub(super) fn remove_later(directory: &Directory, dir: PathBuf, delay: Duration)
         let Err(error) = remove_files(directory, &dir) else {
             return;
         };
-        tracing::warn!(path = %dir.display(), %error, "remove a deleted log");
+        tracing::warn!(path = %dir.display(), %error, "could not remove the files of a deleted log");
         // Anything else is left to the next start: the name is out of the way.
         if Fault::of_call(error).is_passing() {
             remove_later(directory, dir, RETRY_AFTER);

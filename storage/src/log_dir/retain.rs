@@ -117,7 +117,7 @@ fn look(
         Ok(Some(due)) => catalog.set_looked(key, Looked { config, due }),
         Ok(None) => needs_leader(),
         Err(error) => {
-            tracing::warn!(%key, error = &error as &dyn std::error::Error, "retention of a closed log");
+            tracing::warn!(%key, error = &error as &dyn std::error::Error, "could not apply retention to a closed log");
             open::draw_consequence(directory, &error);
             if open::is_about_the_log(&error) {
                 let due = WallMillis::MAX;

@@ -44,7 +44,8 @@ pub enum StartError {
     },
     /// Somebody's directories are there, which would be taken for logs.
     #[error(
-        "{path} is not ottla's, and holds what it would take for its own logs ({found}): give --data an empty directory"
+        "{path} is not ottla's data directory, and has subdirectories that would be mistaken for partitions ({found}): \
+         give --data an empty directory"
     )]
     OfOthers {
         /// The directory.
@@ -61,7 +62,9 @@ pub enum StartError {
         path: PathBuf,
     },
     /// There is no room even for the ballast.
-    #[error("the disk that holds {path} is full: free {needed} bytes")]
+    #[error(
+        "the disk that holds {path} is full: free up space or use a larger disk, because the node needs more than {needed} bytes to start"
+    )]
     DiskFull {
         /// The directory.
         path: PathBuf,

@@ -27,7 +27,7 @@ pub enum CloseError {
     #[error("no space left on the disk")]
     DiskFull,
     /// The process or the machine has no descriptors or no memory left.
-    #[error("no descriptors or no memory left")]
+    #[error("out of file descriptors or memory")]
     OutOfResources,
     /// The directory is offline.
     #[error("the directory is offline")]
@@ -38,7 +38,7 @@ pub enum CloseError {
 #[derive(Debug, thiserror::Error)]
 pub enum StopError {
     /// Logs are open or were not recovered: the marker was not written.
-    #[error("{count} logs were not closed in order")]
+    #[error("{count} logs were not closed cleanly")]
     Unclean {
         /// How many.
         count: usize,

@@ -25,13 +25,15 @@ const CHUNK_COUNT: usize = 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
     /// A version that this code does not read.
-    #[error("producer snapshot version {version}")]
+    #[error("the producer snapshot has the unsupported version {version}")]
     Version {
         /// The version found.
         version: i16,
     },
     /// The bytes are not those that were written.
-    #[error("producer snapshot crc {claimed:08x} claimed, {computed:08x} found")]
+    #[error(
+        "the producer snapshot is corrupt: its stored checksum (crc) is {claimed:08x}, but its content has {computed:08x}"
+    )]
     Crc {
         /// What the file says.
         claimed: u32,
@@ -39,7 +41,7 @@ pub enum SnapshotError {
         computed: u32,
     },
     /// The file is shorter or longer than its entries.
-    #[error("producer snapshot of {size} bytes does not hold what it states")]
+    #[error("the producer snapshot's size of {size} bytes does not match its declared content")]
     Size {
         /// The file's size.
         size: u64,
@@ -59,7 +61,7 @@ pub(crate) enum ReadSnapshotError {
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     /// Its bytes can't be had.
-    #[error("read a producer snapshot")]
+    #[error("cannot read a producer snapshot")]
     Io(#[from] io::Error),
 }
 

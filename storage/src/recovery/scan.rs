@@ -288,7 +288,7 @@ fn apply(
     let stays_bare = site.is_crowded && outcome.is_small_and_bare(state, listing);
     // From the last to the first, so that what another crash leaves is still a prefix.
     for base in outcome.surplus.iter().rev() {
-        tracing::warn!(dir = %home.dir.display(), %base, "setting aside a segment that lies behind the end of the log");
+        tracing::warn!(dir = %home.dir.display(), %base, "setting aside a segment that starts after the recovered end of the log");
         aside::rename(home, *base, site.now)?;
         leftovers::remove_segment(home, *base)?;
     }
@@ -322,7 +322,7 @@ fn apply(
     for (at, mut scanned) in outcome.scanned.into_iter().enumerate() {
         if scanned.hides_batches {
             let from = scanned.end.next_offset();
-            tracing::warn!(dir = %home.dir.display(), %from, "cutting off records that were not known to be synced and lie behind damage; they are set aside");
+            tracing::warn!(dir = %home.dir.display(), %from, "truncating the log at a damaged batch; the records after it were not known to be synced, and are set aside");
             aside::copy_tail(home, &*scanned.file, (scanned.size, from), site.now)?;
         }
         scanned.file = cut(

@@ -104,7 +104,7 @@ impl<'a> IndexFiles<'a> {
             return None;
         }
         let path = self.segment.path(kind);
-        tracing::warn!(path = %path.display(), error = %reason, "segment without index");
+        tracing::warn!(path = %path.display(), error = %reason, "cannot read an index file, so the segment is read without it");
         None
     }
 }

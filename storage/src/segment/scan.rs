@@ -15,13 +15,13 @@ const CHUNK_BYTES: usize = 4096;
 #[derive(Debug, thiserror::Error)]
 pub enum ScanError {
     /// There is no batch at a position where the log says one is.
-    #[error("no batch at position {position}")]
+    #[error("no valid batch at position {position}")]
     Corrupt {
         /// Byte position in the segment.
         position: u64,
     },
     /// The file could not be read.
-    #[error("read at position {position}")]
+    #[error("cannot read at position {position}")]
     Io {
         /// Byte position in the segment.
         position: u64,

@@ -24,7 +24,9 @@ pub enum ValidateError {
     #[error("the records are corrupt")]
     Corrupt,
     /// More than one batch for a partition (`INVALID_RECORD`).
-    #[error("{trailing} bytes follow the only batch that a partition may be sent")]
+    #[error(
+        "{trailing} bytes follow the first batch, but a request may have only one batch for each partition"
+    )]
     SeveralBatches {
         /// How many bytes follow the first batch.
         trailing: usize,
@@ -52,7 +54,9 @@ pub enum ValidateError {
         size_max: usize,
     },
     /// The bytes are not those that the client hashed (`CORRUPT_MESSAGE`).
-    #[error("crc {claimed:08x} claimed, {computed:08x} found")]
+    #[error(
+        "the batch is corrupt: its stored checksum (crc) is {claimed:08x}, but its content has {computed:08x}"
+    )]
     Crc {
         /// What the header says.
         claimed: u32,
@@ -123,7 +127,7 @@ pub enum ValidateError {
         records: Vec<RejectedRecord>,
     },
     /// The batch could not be written under the topic's codec (`UNKNOWN_SERVER_ERROR`).
-    #[error("recompress")]
+    #[error("cannot recompress the batch")]
     Recompress(#[from] BuildError),
 }
 
@@ -149,7 +153,7 @@ pub struct RejectedRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RejectReason {
     /// A compacted topic can't keep it.
-    #[error("compacted topics take no record without a key")]
+    #[error("a compacted topic does not accept a record without a key")]
     NoKey,
     /// It is not where its index says.
     #[error("offset delta {delta} is not the record's index")]

@@ -143,13 +143,13 @@ fn acls_that_would_do_nothing_are_refused() {
         ("--allow a --topic t", "--operation"),
         (
             "--allow a --operation write --group g",
-            "no operation on a Group",
+            "not an operation on a Group",
         ),
         ("--allow a --producer --topic t --group g", "--consumer"),
         ("--allow a --operation read --topic orders-*", "--prefixed"),
         (
             "--deny a --operation read --topic t --host laptop",
-            "by address",
+            "by IP address",
         ),
         (
             "--allow a --operation read --topic t",

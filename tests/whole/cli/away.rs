@@ -274,7 +274,10 @@ fn a_broker_that_has_just_died_is_asked_until_it_is_not_listed_any_more() {
         Reply::Answered
     });
     let done = group(&address.to_string(), "list");
-    assert!(done.stderr().contains("not every lag is known"));
+    assert!(
+        done.stderr()
+            .contains("the lag of some partitions is unknown")
+    );
     assert_eq!(done.code(), 0, "{}", done.stderr());
     let groups = printed(&done)["groups"].clone();
     assert_eq!(groups.as_array().unwrap().len(), 1);

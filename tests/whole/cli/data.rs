@@ -228,7 +228,7 @@ fn a_topic_is_trimmed_to_an_offset_a_time_or_its_end() {
     lab.try_run("topic trim t --to-offset 9 --yes", "")
         .assert_failed(&["offset 9", "at 4"]);
     lab.try_run("topic trim t --all -p 7 --yes", "")
-        .assert_failed(&["none numbered 7"]);
+        .assert_failed(&["there is no partition 7"]);
     assert_eq!(lab.try_run("topic trim t --yes", "").code(), 2);
     let planned = lab.json("topic trim t --all --dry-run");
     assert_eq!(planned["partitions"][0]["deleted"], 4);

@@ -110,7 +110,7 @@ fn a_node_that_ends_unasked_ends_the_cluster() {
     assert_eq!(dev.bootstrap, "");
     let (code, messages) = dev.end();
     assert_eq!(code, Some(1), "{messages}");
-    for words in ["node 1 ended unasked", "no.such.setting.of.kafka"] {
+    for words in ["node 1 exited unexpectedly", "no.such.setting.of.kafka"] {
         assert!(messages.contains(words), "{words} is not in: {messages}");
     }
     assert!(is_empty(temporary.path()), "nothing stays");

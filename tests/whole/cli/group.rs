@@ -107,7 +107,7 @@ fn offsets_are_exported_imported_and_listed_with_their_lag() {
     assert!(dry.succeeded().contains("saved") && dry.stderr().contains("--execute"));
     for (text, words) in [
         ("saved,0,1\nsaved,1,x\n", "line 2"),
-        ("saved,0,1\nsaved,2,1\n", "none numbered 2"),
+        ("saved,0,1\nsaved,2,1\n", "there is no partition 2"),
         ("saved,0,1\nunknown,0,1\n", "topic unknown"),
     ] {
         lab.try_run("group import gt - --execute", text)

@@ -55,7 +55,7 @@ fn find_pages_through_what_matches_in_both_directions() {
         true
     );
     lab.try_run("find t -p 1", "")
-        .assert_failed(&["none numbered 1"]);
+        .assert_failed(&["there is no partition 1"]);
 }
 
 #[test]

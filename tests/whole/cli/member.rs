@@ -161,7 +161,10 @@ fn an_offset_behind_the_end_of_the_log_counts_as_none() {
     let read = lab.try_run("consume behind --group gb --from-beginning -e", "");
     assert_eq!((read.code(), read.stdout()), (0, numbers(0..10)));
     let said = read.stderr();
-    assert!(said.contains("offset 100 of behind-0 is gone"), "{said}");
+    assert!(
+        said.contains("offset 100 of behind-0 no longer exists"),
+        "{said}"
+    );
     assert_eq!(partitions(&lab, "gb")[0]["committed_offset"], 10);
 }
 

@@ -42,7 +42,7 @@ fn a_partition_without_a_leader_is_waited_for_as_long_as_the_timeout() {
         _ => Fate::Answered,
     });
     let done = consume(&broker, "consume t -o 0 --timeout 1s");
-    done.assert_failed(&["gave up after 1 s", "t-1 has no leader"]);
+    done.assert_failed(&["timed out after 1 s", "t-1 has no leader"]);
     assert_eq!(
         done.stdout(),
         "a\n",
@@ -64,7 +64,7 @@ fn a_partition_without_a_leader_holds_up_none_that_a_group_gives_with_it() {
     );
     assert_eq!(broker.committed(), BTreeMap::from([(0, 1)]));
     let done = consume(&broker, "consume t --group g --timeout 1s");
-    done.assert_failed(&["gave up after 1 s: t-1: ", "LEADER_NOT_AVAILABLE"]);
+    done.assert_failed(&["timed out after 1 s: t-1: ", "LEADER_NOT_AVAILABLE"]);
 }
 
 /// The question for metadata was waited for by who sends heartbeats and looks for signals.

@@ -77,7 +77,7 @@ fn r7_an_open_transaction_holds_back_what_follows_until_it_is_committed() {
         (&described["producer_id"], &json!(0))
     );
     lab.try_run("txn abort --topic t -p 0 --start-offset 0 --yes", "")
-        .assert_failed(&["does not hang", "txn abort first"]);
+        .assert_failed(&["is not hanging", "txn abort first"]);
     finish(producer, b"last\n").succeeded();
     await_records(&lab, "read_committed", "open\nplain\nlast\n");
     assert_eq!(lab.json("txn abort first")["status"], "none-open");
@@ -114,7 +114,7 @@ fn c3_sigterm_and_a_refused_record_abort_everything() {
         "produce t --transactional-id first",
         &format!("small\n{}\n", "x".repeat(2 << 20)),
     )
-    .assert_failed(&["none of its records count", "MESSAGE_TOO_LARGE"]);
+    .assert_failed(&["will not see its records", "MESSAGE_TOO_LARGE"]);
     lab.try_run(
         "produce t --transactional-id first --transaction-timeout 1h",
         "",

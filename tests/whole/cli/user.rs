@@ -55,7 +55,7 @@ fn what_is_no_password_or_no_user_is_refused() {
     lab.try_admin("user create alice", "\n")
         .assert_failed(&["empty"]);
     let binary = lab.try_with(&format!("user create alice {ADMIN}"), &[], b"\x80\x81");
-    binary.assert_failed(&["no text"]);
+    binary.assert_failed(&["not text"]);
     lab.try_admin("user passwd alice", "x")
         .assert_failed(&["no user alice", "user create"]);
     lab.try_admin("user create alice", "x").succeeded();

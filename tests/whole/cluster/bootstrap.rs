@@ -264,7 +264,7 @@ fn a_voter_is_wiped_while_another_is_cut_off() {
     assert!(lab.node(1).says(
         &[
             "the quorum has no leader",
-            "node 2 does not answer, node 3 has another disk"
+            "node 2 does not answer, node 3 runs with a new or emptied disk"
         ],
         PATIENCE
     ));
@@ -302,7 +302,7 @@ fn two_of_three_disks_are_wiped_while_the_third_node_is_down() {
     }
     let words = [
         "waiting for node 3",
-        "If this node's disk is new and the others' are not, start one that has its data",
+        "this node's disk is new, start a node that still has its data",
     ];
     assert!(lab.are_held_up(&[1, 2], &words));
     for id in [1, 2] {
@@ -312,7 +312,7 @@ fn two_of_three_disks_are_wiped_while_the_third_node_is_down() {
     lab.spawn(3);
     let words = [
         "the quorum has no leader",
-        "node 1 has another disk than it voted with, node 2 has another disk",
+        "node 1 runs with a new or emptied disk, node 2 runs with a new or emptied disk",
     ];
     assert!(lab.are_held_up(&[3], &words));
     assert!(lab.are_held_up(&[1, 2], &["this node's disk is new to the quorum"]));

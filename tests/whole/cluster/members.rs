@@ -72,7 +72,7 @@ fn a_leader_hands_over_when_it_stops_and_returns_without_peers_only_at_its_addre
     let (leader, _) = lab.cluster(1);
     let mut node = lab.take(leader);
     crate::lab::run::signal(node.id(), rustix::process::Signal::TERM);
-    assert_logs(&node, "has taken over the quorum");
+    assert_logs(&node, "transferred the quorum's leadership");
     until("it has stopped", || !node.is_running().unwrap());
 
     let bare = || {

@@ -64,10 +64,10 @@ fn empty_voters_create_no_second_cluster_while_a_broker_of_the_first_one_runs() 
     for id in IDS {
         lab.spawn(id);
     }
-    assert!(
-        lab.node(1)
-            .says(&["node 4 of an existing one calls it"], PATIENCE)
-    );
+    assert!(lab.node(1).says(
+        &["node 4 of an existing cluster is contacting it"],
+        PATIENCE
+    ));
     assert!(
         !lab.node(1)
             .says(&["leads the quorum"], std::time::Duration::from_secs(2))

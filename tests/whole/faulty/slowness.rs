@@ -53,8 +53,11 @@ fn a_limping_broker_is_sidelined_unless_that_is_turned_off() {
 #[test]
 fn a_frozen_broker_is_fenced_early_unless_the_operator_has_set_its_session() {
     for (settings, why) in [
-        (&[][..], "no node hears the broker"),
-        (&["broker.session.timeout.ms=5000"], "silent for a session"),
+        (&[][..], "no node gets a response from the broker"),
+        (
+            &["broker.session.timeout.ms=5000"],
+            "the broker's session timed out",
+        ),
     ] {
         let mut lab = Lab::three();
         lab.listen("PLAINTEXT", settings);

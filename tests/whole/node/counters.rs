@@ -19,7 +19,7 @@ fn a_signal_asks_for_the_counters() {
     assert!(lab.node(1).says(&nothing, PATIENCE));
     lab.crash_and_restart(1);
     ask(&lab);
-    let fence = ["a broker is fenced", "another process of the broker"];
+    let fence = ["a broker is fenced", "the broker has restarted"];
     assert!(lab.node(1).says(&fence, PATIENCE));
     let counted = [
         "replication since the start",

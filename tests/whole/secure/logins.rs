@@ -135,7 +135,10 @@ fn a_session_ends_unless_the_same_user_logs_in_again() {
         Err(ErrorCode::SaslAuthenticationFailed)
     );
     assert!(!is_served(&mut changing));
-    assert_says(node, &["\"User:admin\" logs in again as \"User:bob\""]);
+    assert_says(
+        node,
+        &["\"User:admin\" tried to re-authenticate as a different user, \"User:bob\""],
+    );
 }
 
 /// A2: requests that are sent behind a login, before its answer, are not served if it fails.

@@ -50,7 +50,7 @@ fn pem_keys_open_in_the_schemes_that_java_reads() {
         assert_eq!(load(&lab, "closed.pem", "b\u{e4}r"), None, "{scheme}");
         let error = load(&lab, "closed.pem", "wrong").unwrap();
         assert!(
-            error.contains("ssl.key.password does not open"),
+            error.contains("ssl.key.password does not decrypt"),
             "{scheme}: {error}"
         );
     }
@@ -123,7 +123,7 @@ fn kafka_configs_replaces_a_key_store_that_works_and_no_other() {
             "1",
             "listener.name.other.ssl.keystore.location",
             path("renewed.pem"),
-            "names no TLS listener",
+            "must name a TLS listener",
         ),
         ("2", KEY, path("renewed.pem"), "Unexpected broker id"),
         ("", KEY, path("renewed.pem"), "single brokers"),

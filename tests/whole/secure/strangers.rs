@@ -236,7 +236,10 @@ fn a_quorum_with_mutual_tls_serves_only_the_certificates_of_nodes() {
             &|address| with(address, Some(&node)),
             &strangers,
         );
-        assert_says(process, &["\"User:CN=client\" is no node of this cluster"]);
+        assert_says(
+            process,
+            &["\"User:CN=client\" is not a node of this cluster"],
+        );
     }
 }
 

@@ -101,7 +101,7 @@ impl Session {
         for _ in 0..count {
             let outcome = outcomes
                 .next()
-                .context("the leader's answer leaves a partition out")?;
+                .context("a partition is missing from the leader's response")?;
             told(outcome.error_code, outcome.error_message.as_deref())?;
         }
         Ok(())

@@ -65,7 +65,7 @@ impl GoalFlags {
                 ..
             } => Goal::Shift(count),
             // Clap demands one.
-            _ => bail!("say where the offsets are to go, for example --to-earliest"),
+            _ => bail!("specify the new offsets, for example with --to-earliest"),
         })
     }
 }

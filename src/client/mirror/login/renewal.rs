@@ -116,6 +116,6 @@ impl Renewal {
             tls: endpoint.tls.config()?,
         };
         let fetched = oauth::fetch(&client).await;
-        fetched.map_err(|error| format!("the token endpoint gave no token: {error}"))
+        fetched.map_err(|error| format!("the token endpoint returned no token: {error}"))
     }
 }

@@ -137,7 +137,7 @@ impl ClassicGroup {
         self.members.update(known);
         self.park_join(&join.member, ask, fx);
         let (id, said) = (&join.member, Said(join.reason.as_deref()));
-        self.rebalance_or_go_on(cx, format_args!("{id} joins again{said}"), fx);
+        self.rebalance_or_go_on(cx, format_args!("{id} rejoins{said}"), fx);
         Ok(())
     }
 
@@ -190,7 +190,7 @@ impl ClassicGroup {
             self.state == State::Stable && self.protocol == self.members.choose_protocol();
         if !needs_no_generation {
             self.park_join(&id, ask, fx);
-            let why = format_args!("{id} takes the place of {old}");
+            let why = format_args!("static member {id} replaces {old}");
             self.rebalance_or_go_on(cx, why, fx);
             return Ok(());
         }

@@ -36,7 +36,7 @@ impl ClassicGroup {
         };
         self.remove(&id, fx);
         let said = Said(leaving.reason.as_deref());
-        fx.note(format_args!("{id} has left{said}"));
+        fx.note(format_args!("member {id} has left{said}"));
         Ok(Left::Member)
     }
 }

@@ -97,7 +97,7 @@ impl ClassicGroup {
             |member: &super::Member| member.joining.is_none() && member.known.instance.is_none();
         for id in self.members.ids_of(is_late) {
             self.remove(&id, fx);
-            fx.note(format_args!("{id} is out: it did not join again in time"));
+            fx.note(format_args!("member {id} was removed: it did not rejoin within the rebalance timeout (max.poll.interval.ms)"));
         }
         if !self.members.elect_joined() && !self.members.is_empty() {
             let wait = self.members.rebalance_timeout().max(JOIN_RETRY_MIN);
@@ -107,7 +107,9 @@ impl ClassicGroup {
         self.generation = next_generation(self.generation);
         self.protocol = self.members.choose_protocol();
         let (generation, count) = (self.generation, self.members.len());
-        fx.note(format_args!("generation {generation} of {count} members"));
+        fx.note(format_args!(
+            "generation {generation} starts with {count} member(s)"
+        ));
         if self.members.is_empty() {
             self.enter(cx, State::Empty);
             self.write(fx);
@@ -150,10 +152,10 @@ impl ClassicGroup {
         }
         for id in &late {
             self.remove(id, fx);
-            let why = "it did not ask for its assignment in time";
-            fx.note(format_args!("{id} is out: {why}"));
+            let why = "it did not request its assignment (SyncGroup) within the rebalance timeout";
+            fx.note(format_args!("member {id} was removed: {why}"));
         }
-        self.rebalance(cx, format_args!("members are out"), fx);
+        self.rebalance(cx, format_args!("members timed out"), fx);
     }
 
     fn session_is_over(&mut self, cx: &Cx<'_>, id: &MemberId, fx: &mut Effects) {
@@ -162,8 +164,8 @@ impl ClassicGroup {
             self.complete_join_if_all_are_there(cx, fx);
         } else if self.members.get(id).is_some_and(super::Member::can_expire) {
             self.remove(id, fx);
-            fx.note(format_args!("{id} is out: its session ended"));
-            self.rebalance_or_go_on(cx, format_args!("a member is out"), fx);
+            fx.note(format_args!("member {id} was removed: its session timed out without a heartbeat (session.timeout.ms)"));
+            self.rebalance_or_go_on(cx, format_args!("a member timed out"), fx);
         }
     }
 }

@@ -61,7 +61,7 @@ impl ConsumerGroup {
         let answers = leave.members.iter().map(|leaving| {
             let id = self.find_leaving(leaving)?;
             let said = Said(leaving.reason.as_deref());
-            fx.note(format_args!("{id} has left{said}"));
+            fx.note(format_args!("member {id} has left{said}"));
             gone.insert(id);
             Ok(())
         });

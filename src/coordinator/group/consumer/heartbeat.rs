@@ -43,22 +43,22 @@ pub fn check(heartbeat: &ConsumerHeartbeat, settings: &GroupConfig) -> Result<()
     }
     match heartbeat.epoch {
         JOIN if heartbeat.rebalance_timeout.is_none() => {
-            return invalid("a member that joins has a rebalance timeout");
+            return invalid("a joining member must specify a rebalance timeout");
         }
         JOIN if heartbeat
             .owned
             .as_ref()
             .is_none_or(|owned| !owned.is_empty()) =>
         {
-            return invalid("a member that joins has no partitions");
+            return invalid("a joining member must send an empty list of owned partitions");
         }
         JOIN if heartbeat.topics.is_none() && heartbeat.topics_regex.is_none() => {
-            return invalid("a member that joins says what it reads");
+            return invalid("a joining member must subscribe to topics or to a regular expression");
         }
         LEAVE_FOR_A_WHILE if heartbeat.instance.is_none() => {
-            return invalid("only a static member can leave for a while");
+            return invalid("only a static member can leave temporarily");
         }
-        epoch if epoch < LEAVE_FOR_A_WHILE => return invalid("there is no such member epoch"),
+        epoch if epoch < LEAVE_FOR_A_WHILE => return invalid("the member epoch is invalid"),
         _ => {}
     }
     let mut assignors = settings.consumer.assignors.iter();

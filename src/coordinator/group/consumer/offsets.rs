@@ -62,7 +62,7 @@ impl ConsumerGroup {
         let (is_classic, current) = self.find(&by.member)?;
         if !is_classic && !knows_epochs {
             return Err(GroupError::UnsupportedVersion(
-                "members of a consumer group commit with version 9 or above",
+                "members of a consumer group must use OffsetCommit version 9 or later",
             ));
         }
         if by.generation == current.epoch {

@@ -126,7 +126,9 @@ impl ConsumerGroup {
             metadata_hash,
         };
         let (epoch, count) = (value.epoch, self.facts.members().len());
-        fx.note(format_args!("epoch {epoch} of {count} members"));
+        fx.note(format_args!(
+            "group epoch {epoch} starts with {count} member(s)"
+        ));
         self.write(Fact::ConsumerEpoch(Some(value)), fx);
     }
 

@@ -589,8 +589,11 @@ fn the_operator_hears_why_members_go_and_come() {
     };
     assert!(first.starts_with("rebalance after generation 0: m joins: it startedit"));
     assert!(first.len() < 300);
-    assert_eq!(*second, "generation 1 of 1 members");
-    assert_eq!(*out, "m is out: its session ended");
+    assert_eq!(*second, "generation 1 starts with 1 member(s)");
+    assert_eq!(
+        *out,
+        "member m was removed: its session timed out without a heartbeat (session.timeout.ms)"
+    );
 }
 
 /// An operator who deletes a group's offsets first and the group then was told that there is no such group.
