@@ -102,10 +102,10 @@ fn start(
     let peers = home.peers(options.nodes)?;
     let file = std::env::var_os("OTTLA_CONFIG_FILE").map(PathBuf::from);
     let mut first = Sources::with_process_env(settings(options, 1, &peers)?, file);
-    let foreign = environment::remove_foreign(&mut first);
+    let foreign = environment::remove_foreign(&mut first, options.port.is_none());
     if !foreign.is_empty() {
         say(&format!(
-            "note: ignoring {} from the environment, because the nodes would not start; `ottla node config` shows why",
+            "note: ignoring {} from the environment, because the cluster would not work with those values",
             foreign.join(", ")
         ));
     }
@@ -168,10 +168,6 @@ fn settings(options: &Options, id: u16, peers: &str) -> Result<Vec<(String, Stri
     }
     if options.json {
         set("group.initial.rebalance.delay.ms", "0");
-    }
-    // An address from the environment cannot name a free port. It would send the clients to another cluster.
-    if port == 0 {
-        set("advertised.listeners", "PLAINTEXT://127.0.0.1:0");
     }
     for KeyValue { key, value } in &options.config {
         set(key, value);

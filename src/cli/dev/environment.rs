@@ -1,13 +1,21 @@
 //! Decides which variables the nodes of a local cluster inherit.
 //!
 //! The command often runs in an application's environment, whose `KAFKA_` variables are meant for its clients. Variables also
-//! configure the nodes on purpose, so only those are left out with which no node would start.
+//! configure the nodes on purpose, so only those are left out with which the cluster would not work.
 
-use ottla_config::{NodeConfig, Sources};
+use ottla_config::{NodeConfig, Origin, Sources};
 
 /// Removes those variables from `sources`, and returns their names.
-pub(super) fn remove_foreign(sources: &mut Sources) -> Vec<String> {
-    if NodeConfig::load(sources).is_ok() {
+pub(super) fn remove_foreign(sources: &mut Sources, has_free_ports: bool) -> Vec<String> {
+    // With free ports, a fixed port from the environment would send the clients to another cluster.
+    let misleads = |config: &NodeConfig| {
+        let advertised = config.values.find("advertised.listeners");
+        has_free_ports
+            && advertised.is_some_and(|it| matches!(it.origin, Origin::Env(_)))
+            && config.advertised.iter().any(|it| it.port > 0)
+    };
+    let works = |sources: &Sources| NodeConfig::load(sources).is_ok_and(|it| !misleads(&it));
+    if works(sources) {
         return Vec::new();
     }
     let mut trial = sources.clone();
@@ -18,10 +26,10 @@ pub(super) fn remove_foreign(sources: &mut Sources) -> Vec<String> {
     for _ in 0..2 {
         foreign.retain(|variable| {
             trial.env.push(variable.clone());
-            NodeConfig::load(&trial).is_err() && trial.env.pop().is_some()
+            !works(&trial) && trial.env.pop().is_some()
         });
     }
-    if NodeConfig::load(&trial).is_err() {
+    if !works(&trial) {
         // The flags are wrong, which the node explains.
         return Vec::new();
     }
