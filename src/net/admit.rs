@@ -67,6 +67,7 @@ impl Admission {
         &self,
         (socket, address): (TcpStream, IpAddr),
         service: &mut impl Service,
+        client_id: &mut Option<String>,
     ) -> Result<Admitted, End> {
         let session = Session::new(&self.policy, address);
         if !self.policy.has_handshake() {
@@ -76,7 +77,7 @@ impl Admission {
         let (mut place, displaced) = self.strangers.enter(address);
         // Boxed: a connection's task would otherwise keep room for a handshake for as long as it lives.
         let stream = tokio::select! {
-            stream = Box::pin(self.authenticate((socket, address), session.as_ref(), service, &mut place)) => stream,
+            stream = Box::pin(self.authenticate((socket, address), session.as_ref(), service, client_id, &mut place)) => stream,
             () = tokio::time::sleep(WITHIN) => Err(refused(format!("the client did not finish its handshake and login within {} s", WITHIN.as_secs()))),
             _ = displaced => Err(refused("too many connections have not finished their handshake and login")),
         };
@@ -92,11 +93,13 @@ impl Admission {
         (socket, address): (TcpStream, IpAddr),
         session: Option<&Rc<Session>>,
         service: &mut impl Service,
+        client_id: &mut Option<String>,
         place: &mut Place<'_>,
     ) -> Result<Stream, End> {
         let (mut stream, certified) = self.encrypt(socket).await?;
         if let Some(session) = session.filter(|session| session.is_pending()) {
-            self.log_in(&mut stream, session, service, place).await?;
+            self.log_in(&mut stream, session, service, client_id, place)
+                .await?;
         } else {
             let principal = certified.unwrap_or_else(|| principal::ANONYMOUS.into());
             self.policy
@@ -143,11 +146,17 @@ impl Admission {
         stream: &mut Stream,
         session: &Rc<Session>,
         service: &mut impl Service,
+        client_id: &mut Option<String>,
         place: &mut Place<'_>,
     ) -> Result<(), End> {
+        let mut is_first = true;
         loop {
             place.advance();
             let frame = self.read_frame(stream).await?;
+            // A later frame may be a bare SASL token, which holds a secret and has no header.
+            if std::mem::take(&mut is_first) {
+                *client_id = super::connection::client_id(&frame);
+            }
             let reply = session
                 .intercept(&frame)
                 .unwrap_or_else(|| service.start(frame));

@@ -26,7 +26,7 @@ use ottla_wire::frame::{self, FrameError};
 use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, Sleep};
 
-pub(crate) use self::end::End;
+pub(crate) use self::end::{End, client_id};
 use super::admit::Admitted;
 use super::buffer::{Budget, LARGE, Pool, SMALL, Share};
 use super::last_read;
@@ -398,7 +398,7 @@ impl<S: Service> Connection<S> {
             self.client_id = self
                 .buffer
                 .get(SIZE_BYTES..SIZE_BYTES + size)
-                .and_then(end::client_id);
+                .and_then(client_id);
         }
         self.last_frame = size;
         self.longest_frame = self.longest_frame.max(size);

@@ -208,11 +208,14 @@ async fn live<S: Service>(
     stopping: OwnedNotified,
 ) -> (End, Option<String>) {
     let mut stopping = Box::pin(stopping);
+    let mut client_id = None;
     let admitting = async {
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
-        admission.admit((socket, peer.ip()), &mut service).await
+        admission
+            .admit((socket, peer.ip()), &mut service, &mut client_id)
+            .await
     };
     let admitted = tokio::select! {
         biased;
@@ -225,7 +228,7 @@ async fn live<S: Service>(
                 .serve()
                 .await
         }
-        Err(end) => (end, None),
+        Err(end) => (end, client_id),
     }
 }
 

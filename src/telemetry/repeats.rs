@@ -1,7 +1,7 @@
 //! Limits the rate of every warning and error that repeats, so that no client and no retry loop can flood the log.
 //!
 //! Two lines are the same if they come from one place and have the same fields. A line with the field `peer` is about a client, which
-//! varies its port and the numbers in its requests, so only the client's host and the text without digits count.
+//! varies its port and the numbers in its requests, so only its host, its client id and the text without digits count.
 
 use std::collections::HashMap;
 use std::fmt::{Debug, Write as _};
@@ -53,10 +53,14 @@ impl Place {
         });
         line.count += 1;
         line.seen = now;
-        (line.count <= FREE_COUNT || now.since(line.logged) >= PERIOD).then(|| {
-            line.logged = now;
-            line.count
-        })
+        // The powers of two show the size of a burst that ends within the period.
+        (line.count <= FREE_COUNT
+            || line.count.is_power_of_two()
+            || now.since(line.logged) >= PERIOD)
+            .then(|| {
+                line.logged = now;
+                line.count
+            })
     }
 }
 
@@ -67,7 +71,7 @@ fn digest(event: &Event<'_>, is_of_client: bool) -> u64 {
         let _ = write!(text, "{value:?}");
         if field.name() == PEER {
             text.truncate(text.rfind(':').unwrap_or(text.len()));
-        } else if is_of_client {
+        } else if is_of_client && field.name() != "client_id" {
             text.retain(|c| !c.is_ascii_digit());
         }
         text.hash(&mut hasher);
@@ -91,7 +95,7 @@ impl<S: Subscriber> Layer<S> for Repeats {
         drop(places);
         if let Some(count) = count.filter(|count| *count >= FREE_COUNT) {
             tracing::warn!(
-                "the next line has occurred {count} times, and is logged once a minute while it repeats"
+                "the next line has occurred {count} times, and is logged only once a minute or when that count doubles"
             );
         }
         count.is_some()
@@ -109,12 +113,15 @@ mod tests {
         let logged: Vec<_> = seconds
             .filter_map(|second| place.admit(MonoMillis::from_millis(second * 1000), 7, false))
             .collect();
-        assert_eq!(logged, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 70, 130, 1]);
+        assert_eq!(
+            logged,
+            [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 16, 32, 64, 124, 128, 1]
+        );
     }
 
     #[test]
     fn many_clients_are_limited_together_and_no_line_about_a_partition_is_lost() {
-        for (is_of_client, expected) in [(true, LINES_MAX + 10), (false, 1000)] {
+        for (is_of_client, expected) in [(true, LINES_MAX + 16), (false, 1000)] {
             let mut place = Place::default();
             let logged =
                 (1..=1000).filter_map(|digest| place.admit(MonoMillis::ZERO, digest, is_of_client));

@@ -78,7 +78,7 @@ impl End {
 }
 
 /// Reads the client id of a request, even if the node does not know its API or its version.
-pub(super) fn client_id(frame: &[u8]) -> Option<String> {
+pub(crate) fn client_id(frame: &[u8]) -> Option<String> {
     let id = Reader::new(frame.get(CLIENT_ID_POSITION..)?)
         .classic_nullable_str()
         .ok()??;

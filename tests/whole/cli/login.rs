@@ -299,3 +299,22 @@ fn a_bundle_is_fetched_over_https_with_a_password() {
     with("").assert_failed(&["https://"]);
     with("--tls-ca other-ca.pem").assert_failed(&["not signed"]);
 }
+
+#[test]
+fn a_file_of_librdkafka_logs_in_and_the_log_names_a_client_that_fails() {
+    let mut lab = Lab::alone().with_keys();
+    let users = r#"listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required user_app="right";"#;
+    lab.listen("SASL_PLAINTEXT", &["sasl.enabled.mechanisms=PLAIN", users]);
+    for (password, code) in [("right", 0), ("wrong", 1)] {
+        lab.write("kcat.conf", format!("security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\nsasl.username=app\nsasl.password={password}\n"));
+        let done = lab.try_run(
+            &format!(
+                "topic list --command-config {}",
+                lab.path("kcat.conf").display()
+            ),
+            "",
+        );
+        assert_eq!(done.code(), code, "{}", done.stderr());
+    }
+    crate::lab::assert_says(lab.node(1), &["authentication failed", "client_id=\"ottla"]);
+}

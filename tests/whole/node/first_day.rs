@@ -34,7 +34,7 @@ fn a_client_that_keeps_failing_is_named_and_does_not_flood_the_log() {
     assert_says(node, &["HTTP request to a Kafka port"]);
     assert_says(node, &["has occurred 10 times"]);
     assert_says(node, &["invoices", "upgrade the client"]);
-    assert_eq!(node.output().concat().matches("invoices").count(), 10);
+    assert_eq!(node.output().concat().matches("invoices").count(), 12);
 }
 
 #[test]
