@@ -198,7 +198,8 @@ pub(crate) fn rebuild_producers(
     let snapshots = snapshots(home).map_err(fault)?;
     let mut used = None;
     for offset in snapshots.iter().copied().rev() {
-        if offset <= view.log_start || offset > view.log_end {
+        // A snapshot at the log start has the producers whose records are all deleted or in the object store.
+        if offset < view.log_start || offset > view.log_end {
             continue;
         }
         match read_snapshot(home, offset, now, expiry) {
@@ -257,7 +258,7 @@ fn remove_stray_snapshots(home: &Home, view: &LogView, snapshots: &[Offset], use
     }
 }
 
-fn remove_snapshot(home: &Home, offset: Offset) {
+pub(super) fn remove_snapshot(home: &Home, offset: Offset) {
     let path = home.path(offset, FileKind::ProducerSnapshot);
     if let Err(error) = ignore_missing(home.fs.remove(&path)) {
         tracing::warn!(path = %path.display(), %error, "could not delete a producer snapshot");

@@ -500,6 +500,10 @@ impl Truncation {
         log: &Arc<LogShared>,
         cut: Option<&CutSegment>,
     ) -> Result<(), Fault> {
+        if self.view.log_start == self.view.log_end {
+            // The log begins anew, and a snapshot at this offset may describe another history.
+            files::remove_snapshot(&log.home, self.view.log_end);
+        }
         directory.journal.sync().map_err(Fault::Sync)?;
         if self.sets_aside {
             self.set_aside(directory, &log.home, cut)?;

@@ -580,3 +580,17 @@ fn a_leader_epoch_without_a_record_is_remembered_by_a_stop_in_order() {
     let log = bench.create(key(0), &small_config()).unwrap();
     assert_eq!(log.view().last_epoch(), Some(epoch(3)));
 }
+
+/// A tiered partition whose records were all uploaded wrote a retry twice after a restart.
+#[test]
+fn a_retry_is_recognised_after_reopening_a_log_without_local_records() {
+    let (bench, config) = (bench(), small_config());
+    let sent = || producer_batch(9, 0, &["a", "b"], 1_000_000);
+    let mut log = bench.create(key(0), &config).unwrap();
+    append(&mut log, epoch(1), sent()).unwrap();
+    assert!(log.advance_log_start(offset(2)));
+    bench.close(log);
+    let mut log = bench.create(key(0), &config).unwrap();
+    let again = append(&mut log, epoch(1), sent()).unwrap();
+    assert!(matches!(again.0, Prepared::Duplicate { .. }));
+}
