@@ -100,7 +100,7 @@ export function group(place, name) {
     { title: "Lag", value: (one) => one.lag, number: count },
     { title: "Behind since", value: (one) => one.behind?.behind_ms, show: (one) => since(one.behind), number: count },
     { title: "Consumer", value: (one) => one.client_id, wide: true },
-  ], { empty: "The group has no offsets." });
+  ], { empty: "The group has no offsets in the topics that you may see." });
   const records = table((/** @type {Progress & { behind?: Lag }} */ one) => partitionKey(one), [
     TOPIC,
     PARTITION,
@@ -114,7 +114,7 @@ export function group(place, name) {
     { title: "Timed out", value: (one) => one.timed_out, number: count, wide: true },
     { title: "Expired", value: (one) => one.expired, number: count, wide: true },
     { title: "Behind since", value: (one) => one.behind?.behind_ms, show: (one) => since(one.behind), number: count, wide: true },
-  ], { empty: "The group has not read any topic yet." });
+  ], { empty: "The group has not read any topic that you may see." });
   const progress = h("div", {}, offsets.node);
   const members = table((/** @type {Member} */ member) => member.member_id, [
     { title: "Client id", value: (member) => member.client_id },

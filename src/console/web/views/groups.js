@@ -26,7 +26,7 @@ export function groups(place) {
     { title: "State", value: (row) => row.state, show: (row) => groupState(row), wide: true },
     { title: "Members", value: (row) => row.members, number: count, wide: true },
     { title: "Messages/s", value: (row) => row.records_out, number: count, wide: true },
-  ], { empty: "There are no consumer groups or queues yet.", filter: "Filter groups" });
+  ], { empty: "There are no consumer groups or queues that you may see.", filter: "Filter groups" });
   return stack(h("h1", {}, "Consumer groups and queues"), panel(place, { command: "ottla top groups --sort lag" }, async () => {
     const { groups: all = [], warnings } = await run("top", ["groups"]);
     list.set(all.sort((a, b) => (b.lag ?? 0) - (a.lag ?? 0)));
