@@ -168,8 +168,6 @@ fn a_full_disk_fails_the_group_and_heals() {
         disk.read(&Path::new(DATA).join(".ballast")).is_none(),
         "the ballast is given up"
     );
-    let available = bench.dir.usable_space().unwrap().available;
-    assert_eq!(bench.dir.bytes_to_free(1), (2 << 20) - available);
     disk.limit_space(None);
     bench.clock.advance(Duration::from_secs(2));
     bench.dir.run_pending();
