@@ -557,7 +557,11 @@ fn settings_are_called_used_if_somebody_reads_them() {
         "src/config/security/classes.rs",
     ];
     /// These read a client's properties, some of which have the names of a broker's.
-    const CLIENT: &[&str] = &["src/cli/credentials.rs", "src/config/sasl/token_login.rs"];
+    const CLIENT: &[&str] = &[
+        "src/cli/credentials.rs",
+        "src/config/file/librdkafka.rs",
+        "src/config/sasl/token_login.rs",
+    ];
     let sources = sources(&["src"]);
     let readers = sources.iter().filter(|(path, _)| {
         !TABLES.contains(&path.as_str()) && !CLIENT.contains(&path.as_str()) && !is_test_file(path)

@@ -466,7 +466,9 @@ fn a_search_waits_for_the_store_and_is_incomplete_without_it() {
     let (path, aside) = (chunks(&lab).remove(0), lab.path("aside"));
     fs::rename(&path, &aside).unwrap();
     for direction in ["", "-o start"] {
-        let found = lab.json(&format!("find t --within 1s {direction}"));
+        let done = lab.try_run(&format!("find t --within 1s --json {direction}"), "");
+        done.assert_failed(&["a match may exist"]);
+        let found: serde_json::Value = serde_json::from_str(&done.stdout()).unwrap();
         assert!(
             found["timed_out"] == true && found["has_more"] == true,
             "{found}"

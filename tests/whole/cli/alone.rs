@@ -159,7 +159,7 @@ fn a_damaged_segment_is_dumped_up_to_the_damage() {
     bytes.pop();
     fs::write(&file, &bytes).unwrap();
     let done = ottla(&["log", "dump", file.to_str().unwrap()]);
-    done.assert_failed(&["position", &whole.to_string(), "cut"]);
+    done.assert_failed(&["position", &whole.to_string(), "truncated"]);
     let shown = BatchView::parse(&bytes).unwrap().header().crc();
     assert_eq!(done.stdout().matches(&format!("{shown:08x}")).count(), 1);
     assert!(!done.stdout().contains("BAD"));

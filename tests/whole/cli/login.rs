@@ -316,5 +316,7 @@ fn a_file_of_librdkafka_logs_in_and_the_log_names_a_client_that_fails() {
         );
         assert_eq!(done.code(), code, "{}", done.stderr());
     }
-    crate::lab::assert_says(lab.node(1), &["authentication failed", "client_id=\"ottla"]);
+    let mut without_login = lab.connect(1);
+    without_login.send_frame(b"\0\x03\0\x01\0\0\0\x01\0\x07billing\0\0\0\0");
+    crate::lab::assert_says(lab.node(1), &["authentication failed", "billing"]);
 }

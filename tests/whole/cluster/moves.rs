@@ -77,7 +77,7 @@ fn a_finished_plan_leaves_the_throttles_of_other_topics() {
     lab.run("reassign cancel plan", "");
     until("its throttle is gone", || !is_throttled("t"));
     assert!(is_throttled("other"));
-    assert!(lab.run("reassign status", "").contains("held to 1"));
+    assert!(lab.run("reassign status", "").contains("throttled to 1"));
 
     lab.run(&format!("topic alter other --delete {KEY}"), "");
     lab.run("reassign verify plan", "");

@@ -40,6 +40,7 @@ fn a_client_that_keeps_failing_is_named_and_does_not_flood_the_log() {
 #[test]
 fn an_endless_input_is_refused_with_its_limit() {
     let lab = Lab::start();
+    lab.run("topic create t", "");
     for line in [
         "produce t /dev/zero",
         "group import-offsets g /dev/zero",
