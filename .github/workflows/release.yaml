@@ -54,13 +54,14 @@ jobs:
       packages: write
     env:
       GH_TOKEN: ${{ github.token }}
+      REGISTRY: ${{ vars.IMAGE_REGISTRY }}
     steps:
       - uses: actions/download-artifact@v5
         with:
           merge-multiple: true
       - name: Publish the image
         run: |
-          image=ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}
+          image=${REGISTRY:?set the repository variable IMAGE_REGISTRY}/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}
           docker login "${image%%/*}" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
           for processor in x86_64 aarch64; do
             docker load --input "image-$processor.tar"
