@@ -489,7 +489,7 @@ impl Search {
                     return self.join(&self.asking.peers.clone(), &mut machine).await;
                 }
                 Step::Join { cluster } => {
-                    tracing::info!(%cluster, "joining the quorum of an existing cluster");
+                    tracing::info!(cluster = %ottla_storage::LogId::new(cluster), "joining the quorum of an existing cluster");
                     return self.open((cluster, None), &mut machine).await;
                 }
                 Step::Initialize { cluster, members } => {
