@@ -12,9 +12,9 @@ type Read<'a> = &'a dyn Fn(&Path) -> Option<String>;
 #[expect(unsafe_code, reason = "rustix has only the sysinfo of Linux")]
 pub fn usable_bytes() -> u64 {
     // SAFETY: the call takes no pointer.
-    let pages = unsafe { libc::sysconf(libc::_SC_PHYS_PAGES) };
-    let pages = u64::try_from(pages).unwrap_or(u64::MAX);
-    let total = pages.saturating_mul(rustix::param::page_size() as u64);
+    let ask = |name| u64::try_from(unsafe { libc::sysconf(name) }).unwrap_or(u64::MAX);
+    // rustix's `page_size` crashes under Valgrind, which the cost gates use.
+    let total = ask(libc::_SC_PHYS_PAGES).saturating_mul(ask(libc::_SC_PAGESIZE));
     limit(&|path| crate::kernel_file(path)).map_or(total, |limit| limit.min(total))
 }
 
