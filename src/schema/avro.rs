@@ -1,0 +1,93 @@
+//! Avro. The types of a schema and its references form one table, in which they refer to each other by index.
+//!
+//! `apache-avro` is not used: it adds a minute of CPU time to the build, rejects schemas that
+//! Confluent's registry accepts, reports no lines, and copies a type once for each of its aliases.
+
+mod canonical;
+mod compatibility;
+mod decode;
+mod encode;
+mod logical;
+mod parse;
+
+use std::collections::HashSet;
+
+use indexmap::{IndexMap, IndexSet};
+use serde_json::Value;
+
+pub(crate) use self::canonical::normalize;
+use self::logical::Logical;
+
+pub(crate) struct Avro {
+    types: Vec<Type>,
+    root: usize,
+}
+
+struct Type {
+    kind: Kind,
+    /// The full name of a named type, and otherwise a word such as `int` or `array`.
+    name: String,
+    aliases: HashSet<String>,
+    logical: Option<Logical>,
+}
+
+enum Kind {
+    Null,
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    Bytes,
+    String,
+    /// The number of bytes.
+    Fixed(usize),
+    Enum {
+        symbols: IndexSet<String>,
+        has_default: bool,
+    },
+    Array(usize),
+    Map(usize),
+    /// The branches by the names of their types.
+    Union(IndexMap<String, usize>),
+    Record(IndexMap<String, Field>),
+}
+
+struct Field {
+    id: usize,
+    aliases: HashSet<String>,
+    default: Option<Value>,
+}
+
+impl Avro {
+    /// A record of a union has the name of its branch.
+    pub(crate) fn record_names(&self) -> Vec<String> {
+        let root = &self.types[self.root];
+        match &root.kind {
+            Kind::Union(branches) => branches.keys().cloned().collect(),
+            _ => vec![root.name.clone()],
+        }
+    }
+}
+
+/// Returns the namespace and the short name.
+fn split_name<'a>(name: &'a str, enclosing: &'a str) -> (&'a str, &'a str) {
+    name.rsplit_once('.').unwrap_or((enclosing, name))
+}
+
+fn full_name(name: &str, enclosing: &str) -> String {
+    match split_name(name, enclosing) {
+        ("", short) => short.to_owned(),
+        (space, short) => format!("{space}.{short}"),
+    }
+}
+
+/// If the value has the form `{"branch": inner}`, returns the position of the branch and the inner value.
+fn tagged<'a>(branches: &IndexMap<String, usize>, value: &'a Value) -> Option<(usize, &'a Value)> {
+    let (name, inner) = value
+        .as_object()
+        .filter(|members| members.len() == 1)?
+        .iter()
+        .next()?;
+    Some((branches.get_index_of(name)?, inner))
+}

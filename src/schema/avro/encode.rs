@@ -1,0 +1,243 @@
+//! Makes an Avro record from JSON.
+
+use indexmap::IndexMap;
+use serde_json::{Map, Value};
+
+use super::{Avro, Field, Kind, Logical, Type, tagged};
+use crate::limits::Budget;
+use crate::varint::{write_length, write_signed};
+use crate::{RecordError, scalar};
+
+type Encoded = Result<(), RecordError>;
+
+impl Avro {
+    pub(crate) fn encode(&self, value: &Value) -> Result<Vec<u8>, RecordError> {
+        let mut encoder = Encoder {
+            types: &self.types,
+            out: Vec::new(),
+            budget: Budget::default(),
+            in_default: false,
+        };
+        let root = &self.types[self.root];
+        // Confluent's serializers write a record of type `bytes` without its length.
+        if matches!(root.kind, Kind::Bytes) {
+            return encoder.bytes(root, value);
+        }
+        encoder.value(self.root, value, 0)?;
+        Ok(encoder.out)
+    }
+}
+
+struct Encoder<'a> {
+    types: &'a [Type],
+    out: Vec<u8>,
+    budget: Budget,
+    /// A default has one character for each byte, and its unions are never tagged.
+    in_default: bool,
+}
+
+impl Encoder<'_> {
+    fn value(&mut self, id: usize, value: &Value, depth: usize) -> Encoded {
+        self.budget.value(depth)?;
+        let item = &self.types[id];
+        match (&item.kind, value) {
+            (Kind::Union(branches), _) => return self.union(branches, value, depth + 1),
+            (Kind::Record(fields), Value::Object(members)) => {
+                return self.record(&item.name, fields, members, depth + 1);
+            }
+            (Kind::Array(inner), Value::Array(items)) => {
+                self.start_block(items.len());
+                for (index, item) in items.iter().enumerate() {
+                    self.value(*inner, item, depth + 1)
+                        .map_err(|error| error.within(&index))?;
+                }
+            }
+            (Kind::Map(inner), Value::Object(members)) => {
+                self.start_block(members.len());
+                for (key, item) in members {
+                    self.budget.spend(key.len())?;
+                    self.sized(key.as_bytes());
+                    self.value(*inner, item, depth + 1)
+                        .map_err(|error| error.within(key))?;
+                }
+            }
+            _ => return self.scalar(item, value),
+        }
+        // An empty block ends an array or a map.
+        self.out.push(0);
+        Ok(())
+    }
+
+    fn start_block(&mut self, count: usize) {
+        if count > 0 {
+            write_length(count, &mut self.out);
+        }
+    }
+
+    fn sized(&mut self, bytes: &[u8]) {
+        write_length(bytes.len(), &mut self.out);
+        self.out.extend(bytes);
+    }
+
+    fn scalar(&mut self, item: &Type, value: &Value) -> Encoded {
+        self.budget.spend(value.as_str().map_or(0, str::len))?;
+        let mismatch = || RecordError::expected(&format!("a value of type {}", item.name), value);
+        match (&item.kind, value) {
+            (Kind::Null, Value::Null) => {}
+            (Kind::Boolean, Value::Bool(flag)) => self.out.push((*flag).into()),
+            (Kind::Int | Kind::Long, _) => {
+                let number = match (item.logical, value) {
+                    (Some(Logical::Time(time)), Value::String(text)) => {
+                        time.read(text).ok_or_else(|| {
+                            RecordError::expected(
+                                &format!(
+                                    "the form and precision of {:?}",
+                                    time.show(1).unwrap_or_default()
+                                ),
+                                value,
+                            )
+                        })?
+                    }
+                    _ => value.as_i64().ok_or_else(mismatch)?,
+                };
+                if matches!(item.kind, Kind::Int) && i32::try_from(number).is_err() {
+                    return Err(mismatch());
+                }
+                write_signed(number, &mut self.out);
+            }
+            (Kind::Float, Value::Number(number)) if self.in_default => self.out.extend(
+                number
+                    .to_string()
+                    .parse::<f32>()
+                    .map_err(|_| mismatch())?
+                    .to_le_bytes(),
+            ),
+            (Kind::Float, _) => self.out.extend(scalar::float(value)?.to_le_bytes()),
+            (Kind::Double, _) => self.out.extend(scalar::double(value)?.to_le_bytes()),
+            (Kind::String, Value::String(text)) => self.sized(text.as_bytes()),
+            (Kind::Enum { symbols, .. }, Value::String(text)) => write_length(
+                symbols.get_index_of(text).ok_or_else(mismatch)?,
+                &mut self.out,
+            ),
+            (Kind::Bytes, _) => {
+                let bytes = self.bytes(item, value)?;
+                self.sized(&bytes);
+            }
+            (Kind::Fixed(size), _) => match self.bytes(item, value)? {
+                bytes if bytes.len() == *size => self.out.extend(bytes),
+                _ => {
+                    return Err(RecordError::expected(
+                        &format!("a value of {size} bytes"),
+                        value,
+                    ));
+                }
+            },
+            _ => return Err(mismatch()),
+        }
+        Ok(())
+    }
+
+    fn bytes(&mut self, item: &Type, value: &Value) -> Result<Vec<u8>, RecordError> {
+        match item.logical {
+            _ if self.in_default => value
+                .as_str()
+                .and_then(|text| text.chars().map(|c| u8::try_from(c).ok()).collect())
+                .ok_or_else(|| RecordError::expected("bytes", value)),
+            Some(Logical::Uuid) => value
+                .as_str()
+                .and_then(|text| uuid::Uuid::try_parse(text).ok())
+                .map(Vec::from)
+                .ok_or_else(|| RecordError::expected("a UUID", value)),
+            Some(Logical::Decimal { precision, scale }) => {
+                let size = if let Kind::Fixed(size) = item.kind {
+                    size
+                } else {
+                    0
+                };
+                self.budget.spend(size.max(scale))?;
+                let digits = scalar::decimal(value, Some(scale))
+                    .filter(|decimal| decimal.precision <= precision)
+                    .ok_or_else(|| {
+                        RecordError::expected(
+                            &format!(
+                                "a decimal string with precision {precision} and scale {scale}"
+                            ),
+                            value,
+                        )
+                    })?
+                    .unscaled;
+                let sign = if digits.first() >= Some(&0x80) {
+                    0xff
+                } else {
+                    0
+                };
+                Ok([vec![sign; size.saturating_sub(digits.len())], digits].concat())
+            }
+            _ => scalar::bytes(value),
+        }
+    }
+
+    fn record(
+        &mut self,
+        record: &str,
+        fields: &IndexMap<String, Field>,
+        members: &Map<String, Value>,
+        depth: usize,
+    ) -> Encoded {
+        for name in members.keys() {
+            self.budget.spend(name.len())?;
+            if !fields.contains_key(name) {
+                return Err(RecordError::new(format!("{record} has no field {name:?}")));
+            }
+        }
+        for (name, field) in fields {
+            match (members.get(name), &field.default) {
+                (Some(value), _) => self.value(field.id, value, depth),
+                (None, Some(default)) => {
+                    let outer = std::mem::replace(&mut self.in_default, true);
+                    let result = self.value(field.id, default, depth);
+                    self.in_default = outer;
+                    result.map_err(|error| error.within(&"(default)"))
+                }
+                (None, None) => Err(RecordError::new("the field is missing and has no default")),
+            }
+            .map_err(|error| error.within(name))?;
+        }
+        Ok(())
+    }
+
+    /// Takes the branch that the value names, or else the first one that fits.
+    fn union(
+        &mut self,
+        branches: &IndexMap<String, usize>,
+        value: &Value,
+        depth: usize,
+    ) -> Encoded {
+        self.budget.spend(branches.len())?;
+        let types = self.types;
+        // A number goes to the branch that keeps most of it, and null is no candidate for other values.
+        let rank = |index: usize| match types[branches[index]].kind {
+            Kind::Null if !value.is_null() => None,
+            Kind::Double => Some(1),
+            Kind::Float => Some(2),
+            _ => Some(0),
+        };
+        let plain = (0..3)
+            .flat_map(|turn| (0..branches.len()).filter(move |&index| rank(index) == Some(turn)));
+        let named = tagged(branches, value).filter(|_| !self.in_default);
+        let start = self.out.len();
+        let mut deepest: Option<RecordError> = None;
+        for (index, value) in named.into_iter().chain(plain.map(|index| (index, value))) {
+            write_length(index, &mut self.out);
+            let Err(error) = self.value(branches[index], value, depth) else {
+                return Ok(());
+            };
+            self.budget.spend(Budget::VALUE_BYTES)?;
+            self.out.truncate(start);
+            deepest = deepest
+                .filter(|earlier| earlier.depth() >= error.depth())
+                .or(Some(error));
+        }
+        Err(deepest.unwrap_or_else(|| RecordError::expected("a branch of the union", value)))
+    }
+}

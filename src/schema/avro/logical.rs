@@ -1,0 +1,85 @@
+//! Avro's logical types as readable text. Unknown and invalid ones are ignored, as the specification requires.
+
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::Kind;
+use crate::scalar::DIGITS_MAX;
+
+#[derive(Clone, Copy)]
+pub(super) enum Logical {
+    Decimal { precision: usize, scale: usize },
+    Uuid,
+    Time(Time),
+}
+
+/// A count of units since 1970. Its text is an RFC 3339 timestamp without `prefix` and `suffix`.
+#[derive(Clone, Copy)]
+pub(super) struct Time {
+    nanoseconds: i64,
+    prefix: &'static str,
+    suffix: &'static str,
+}
+
+impl Logical {
+    pub(super) fn of(schema: &Value, kind: &Kind) -> Option<Self> {
+        let number = |value: &Value| usize::try_from(value.as_u64()?).ok();
+        let (nanoseconds, prefix, suffix) = match (schema.get("logicalType")?.as_str()?, kind) {
+            ("decimal", Kind::Bytes | Kind::Fixed(_)) => {
+                let (precision, scale) = (
+                    number(schema.get("precision")?)?,
+                    schema.get("scale").map_or(Some(0), number)?,
+                );
+                return (precision > 0 && scale <= precision.min(DIGITS_MAX))
+                    .then_some(Self::Decimal { precision, scale });
+            }
+            ("uuid", Kind::Fixed(16)) => return Some(Self::Uuid),
+            ("date", Kind::Int) => (86_400_000_000_000, "", "T00:00:00Z"),
+            ("time-millis", Kind::Int) => (1_000_000, "1970-01-01T", "Z"),
+            ("time-micros", Kind::Long) => (1000, "1970-01-01T", "Z"),
+            ("timestamp-millis", Kind::Long) => (1_000_000, "", ""),
+            ("timestamp-micros", Kind::Long) => (1000, "", ""),
+            ("timestamp-nanos", Kind::Long) => (1, "", ""),
+            ("local-timestamp-millis", Kind::Long) => (1_000_000, "", "Z"),
+            ("local-timestamp-micros", Kind::Long) => (1000, "", "Z"),
+            ("local-timestamp-nanos", Kind::Long) => (1, "", "Z"),
+            _ => return None,
+        };
+        Some(Self::Time(Time {
+            nanoseconds,
+            prefix,
+            suffix,
+        }))
+    }
+}
+
+impl Time {
+    pub(super) fn show(self, count: i64) -> Option<String> {
+        let nanoseconds = i128::from(count) * i128::from(self.nanoseconds);
+        let time = Timestamp::new(
+            (nanoseconds / 1_000_000_000).try_into().ok()?,
+            (nanoseconds % 1_000_000_000).try_into().ok()?,
+        )
+        .ok()?;
+        Some(
+            time.to_string()
+                .strip_prefix(self.prefix)?
+                .strip_suffix(self.suffix)?
+                .to_owned(),
+        )
+    }
+
+    /// Fails if the text is more precise than the unit.
+    pub(super) fn read(self, text: &str) -> Option<i64> {
+        let nanoseconds = [self.prefix, text, self.suffix]
+            .concat()
+            .parse::<Timestamp>()
+            .ok()?
+            .as_nanosecond();
+        let unit = i128::from(self.nanoseconds);
+        (nanoseconds % unit == 0)
+            .then_some(nanoseconds / unit)?
+            .try_into()
+            .ok()
+    }
+}

@@ -1,0 +1,139 @@
+//! JSON text with exact numbers, and the line on which each of its values stands.
+
+use jsonc_parser::common::Ranged;
+use jsonc_parser::{CollectOptions, ParseOptions, ast};
+use serde_json::Value;
+
+use crate::limits::Budget;
+use crate::{RecordError, SchemaError};
+
+/// The value in a [`Document`] that makes a schema invalid, and the reason.
+pub(crate) struct Fault<'a>(pub(crate) &'a Value, pub(crate) String);
+
+pub(crate) struct Document<'a> {
+    text: &'a str,
+    pub(crate) root: Value,
+}
+
+impl<'a> Document<'a> {
+    pub(crate) fn parse(text: &'a str) -> Result<Self, SchemaError> {
+        Ok(Self {
+            text,
+            root: convert(syntax(text)?, nearest),
+        })
+    }
+
+    pub(crate) fn locate(&self, fault: &Fault<'_>) -> SchemaError {
+        let offset = syntax(self.text)
+            .ok()
+            .and_then(|tree| offset(&tree, &self.root, fault.0));
+        SchemaError::at(self.text, offset.unwrap_or(0), &fault.1)
+    }
+}
+
+pub(crate) fn read_record(payload: &[u8]) -> Result<Value, RecordError> {
+    // Every value but the first follows one of these bytes.
+    let values = payload.iter().filter(|byte| b",[:".contains(byte)).count();
+    Budget::default().spend(payload.len() + values * Budget::VALUE_BYTES)?;
+    let text =
+        str::from_utf8(payload).map_err(|_| RecordError::new("the record is not UTF-8 text"))?;
+    Ok(convert(
+        syntax(text).map_err(|error| RecordError::new(error.to_string()))?,
+        exact,
+    ))
+}
+
+/// `serde_json` checks the grammar and the nesting, but has no positions and can misread the last bit of a number.
+fn syntax(text: &str) -> Result<ast::Value<'_>, SchemaError> {
+    if let Err(error) = serde_json::from_str::<Value>(text) {
+        let message = error.to_string();
+        let reason = match message.split(" at line ").next().unwrap_or_default() {
+            "recursion limit exceeded" => {
+                "the JSON exceeds the limit of 127 levels of nesting".to_owned()
+            }
+            other => format!("invalid JSON: {other}"),
+        };
+        return Err(SchemaError::new(
+            error.line(),
+            error.column().max(1),
+            &reason,
+        ));
+    }
+    let parsed =
+        jsonc_parser::parse_to_ast(text, &CollectOptions::default(), &ParseOptions::default());
+    parsed
+        .ok()
+        .and_then(|parsed| parsed.value)
+        .ok_or_else(|| SchemaError::whole("invalid JSON"))
+}
+
+fn nearest(number: &str) -> Value {
+    number
+        .parse::<i64>()
+        .map(Value::from)
+        .or_else(|_| number.parse::<u64>().map(Value::from))
+        .unwrap_or_else(|_| number.parse::<f64>().ok().into())
+}
+
+/// Keeps a number as a string if it has more digits than a double.
+fn exact(number: &str) -> Value {
+    let value = nearest(number);
+    let digits = number
+        .split(['e', 'E'])
+        .next()
+        .unwrap_or_default()
+        .trim_matches(['-', '0', '.']);
+    if value.is_f64() && digits.bytes().filter(u8::is_ascii_digit).count() > 17 {
+        number.into()
+    } else {
+        value
+    }
+}
+
+fn convert(tree: ast::Value<'_>, number: fn(&str) -> Value) -> Value {
+    match tree {
+        ast::Value::NullKeyword(_) => Value::Null,
+        ast::Value::BooleanLit(literal) => literal.value.into(),
+        ast::Value::NumberLit(literal) => number(literal.value),
+        ast::Value::StringLit(literal) => literal.value.into(),
+        ast::Value::Array(array) => array
+            .elements
+            .into_iter()
+            .map(|item| convert(item, number))
+            .collect(),
+        ast::Value::Object(object) => object
+            .properties
+            .into_iter()
+            .map(|member| (member.name.into_string(), convert(member.value, number)))
+            .collect(),
+    }
+}
+
+fn offset(tree: &ast::Value<'_>, value: &Value, wanted: &Value) -> Option<usize> {
+    match tree {
+        _ if std::ptr::eq(value, wanted) => Some(tree.start()),
+        ast::Value::Array(array) => array
+            .elements
+            .iter()
+            .zip(value.as_array()?)
+            .find_map(|(tree, item)| offset(tree, item, wanted)),
+        ast::Value::Object(object) => object
+            .properties
+            .iter()
+            .rev()
+            .find_map(|member| offset(&member.value, value.get(member.name.as_str())?, wanted)),
+        _ => None,
+    }
+}
+
+pub(crate) fn string<'a>(value: &'a Value, what: &str) -> Result<&'a str, Fault<'a>> {
+    value
+        .as_str()
+        .ok_or_else(|| Fault(value, format!("{what} must be a string")))
+}
+
+pub(crate) fn array<'a>(value: &'a Value, what: &str) -> Result<&'a Vec<Value>, Fault<'a>> {
+    value
+        .as_array()
+        .ok_or_else(|| Fault(value, format!("{what} must be an array")))
+}

@@ -1,0 +1,99 @@
+//! Parses source text, after rejecting text that would exhaust the parser's stack or memory.
+
+use prost_reflect::prost_types::FileDescriptorProto;
+
+use crate::SchemaError;
+use crate::limits::{PROTOBUF_NESTING_MAX, check_name};
+
+pub(super) const NO_EDITIONS: &str = "Protobuf editions are not supported; use proto2 or proto3";
+pub(super) const NO_RANGE_OPTIONS: &str = "options on extension ranges are not supported";
+
+pub(super) fn parse(text: &str) -> Result<FileDescriptorProto, SchemaError> {
+    let code = screen(text).map_err(|(offset, reason)| SchemaError::at(text, offset, &reason))?;
+    protox_parse::parse("", &code).map_err(|error| {
+        SchemaError::at(
+            text,
+            error.span().map_or(text.len(), |span| span.start),
+            &error.to_string(),
+        )
+    })
+}
+
+/// Returns the text with spaces in place of its comments. The parser rejects some valid comments.
+fn screen(text: &str) -> Result<String, (usize, String)> {
+    let mut code = String::with_capacity(text.len());
+    let (mut braces, mut angles, mut name_bytes, mut dots) = (0_usize, 0_usize, 0, 0);
+    let (mut previous, mut in_ranges) = ("", false);
+    while code.len() < text.len() {
+        let offset = code.len();
+        let token = token(&text[offset..])
+            .ok_or_else(|| (offset, "this string or comment is not closed".to_owned()))?;
+        if matches!(
+            token.as_bytes(),
+            [b'#' | b' ' | b'\t'..=b'\r', ..] | [b'/', _, ..]
+        ) {
+            code.extend(
+                token
+                    .bytes()
+                    .map(|byte| if byte == b'\n' { '\n' } else { ' ' }),
+            );
+            continue;
+        }
+        match token {
+            "edition" if previous.is_empty() => return Err((offset, NO_EDITIONS.to_owned())),
+            // The parser copies these options for each range.
+            "[" if in_ranges => return Err((offset, NO_RANGE_OPTIONS.to_owned())),
+            "{" => braces += 1,
+            "}" => braces = braces.saturating_sub(1),
+            "<" => angles += 1,
+            ">" => angles = angles.saturating_sub(1),
+            ";" => in_ranges = false,
+            _ => {
+                in_ranges |= previous == "extensions"
+                    && token.starts_with(|c: char| c.is_ascii_digit() || c == '-');
+            }
+        }
+        // The parser copies names, and each dot in the name of an option nests a message.
+        match token {
+            "." => dots += 1,
+            "(" | ")" => {}
+            _ if token.starts_with(is_word) => name_bytes += token.len(),
+            _ => (name_bytes, dots) = (0, 0),
+        }
+        check_name(name_bytes).map_err(|reason| (offset, reason))?;
+        if (braces + angles).max(dots) > PROTOBUF_NESTING_MAX {
+            return Err((
+                offset,
+                format!("the schema exceeds the limit of {PROTOBUF_NESTING_MAX} levels of nesting"),
+            ));
+        }
+        code.push_str(token);
+        previous = token;
+    }
+    Ok(code)
+}
+
+pub(super) fn is_word(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '_'
+}
+
+fn token(text: &str) -> Option<&str> {
+    let length = match text.as_bytes() {
+        [b'#', ..] | [b'/', b'/', ..] => text.find('\n').unwrap_or(text.len()),
+        [b'/', b'*', ..] => text[2..].find("*/")? + 4,
+        [quote @ (b'"' | b'\''), rest @ ..] => {
+            let mut escaped = false;
+            2 + rest
+                .iter()
+                .take_while(|&&byte| byte != b'\n')
+                .position(|byte| {
+                    let closes = byte == quote && !escaped;
+                    escaped = *byte == b'\\' && !escaped;
+                    closes
+                })?
+        }
+        _ if text.starts_with(is_word) => text.find(|c| !is_word(c)).unwrap_or(text.len()),
+        _ => text.ceil_char_boundary(1),
+    };
+    Some(&text[..length])
+}

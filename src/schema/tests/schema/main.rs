@@ -1,0 +1,34 @@
+//! Tests through the public interface.
+#![cfg(test)]
+
+mod compatibility;
+mod identity;
+mod limits;
+mod records;
+
+use serde_json::{Value, json};
+
+use ottla_schema::{Format, Schema};
+
+fn avro(schema: &Value) -> Schema {
+    Schema::parse(Format::Avro, &schema.to_string(), &[]).unwrap()
+}
+
+fn json_schema(schema: &Value) -> Schema {
+    Schema::parse(Format::Json, &schema.to_string(), &[]).unwrap()
+}
+
+fn proto3(text: &str) -> Schema {
+    Schema::parse(Format::Protobuf, &format!("syntax = 'proto3'; {text}"), &[]).unwrap()
+}
+
+/// An Avro record with the single field `a`.
+fn record(name: &str, field: &Value) -> Value {
+    json!({"type": "record", "name": name, "fields": [{"name": "a", "type": field}]})
+}
+
+#[track_caller]
+fn fails<T>(result: Result<T, impl ToString>, expected: &str) {
+    let error = result.err().expect(expected).to_string();
+    assert!(error.contains(expected), "{error:?} lacks {expected:?}");
+}
